@@ -22,7 +22,7 @@ import type { DigestedContent } from '../audit/entry/entry.ts';
  */
 export class GuardedToken {
   readonly #token: TokenAdapter;
-  readonly #look: (hasUsedKey: boolean) => void;
+  readonly #recheck: (hasUsedKey: boolean) => void;
   readonly #reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined;
   readonly #isForKey: boolean;
   #content: DigestedContent | undefined;
@@ -46,7 +46,7 @@ export class GuardedToken {
   ) {
     this.#isForKey = isForKey;
     this.#token = token;
-    this.#look = look;
+    this.#recheck = look;
     this.#reserve = reserve;
   }
 
@@ -66,7 +66,7 @@ export class GuardedToken {
 
   /** Rechecks the use, and throws if it may no longer proceed. */
   look(): void {
-    this.#look(this.#hasUsedKey);
+    this.#recheck(this.#hasUsedKey);
   }
 
   /**
@@ -110,7 +110,7 @@ export class GuardedToken {
    * before the key is used is then reported as `performed: no`.
    */
   async random(bytes: number, context: OperationContext): Promise<Uint8Array> {
-    const reservation = this.#isForKey ? undefined : this.#reserved();
+    const reservation = this.#isForKey ? undefined : this.#ensureReserved();
     if (reservation !== undefined) await reservation;
     this.look();
     try {
@@ -122,21 +122,21 @@ export class GuardedToken {
   }
 
   /** Rechecks after the reservation, because the use can become invalid while the reservation is being written. */
-  #useKey<T>(leave: () => Promise<T>): Promise<T> {
-    const reservation = this.#reserved();
+  #useKey<T>(send: () => Promise<T>): Promise<T> {
+    const reservation = this.#ensureReserved();
     return reservation === undefined
-      ? this.#lookAndLeave(leave)
-      : reservation.then(() => this.#lookAndLeave(leave));
+      ? this.#recheckAndSend(send)
+      : reservation.then(() => this.#recheckAndSend(send));
   }
 
-  #lookAndLeave<T>(leave: () => Promise<T>): Promise<T> {
+  #recheckAndSend<T>(send: () => Promise<T>): Promise<T> {
     this.look();
     this.#hasUsedKey = true;
-    return leave();
+    return send();
   }
 
   /** Starts the reservation if needed. Throws or rejects with Failure POLICY_DENIED, or rejects with BUSY. */
-  #reserved(): Promise<void> | undefined {
+  #ensureReserved(): Promise<void> | undefined {
     if (!this.#isReserved && this.#contentSha256 !== undefined) {
       this.#reservation = this.#reserve(this.#contentSha256);
       this.#isReserved = true;

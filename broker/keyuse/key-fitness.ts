@@ -66,25 +66,25 @@ export function stateObjection(
     // The version has just been marked compromised. Force a retry, so that the audit entry carries the mark.
     return stage === 'released' || isCompromised(now.state) === isCompromised(version.state)
       ? undefined
-      : new Failure('BUSY', GIVEN_UP);
+      : new Failure('BUSY', JUST_COMPROMISED);
   const isAnother = stage === 'released' || call.request?.boundVersion !== undefined;
   return !isReading(permitted) && !isNamed(permitted) && !isAnother
     ? noneInUse(version.name, catalog, now?.state)
     : unusable(now?.state ?? 'destroyed');
 }
 
-const GIVEN_UP = 'the key was given up a moment ago';
-const TAKING_OVER = 'another version of the key is taking the place of the one before';
+const JUST_COMPROMISED = 'the key has just been marked as compromised';
+const ACTIVATING = 'a new version of the key is being activated';
 
 /**
  * True if the error tells the caller to retry because versions are changing, and the retry will need an active version.
  */
 export function needsSuccessor({ operation }: Step, { message }: Failure): boolean {
-  return message === TAKING_OVER || (message === GIVEN_UP && operation !== 'decrypt');
+  return message === ACTIVATING || (message === JUST_COMPROMISED && operation !== 'decrypt');
 }
 
 /** An upper bound on the time to activate an existing version. */
-const TAKING_OVER_MS = 10_000;
+const ACTIVATION_MS = 10_000;
 
 /**
  * Returns the error for a request that names no version and cannot use the active one. It is BUSY, and so retryable, if
@@ -103,8 +103,8 @@ export function noneInUse(
     versions.some((version) => version.state === 'active') ||
     // A pre-active version can wait for days, so expect its activation only if some version has just changed state.
     (versions.some((version) => version.state === 'pre-activation') &&
-      versions.some(({ stateSince }) => Date.now() - Date.parse(stateSince) < TAKING_OVER_MS));
-  if (isReplaced) return new Failure('BUSY', TAKING_OVER);
+      versions.some(({ stateSince }) => Date.now() - Date.parse(stateSince) < ACTIVATION_MS));
+  if (isReplaced) return new Failure('BUSY', ACTIVATING);
   return state === undefined
     ? new Failure('KEY_UNUSABLE', 'no version of the key is active')
     : unusable(state);
@@ -121,15 +121,15 @@ export function fittingAlgorithm(
   use: Use,
   version: KeyVersion,
   decision: Decision,
-  object: Objecting,
+  onRefusal: Objecting,
 ): Algorithm | undefined {
   const { operation } = use;
   const refuse = (reason: Reason, text: string): undefined =>
-    void object(new Refused(use, new Failure(reason, text), decision));
+    void onRefusal(new Refused(use, new Failure(reason, text), decision));
   const { state, purpose, algorithms } = version;
-  if (!isInUse(version, use)) object(new Refused(use, unusable(state), decision));
+  if (!isInUse(version, use)) onRefusal(new Refused(use, unusable(state), decision));
   if (onlyDecrypts(version, use))
-    refuse('KEY_UNUSABLE', 'the key only decrypts: how often it was used elsewhere is unknown');
+    refuse('KEY_UNUSABLE', 'the key only decrypts: its use count outside Lastmile is unknown');
   if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);
   // The ciphertext names its own algorithm, which is checked against the key when the ciphertext is parsed.
   if (isOpening(use)) return algorithms[0];

@@ -10,10 +10,10 @@ import type { Released } from './idempotency/request-use.ts';
 import type { Permitted } from './use.ts';
 
 /** A permitted use without its `Call`, which would keep the whole request in memory. */
-type Grounds = Omit<Permitted, 'call'>;
+type UseSnapshot = Omit<Permitted, 'call'>;
 
 /** The fields that differ between otherwise identical uses. */
-type Moment = Pick<Circumstances, 'now' | 'clockDoubtMs' | 'bytes'>;
+type PerUseFields = Pick<Circumstances, 'now' | 'clockDoubtMs' | 'bytes'>;
 
 export type HandOut = (release: Release, caller: Caller, call: Call) => Promise<void>;
 
@@ -26,35 +26,39 @@ export class Release implements Released {
   /** The leaf index of the use's audit entry, or undefined if it has none. */
   readonly repeats: number | undefined;
   readonly #handOut: HandOut;
-  readonly #grounds: Grounds;
+  readonly #snapshot: UseSnapshot;
   readonly #now: number;
   readonly #clockDoubtMs: number;
   readonly #contentBytes: number;
 
   constructor(
     handOut: HandOut,
-    grounds: Grounds,
-    moment: Moment,
+    grounds: UseSnapshot,
+    moment: PerUseFields,
     request: string | undefined,
     repeats: number | undefined,
   ) {
     this.request = request;
     this.repeats = repeats;
     this.#handOut = handOut;
-    this.#grounds = grounds;
+    this.#snapshot = grounds;
     this.#now = moment.now;
     this.#clockDoubtMs = moment.clockDoubtMs;
     this.#contentBytes = moment.bytes;
   }
 
   get bytes(): number {
-    return this.#grounds.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
+    return this.#snapshot.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
   }
 
   /** The use as it was originally permitted. */
-  get before(): Grounds {
-    const moment: Moment = { now: this.#now, clockDoubtMs: this.#clockDoubtMs, bytes: this.#contentBytes };
-    return { ...this.#grounds, circumstances: { ...this.#grounds.circumstances, ...moment } };
+  get before(): UseSnapshot {
+    const moment: PerUseFields = {
+      now: this.#now,
+      clockDoubtMs: this.#clockDoubtMs,
+      bytes: this.#contentBytes,
+    };
+    return { ...this.#snapshot, circumstances: { ...this.#snapshot.circumstances, ...moment } };
   }
 
   handOut(caller: Caller, call: Call): Promise<void> {
@@ -63,26 +67,26 @@ export class Release implements Released {
 }
 
 /** How many distinct recent uses are remembered per connection. */
-const KEPT = 4;
+const MAX_SNAPSHOTS = 4;
 
 export class SharedGrounds {
-  readonly #latest = new WeakMap<Caller, Grounds[]>();
+  readonly #latest = new WeakMap<Caller, UseSnapshot[]>();
 
   /** Returns a snapshot equal to `permitted`, except that its `PerUseFields` may come from an earlier use. */
-  of(permitted: Permitted): Grounds {
+  of(permitted: Permitted): UseSnapshot {
     const { caller } = permitted;
     // A caller object created for a single request is never seen again, so do not cache for it.
     const latest = caller.over === undefined ? this.#latest.getOrInsertComputed(caller, () => []) : [];
     const known = latest.find((grounds) => isAlike(grounds, permitted));
     if (known !== undefined) return known;
     const { call: _call, ...grounds } = permitted;
-    if (permitted.circumstances.typed === undefined && latest.unshift(grounds) > KEPT) latest.pop();
+    if (permitted.circumstances.typed === undefined && latest.unshift(grounds) > MAX_SNAPSHOTS) latest.pop();
     return grounds;
   }
 }
 
 /** Compares all fields generically, so that a field added later cannot be missed. */
-function isAlike(grounds: Grounds, permitted: Permitted): boolean {
+function isAlike(grounds: UseSnapshot, permitted: Permitted): boolean {
   return (
     isSame(grounds, permitted, (name) => name === 'call' || name === 'circumstances') &&
     isSame(

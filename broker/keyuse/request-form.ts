@@ -27,7 +27,7 @@ function isReservedInput(bytes: Uint8Array): boolean {
 
 export function messageProblem(message: Uint8Array, advice: string): string | undefined {
   if (message.length > MAX_MESSAGE_BYTES) return `message is over 1 MiB. ${advice}`;
-  if (isReservedInput(message)) return 'message begins with a prefix that is reserved for proofs of keys';
+  if (isReservedInput(message)) return 'message begins with a prefix that is reserved for key self-tests';
   return undefined;
 }
 
@@ -35,7 +35,7 @@ export function messageProblem(message: Uint8Array, advice: string): string | un
 export function signingProblem(kind: string, algorithm: string): string | undefined {
   const jose = parseAlgorithm(algorithm);
   if (jose === undefined || FACTS[jose].purpose !== 'sign')
-    return 'algorithm is not one that signs: name it as JOSE does, such as ES256';
+    return 'algorithm is not a signature algorithm: use its JOSE name, such as ES256';
   return kind === 'digest' && FACTS[jose].hash === undefined
     ? `${jose} signs messages, not digests`
     : undefined;
@@ -74,14 +74,14 @@ export function wholeMessage({ kind, bytes }: Content): Uint8Array {
   if (kind === 'message') return bytes;
   throw new Failure(
     'REQUEST_INVALID',
-    'this key makes the digest on its token and permits nothing else: hand in the message, of at most 1 MiB',
+    'this key only allows hashing on the token: send the message (at most 1 MiB) instead of a digest',
   );
 }
 
 export function associatedDataProblem(bytes: Uint8Array): string | undefined {
   if (bytes.length > MAX_ASSOCIATED_DATA_BYTES) return 'associated data is over 64 KiB';
   if (isReservedInput(bytes))
-    return 'associated data begins with a prefix that is reserved for proofs of keys';
+    return 'associated data begins with a prefix that is reserved for key self-tests';
   return undefined;
 }
 

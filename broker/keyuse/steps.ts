@@ -75,7 +75,7 @@ import {
 import { attempt, DENIALS, entryOf, performedOf, seen, subjectOf, withHistory } from './use-entry.ts';
 
 /** Operations that take no key name, because they cover every key that the caller may use. */
-const ABOUT_ALL: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);
+const KEYLESS_OPERATIONS: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);
 
 export interface StepsOptions {
   readonly policy: () => PolicySet;
@@ -102,22 +102,22 @@ export class Steps {
   readonly #options: StepsOptions;
   readonly #quarantine: Quarantine;
   readonly #successors: SuccessorWait;
-  readonly #reach: TokenReach;
-  readonly #grounds = new SharedGrounds();
+  readonly #regions: TokenReach;
+  readonly #snapshots = new SharedGrounds();
 
   constructor(options: StepsOptions) {
     this.#options = options;
     this.#quarantine = new Quarantine(options.audit, options.log);
-    this.#reach = new TokenReach(options.keys, options.policy);
+    this.#regions = new TokenReach(options.keys, options.policy);
     this.#successors = new SuccessorWait(options.catalog);
   }
 
   /** Runs one request. If it throws `Refused`, audits the refusal before rejecting with the error for the caller. */
   recorded<T>(run: () => Promise<T>): Promise<T> {
-    return run().catch(this.#onRecord);
+    return run().catch(this.#auditRefusal);
   }
 
-  readonly #onRecord = async (error: unknown): Promise<never> => {
+  readonly #auditRefusal = async (error: unknown): Promise<never> => {
     throw error instanceof Refused ? await this.refuse(error) : error;
   };
 
@@ -182,20 +182,20 @@ export class Steps {
    * writable.
    *
    * @param problem the operation's own validation, which returns an error message or undefined
-   * @param object receives each refusal. The default throws it; a dry run collects it and continues.
+   * @param onRefusal receives each refusal. The default throws it; a dry run collects it and continues.
    * @throws Refused, or Failure if the audit log cannot be written
    */
-  wellFormed(use: Use, problem: () => string | undefined, object: Objecting = endWith): void {
+  wellFormed(use: Use, problem: () => string | undefined, onRefusal: Objecting = throwRefusal): void {
     const text =
-      use.key === '' && use.operation !== 'random' && !ABOUT_ALL.has(use.recordedAs)
+      use.key === '' && use.operation !== 'random' && !KEYLESS_OPERATIONS.has(use.recordedAs)
         ? 'key name is missing'
         : use.key !== '' && !isKeyName(use.key)
           ? 'key name is malformed'
           : problem();
-    if (text !== undefined) object(new Refused(use, new Failure('REQUEST_INVALID', text)));
+    if (text !== undefined) onRefusal(new Refused(use, new Failure('REQUEST_INVALID', text)));
     const identity = this.#options.standing.objection(use.caller);
-    if (identity !== undefined) object(new Refused(use, identity));
-    if (this.#options.freshness?.isBeyondGrace() === true) object(new Refused(use, staleView()));
+    if (identity !== undefined) onRefusal(new Refused(use, identity));
+    if (this.#options.freshness?.isBeyondGrace() === true) onRefusal(new Refused(use, staleView()));
     const { failure } = this.#options.audit;
     if (failure !== undefined) throw auditFailure(failure, 'no');
   }
@@ -203,17 +203,17 @@ export class Steps {
   /**
    * Evaluates the policy for the caller, the operation and the key name, without looking up the key. @throws Refused
    */
-  decide(use: Use, object: Objecting = endWith): Decision {
-    const decision = this.#ask(use, use.circumstances, this.viewAgeMs);
+  decide(use: Use, onRefusal: Objecting = throwRefusal): Decision {
+    const decision = this.#evaluate(use, use.circumstances, this.viewAgeMs);
     if (decision.effect === 'deny') {
-      const ifFresh = this.#ifFresh(use, use.circumstances);
+      const ifFresh = this.#decisionIfFresh(use, use.circumstances);
       if (ifFresh !== undefined) {
-        object(new Refused(use, staleView(), ifFresh));
+        onRefusal(new Refused(use, staleView(), ifFresh));
         return decision;
       }
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
       const unsaid = deniedWords(decision.rule, decision.missing);
-      object(new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, unsaid));
+      onRefusal(new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, unsaid));
     }
     return decision;
   }
@@ -222,41 +222,41 @@ export class Steps {
    * Evaluates the policy, and only then looks up the key and checks that it can serve the request.
    *
    * @param wanted the key version, or 0 for the active one
-   * @returns undefined only if `object` does not throw and no usable version or algorithm is left to check
+   * @returns undefined only if `onRefusal` does not throw and no usable version or algorithm is left to check
    * @throws Refused
    */
   permit(use: Use, wanted: number): KeyPermitted;
-  permit(use: Use, wanted: number, object: Objecting): KeyPermitted | undefined;
-  permit(use: Use, wanted: number, object: Objecting = endWith): KeyPermitted | undefined {
+  permit(use: Use, wanted: number, onRefusal: Objecting): KeyPermitted | undefined;
+  permit(use: Use, wanted: number, onRefusal: Objecting = throwRefusal): KeyPermitted | undefined {
     const { catalog, freezes, minDecrypt } = this.#options;
     const { key, operation } = use;
-    const decision = this.decide(this.withOnlyAlgorithm(use, wanted), object);
+    const decision = this.decide(this.withOnlyAlgorithm(use, wanted), onRefusal);
     const isReserved = isReservedKeyName(key);
     const version = isReserved ? undefined : catalog.find(key, wanted, currentName(use.algorithm));
     if (version === undefined) {
       const exists = !isReserved && catalog.versions(key).length > 0;
       if (exists && wanted === 0 && !isOpening(use)) {
-        object(new Refused(use, noneInUse(key, catalog), decision));
+        onRefusal(new Refused(use, noneInUse(key, catalog), decision));
         return undefined;
       }
       const unsaid = exists ? 'the key has no such version' : 'there is no such key';
-      if (exists && isOpening(use)) object(new Refused(use, ciphertextRejected(), decision, {}, unsaid));
-      else object(new Refused(use, denied(), { ...decision, rule: '' }, { absent: true }, unsaid));
+      if (exists && isOpening(use)) onRefusal(new Refused(use, ciphertextRejected(), decision, {}, unsaid));
+      else onRefusal(new Refused(use, denied(), { ...decision, rule: '' }, { absent: true }, unsaid));
       return undefined;
     }
-    if (freezes.isFrozen('key', key)) object(new Refused(use, keyFrozen(), decision));
+    if (freezes.isFrozen('key', key)) onRefusal(new Refused(use, keyFrozen(), decision));
     const tooOld = minDecrypt.objection(version);
-    if (tooOld !== undefined) object(new Refused(use, tooOld, decision));
-    const jose = fittingAlgorithm(use, version, decision, object);
+    if (tooOld !== undefined) onRefusal(new Refused(use, tooOld, decision));
+    const jose = fittingAlgorithm(use, version, decision, onRefusal);
     if (jose === undefined) return undefined;
     const algorithm = isOpening(use) ? use.algorithm : jose;
     const permitted = { ...use, algorithm, decision, version, jose };
     // Raw bytes could encode anything, such as a JWT or a certificate that the typed-signing rules would deny.
-    if (operation === 'sign' && !this.#takesRaw(permitted))
-      object(new Refused(use, denied(), decision, {}, RAW_REFUSED));
+    if (operation === 'sign' && !this.#allowsRawSigning(permitted))
+      onRefusal(new Refused(use, denied(), decision, {}, RAW_REFUSED));
     // Signature verification uses no token, so region restrictions do not apply.
-    const outOfReach = operation === 'verify' ? undefined : this.#reach.objection(version, decision);
-    if (outOfReach !== undefined) object(new Refused(use, outOfReach, decision));
+    const outOfReach = operation === 'verify' ? undefined : this.#regions.objection(version, decision);
+    if (outOfReach !== undefined) onRefusal(new Refused(use, outOfReach, decision));
     return permitted;
   }
 
@@ -302,11 +302,11 @@ export class Steps {
    * True if the key may sign raw bytes. A key named in a typed-signing rule may not, unless its catalog entry allows
    * it.
    */
-  #takesRaw({ key, version }: Permitted): boolean {
+  #allowsRawSigning({ key, version }: Permitted): boolean {
     return this.#options.policy().takesRawSigning(key) || version?.rawSigning === true;
   }
 
-  #ask(
+  #evaluate(
     { caller, operation, key, algorithm }: Omit<Use, 'call'>,
     circumstances: Circumstances,
     viewAgeMs?: number,
@@ -327,9 +327,9 @@ export class Steps {
    * caller gets a stale-replica error instead of a denial in that case, because another broker may be able to serve the
    * request.
    */
-  #ifFresh(use: Use, circumstances: Circumstances): Decision | undefined {
+  #decisionIfFresh(use: Use, circumstances: Circumstances): Decision | undefined {
     if (this.#options.freshness === undefined) return undefined;
-    const decision = this.#ask(use, circumstances);
+    const decision = this.#evaluate(use, circumstances);
     return decision.effect === 'allow' ? decision : undefined;
   }
 
@@ -369,10 +369,10 @@ export class Steps {
   ): Consumed | Promise<Consumed> {
     return isPlain(permitted.decision)
       ? new NothingConsumed(permitted.decision.rule, undefined)
-      : this.#take(permitted, shown, consumption);
+      : this.#reserve(permitted, shown, consumption);
   }
 
-  async #take(
+  async #reserve(
     permitted: Permitted,
     shown: () => ContentForApprovers,
     consumption: Consumption,
@@ -449,11 +449,11 @@ export class Steps {
       return isOpen ? consumed.approval?.objection() : denied();
     }
     const circumstances = { ...permitted.circumstances, now, clockDoubtMs };
-    const decision = this.#ask(permitted, circumstances, this.viewAgeMs);
+    const decision = this.#evaluate(permitted, circumstances, this.viewAgeMs);
     if (permitted.stands?.() === false) return denied();
-    if (permitted.operation === 'sign' && !this.#takesRaw(permitted)) return denied();
+    if (permitted.operation === 'sign' && !this.#allowsRawSigning(permitted)) return denied();
     if (decision.effect === 'allow') return decision;
-    return this.#ifFresh(permitted, circumstances) === undefined ? denied() : staleView();
+    return this.#decisionIfFresh(permitted, circumstances) === undefined ? denied() : staleView();
   }
 
   /**
@@ -462,14 +462,14 @@ export class Steps {
    *
    * @param input describes the content for the audit entry. Content built per token is passed to `GuardedToken.reserve`
    * instead.
-   * @param findingIn describes a wrong result. Such a result is withheld and its token is quarantined.
+   * @param checkResult describes a wrong result. Such a result is withheld and its token is quarantined.
    * @throws Refused if the reservation fails; Failure, already audited, for later errors
    */
   perform<T>(
     permitted: Permitted,
     input: DigestedContent | undefined,
     run: Run<T>,
-    findingIn?: FindingIn<T>,
+    checkResult?: ResultCheck<T>,
     shown: () => ContentForApprovers = nothingToShow,
   ): Promise<Performed<T>> {
     const { request } = permitted.call;
@@ -477,7 +477,7 @@ export class Steps {
     const begin = (consumed: Consumed): Promise<Performed<T>> => {
       // On a retry, the entry first lists the earlier attempts that have not been audited yet.
       const attempts = request?.earlier?.attempts ?? [];
-      return this.#try({ permitted, consumed, attempts, input }, run, findingIn, shown);
+      return this.#runWithFailover({ permitted, consumed, attempts, input }, run, checkResult, shown);
     };
     const costs = this.consume(permitted, shown);
     return costs instanceof Promise ? costs.then(begin) : begin(costs);
@@ -494,7 +494,7 @@ export class Steps {
     opened: Work,
     sealing: () => KeyPermitted,
     run: (permitted: KeyPermitted) => Run<T>,
-    findingIn: FindingIn<T>,
+    checkResult: ResultCheck<T>,
   ): Promise<Performed<T>> {
     let next: KeyPermitted;
     try {
@@ -503,7 +503,7 @@ export class Steps {
       if (!(error instanceof Refused)) throw error;
       throw await this.failed(opened, withHistory(error.failure, opened.attempts));
     }
-    return this.#try({ ...opened, permitted: next }, run(next), findingIn, nothingToShow);
+    return this.#runWithFailover({ ...opened, permitted: next }, run(next), checkResult, nothingToShow);
   }
 
   /**
@@ -519,21 +519,21 @@ export class Steps {
     return {
       ...use,
       version,
-      jose: fittingAlgorithm({ ...use, algorithm: '' }, version, decision, endWith)!,
+      jose: fittingAlgorithm({ ...use, algorithm: '' }, version, decision, throwRefusal)!,
     };
   }
 
-  async #try<T>(
+  async #runWithFailover<T>(
     work: Work,
     run: Run<T>,
-    findingIn: FindingIn<T> | undefined,
+    checkResult: ResultCheck<T> | undefined,
     shown: () => ContentForApprovers,
   ): Promise<Performed<T>> {
     const { keys, log, pool } = this.#options;
     let { permitted, consumed, input: content } = work;
     const attempts: Attempt[] = [...work.attempts];
     const { trace } = permitted.call;
-    let except: TokenAdapter | undefined;
+    let previousToken: TokenAdapter | undefined;
     for (let tries = 1; ; tries++) {
       /** The slot on the token. It is released as soon as the token responds. */
       let binding: Binding | undefined;
@@ -546,13 +546,13 @@ export class Steps {
           permitted.caller.identity.spiffeId.id,
           permitted.version,
           permitted.call,
-          except,
-          this.#reach.within(permitted, consumed),
+          previousToken,
+          this.#regions.within(permitted, consumed),
         );
         if (choice instanceof Promise) trace?.enter('queue');
         binding = choice instanceof Promise ? await choice : choice;
         started = performance.now();
-        guarded = this.#guarded(binding.token, permitted, consumed);
+        guarded = this.#guardToken(binding.token, permitted, consumed);
         // The use may have become invalid in the queue. Check before the operation builds or counts anything.
         if (choice instanceof Promise) guarded.look();
         token = binding.token;
@@ -562,8 +562,8 @@ export class Steps {
         content = guarded.content ?? content;
         pool.release(binding);
         binding = undefined;
-        if (findingIn !== undefined) trace?.enter('verify');
-        const finding = await findingIn?.(value, token);
+        if (checkResult !== undefined) trace?.enter('verify');
+        const finding = await checkResult?.(value, token);
         if (finding === undefined) {
           attempts.push(attempt(token, 'ok', started));
           return { value, attempts, permitted, consumed, input: content };
@@ -574,16 +574,16 @@ export class Steps {
         if (tries > 1) throw new Failure('INTERNAL', 'internal error', { performed: 'yes' });
       } catch (error) {
         content = guarded?.content ?? content;
-        if (error instanceof AnotherDecision) {
+        if (error instanceof PolicyChanged) {
           // The policy changed. Reserve again under the new one, which the audit entry must also cite. Release the
           // token slot first: reserving may mean waiting for approvers, and the token's state can change meanwhile.
           pool.release(binding!, new Failure('BUSY', 'not started'));
           await consumed.settle(performedOf(attempts));
-          const anew = { ...permitted, decision: error.decision };
+          const redecided = { ...permitted, decision: error.decision };
           try {
-            const again = this.consume(anew, shown);
+            const again = this.consume(redecided, shown);
             consumed = again instanceof Promise ? await again : again;
-            permitted = anew;
+            permitted = redecided;
           } catch (refused) {
             // An attempt under the old policy may have used the key, so audit this as a failed use and not as a plain
             // refusal.
@@ -616,12 +616,12 @@ export class Steps {
           throw await this.failed(work, withHistory(failure, attempts));
         }
       }
-      except = token;
+      previousToken = token;
     }
   }
 
   /** Wraps the token for one attempt, so that each operation sent to it is reserved and rechecked first. */
-  #guarded(token: TokenAdapter, permitted: Permitted, consumed: Consumed): GuardedToken {
+  #guardToken(token: TokenAdapter, permitted: Permitted, consumed: Consumed): GuardedToken {
     return new GuardedToken(
       token,
       (hasUsedKey) => {
@@ -630,10 +630,10 @@ export class Steps {
         // After the key has been used, only the broker's own work remains: checking the result, or the second half of a
         // re-encryption. For that it is enough that the new policy allows the use, and nothing is reserved again.
         if (change !== undefined && !hasUsedKey && permitted.opened === undefined)
-          throw new AnotherDecision(change);
+          throw new PolicyChanged(change);
         if (!hasUsedKey && permitted.opened === undefined && this.#options.sinks?.isStoppingKeyUse === true)
           throw new Failure('AUDIT_UNAVAILABLE', 'a mandatory sink of the audit log is behind');
-        if (!hasUsedKey) this.#reach.recheck(permitted.version, token);
+        if (!hasUsedKey) this.#regions.recheck(permitted.version, token);
         if (this.#options.freezes.isFrozen('token', token.name)) {
           throw new AdapterError('TOKEN_UNREACHABLE', 'the token is frozen', {
             performed: hasUsedKey ? 'unknown' : 'no',
@@ -734,8 +734,8 @@ export class Steps {
     const { request } = permitted.call;
     const repeats = leafIndex === undefined ? undefined : (request?.earlier?.leafIndex ?? leafIndex);
     return new Release(
-      this.#handOut,
-      this.#grounds.of(permitted),
+      this.#authoriseRetry,
+      this.#snapshots.of(permitted),
       permitted.circumstances,
       request?.id,
       repeats,
@@ -747,11 +747,11 @@ export class Steps {
    * or without a proof. Every rule that matched the original must match the retry, because the rule that was charged is
    * not known here.
    */
-  #lesserIdentity(first: Omit<Use, 'call'>, again: Use): Failure | undefined {
+  #checkRetryIdentity(first: Omit<Use, 'call'>, again: Use): Failure | undefined {
     // This applies whatever the rules require: the gateway has seen the request and could replay it without its proof.
     if (first.caller.seal !== undefined && again.caller.seal === undefined)
       return denied({ missing: ['a result that was sealed is repeated only sealed'], lacksProof: true });
-    const [before, now] = [first, again].map((use) => this.#ask(use, use.circumstances)) as [
+    const [before, now] = [first, again].map((use) => this.#evaluate(use, use.circumstances)) as [
       Decision,
       Decision,
     ];
@@ -767,14 +767,14 @@ export class Steps {
    *
    * @throws Failure
    */
-  readonly #handOut: HandOut = async ({ before, request, repeats }, caller, call) => {
+  readonly #authoriseRetry: HandOut = async ({ before, request, repeats }, caller, call) => {
     const { decision, version } = before;
     const { audit, generation } = this.#options;
     const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);
     const circumstances = { ...before.circumstances, evidence, attested, svidIssuedAt, isProven };
     const permitted: Permitted = { ...before, caller, call, circumstances };
     const change =
-      this.#lesserIdentity(before, permitted) ??
+      this.#checkRetryIdentity(before, permitted) ??
       this.recheck(permitted, new NothingConsumed(decision.rule, undefined), 'released');
     if (change instanceof Failure) throw await this.refuse(new Refused(permitted, change, decision));
     if (repeats === undefined) return;
@@ -794,11 +794,11 @@ export class Steps {
   };
 }
 
-type FindingIn<T> = (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
+type ResultCheck<T> = (value: T, token: TokenAdapter) => string | undefined | Promise<string | undefined>;
 
 const MAX_MISSING_LENGTH = 200;
 
-const endWith: Objecting = (refused) => {
+const throwRefusal: Objecting = (refused) => {
   throw refused;
 };
 
@@ -818,10 +818,10 @@ function keyFrozen(): Failure {
 }
 
 /** Thrown when the policy changes before the key is used. Carries the new policy's decision. */
-class AnotherDecision extends Error {
+class PolicyChanged extends Error {
   readonly decision: Decision;
   constructor(decision: Decision) {
-    super('another policy came into force');
+    super('the policy changed');
     this.decision = decision;
   }
 }

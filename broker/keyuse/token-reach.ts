@@ -27,7 +27,7 @@ export class TokenReach {
    * request.
    */
   objection(version: KeyVersion, decision: Decision): Failure | undefined {
-    if (!this.#counts(version) || decision.effect === 'deny') return undefined;
+    if (!this.#isRestricted(version) || decision.effect === 'deny') return undefined;
     const holders = this.#holders(version);
     const reaches = (rules: Rules) => holders.some((token) => this.#mayUse(token, version, rules));
     return holders.length === 0 || (decision.alternatives ?? [decision]).some(reaches)
@@ -37,14 +37,14 @@ export class TokenReach {
 
   /** Returns the serials of the tokens that the pool may choose under the rule that was charged. @throws Failure */
   within({ version, only }: Permitted, { allowance, rule }: Consumed): ReadonlySet<string> | undefined {
-    return this.#counts(version) ? this.#serials(version, only, allowance ?? { rule }) : only;
+    return this.#isRestricted(version) ? this.#serials(version, only, allowance ?? { rule }) : only;
   }
 
   /**
    * Like `within`, for the broker's own signatures. No rule applies to those, so only residency counts. @throws Failure
    */
   withinResidency(version: KeyVersion, only: ReadonlySet<string>): ReadonlySet<string> | undefined {
-    return this.#counts(version) ? this.#serials(version, only, undefined) : only;
+    return this.#isRestricted(version) ? this.#serials(version, only, undefined) : only;
   }
 
   /**
@@ -56,7 +56,7 @@ export class TokenReach {
       throw new Failure('TOKEN_UNREACHABLE', 'the key has just been pinned to another region: try again');
   }
 
-  #counts(version: KeyVersion | undefined): boolean {
+  #isRestricted(version: KeyVersion | undefined): boolean {
     const { regions } = this.#keys;
     return (
       regions.own !== undefined || (version !== undefined && regions.residencyOf(version.name) !== undefined)
@@ -93,8 +93,8 @@ export class TokenReach {
     const { regions } = this.#keys;
     const text =
       version === undefined || holders.some((token) => regions.admits(version.name, token))
-        ? `no token of this broker's region, ${regions.own}, can do it, and the rule does not allow the region of one that can (other-regions)`
-        : `the key is pinned to region ${regions.residencyOf(version.name)}, and this broker has it on no token there`;
+        ? `no token in this broker's region, ${regions.own}, can serve the request, and the rule does not allow the region of one that can (other-regions)`
+        : `the key is pinned to region ${regions.residencyOf(version.name)}, and no token of this broker in that region has it`;
     return new Failure('TOKEN_UNREACHABLE', text);
   }
 }

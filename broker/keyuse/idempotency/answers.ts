@@ -15,7 +15,7 @@ import {
 } from './request-use.ts';
 
 /** How long a response stays cached, unless the caller's deadline is later. */
-const KEPT_MS = 15 * 60_000;
+const CACHE_TTL_MS = 15 * 60_000;
 const SWEEP_MS = 60_000;
 /**
  * How often a call restarts because another broker advanced the same request. One try there writes at most four times.
@@ -44,7 +44,7 @@ const SLOT_BYTES = 640;
 const CREDENTIAL_BYTES = 4096;
 
 /** Identifies a request. `id` is empty if the caller sent no `request_id`. */
-interface AskedOnce {
+interface IdempotentRequest {
   readonly id: Uint8Array;
   /** For example `KeyUse.Sign`. */
   readonly method: string;
@@ -88,7 +88,7 @@ class Slot {
   readonly amongAll: Place<Slot>;
   /** A `performance.now()` time. */
   readonly expiresAt: number;
-  state: RequestUse | KeptAnswer;
+  state: RequestUse | CachedResponse;
   /** Callbacks of the calls that wait for the running try. Undefined if no try is running. */
   waiting: (() => void)[] | undefined;
   bytes = 0;
@@ -109,7 +109,7 @@ class Slot {
  * A cached response with flat fields. It copies its bytes, because a view would keep a whole frame or Buffer pool slab
  * alive.
  */
-class KeptAnswer {
+class CachedResponse {
   readonly released: Released;
   /** The total length of its string and byte fields. */
   readonly length: number = 0;
@@ -175,7 +175,7 @@ export class Answers {
   async once<T extends object>(
     caller: Caller,
     call: Call,
-    asked: AskedOnce,
+    asked: IdempotentRequest,
     run: () => Promise<T>,
   ): Promise<T> {
     if (asked.id.length === 0) return run();
@@ -191,7 +191,7 @@ export class Answers {
       if (!sameBytes(Buffer.from(slot.digest), Buffer.from(digest)))
         throw await this.#options.refuse(caller, call, asked.method, anotherRequest());
       if (slot.waiting === undefined) break;
-      await overOrOut(slot.waiting, call);
+      await waitForRunningTry(slot.waiting, call);
     }
     slot ??= this.#open(
       new RequestUse({ subject, id, digest }, this.#options.now(), this.#options.requests),
@@ -199,7 +199,7 @@ export class Answers {
       caller,
     );
     const { state } = slot;
-    if (state instanceof KeptAnswer) {
+    if (state instanceof CachedResponse) {
       await state.released.handOut(caller, call);
       return state.answer as T;
     }
@@ -208,17 +208,17 @@ export class Answers {
     call.request = state;
     try {
       const answer = await (this.#options.requests.isShared === true
-        ? this.#amongOthers(slot, call, run)
+        ? this.#runInCluster(slot, call, run)
         : run());
       const { released } = call.request;
       if (released === undefined) this.#drop(slot);
-      else this.#keep(slot, new KeptAnswer(answer, released));
+      else this.#keep(slot, new CachedResponse(answer, released));
       return answer;
     } catch (error) {
       const { earlier } = call.request;
       // The request had no effect, so a retry starts afresh.
       if (earlier === undefined) this.#drop(slot);
-      throw earlier === undefined ? error : notForNothing(error);
+      throw earlier === undefined ? error : asMaybePerformed(error);
     } finally {
       slot.waiting = undefined;
       for (const over of waiting) over();
@@ -229,17 +229,17 @@ export class Answers {
    * Runs a request in a cluster. A failed run has caught up with other brokers' writes, and restarts if they advanced
    * this request.
    */
-  async #amongOthers<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
+  async #runInCluster<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
     for (let overtaken = 0; ; overtaken++) {
       const use = call.request!;
       try {
         return await run();
       } catch (error) {
-        if (!(await use.isOvertaken())) throw overtaken === 0 ? error : notForNothing(error);
+        if (!(await use.isOvertaken())) throw overtaken === 0 ? error : asMaybePerformed(error);
         call.request = new RequestUse(use, this.#options.now(), this.#options.requests);
         slot.state = call.request;
         const isOver = call.aborted || performance.now() >= call.deadline;
-        if (isOver || overtaken === MAX_OVERTAKEN) throw notForNothing(error);
+        if (isOver || overtaken === MAX_OVERTAKEN) throw asMaybePerformed(error);
       }
     }
   }
@@ -258,21 +258,26 @@ export class Answers {
 
   #open(use: RequestUse, call: Call, { identity }: Caller): Slot {
     const workload = this.#workloads.getOrInsertComputed(use.subject, (subject) => new Workload(subject));
-    const slot = new Slot(use, workload, this.#all, Math.max(performance.now() + KEPT_MS, call.deadline));
+    const slot = new Slot(
+      use,
+      workload,
+      this.#all,
+      Math.max(performance.now() + CACHE_TTL_MS, call.deadline),
+    );
     this.#count(slot, SLOT_BYTES);
     if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
       this.#counted.add(identity);
       this.#count(slot, CREDENTIAL_BYTES);
     }
-    this.#makeRoom(workload);
+    this.#evict(workload);
     this.#sweep ??= setInterval(() => this.#forgetExpired(), SWEEP_MS).unref();
     return slot;
   }
 
-  #keep(slot: Slot, kept: KeptAnswer): void {
+  #keep(slot: Slot, kept: CachedResponse): void {
     slot.state = kept;
     this.#count(slot, kept.released.bytes + kept.length);
-    this.#makeRoom(slot.workload);
+    this.#evict(slot.workload);
   }
 
   #count(slot: Slot, bytes: number): void {
@@ -282,7 +287,7 @@ export class Answers {
   }
 
   /** Evicts the oldest slots, except running ones. Admission control bounds the number of those. */
-  #makeRoom(workload: Workload): void {
+  #evict(workload: Workload): void {
     const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
     this.#dropOldest(
       workload.line,
@@ -324,7 +329,7 @@ function asBuffer(bytes: Uint8Array): Buffer {
 }
 
 /** Waits for another call's try to finish. @throws Failure if this call is cancelled or reaches its deadline first */
-async function overOrOut(waiting: (() => void)[], call: Call): Promise<void> {
+async function waitForRunningTry(waiting: (() => void)[], call: Call): Promise<void> {
   const { promise, resolve } = Promise.withResolvers<void>();
   const timer = setTimeout(resolve, Math.max(0, call.deadline - performance.now()));
   call.addEventListener('abort', resolve);
@@ -341,13 +346,13 @@ async function overOrOut(waiting: (() => void)[], call: Call): Promise<void> {
   if (performance.now() >= call.deadline)
     throw new Failure(
       'DEADLINE_EXCEEDED',
-      'the deadline passed while the same request was under way',
+      'the deadline passed while the same request was still running',
       options,
     );
 }
 
 /** Changes `performed: no` to `unknown`, because an earlier try may have used the key. */
-function notForNothing(error: unknown): unknown {
+function asMaybePerformed(error: unknown): unknown {
   if (!(error instanceof Failure) || error.performed !== 'no') return error;
   return new Failure(error.reason, error.message, {
     performed: 'unknown',

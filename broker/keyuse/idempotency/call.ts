@@ -5,11 +5,11 @@ import type { RequestTrace } from '../../common/telemetry/traces/request-trace.t
 import type { RequestUse } from './request-use.ts';
 
 /** The bounds of the margin that `Call.answerBy` leaves for a response to reach the caller. */
-const LEAST_ROOM_MS = 250;
-const MOST_ROOM_MS = 2000;
+const MIN_MARGIN_MS = 250;
+const MAX_MARGIN_MS = 2000;
 /** See `Call.slackMs`. */
 const SLACK_SHARE = 1 / 8;
-const MOST_SLACK_MS = 8;
+const MAX_SLACK_MS = 8;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /**
@@ -47,7 +47,7 @@ export class Call implements CancelSignal, OperationContext {
    */
   get answerBy(): number {
     const time = Math.max(0, this.deadline - this.started);
-    const room = Math.min(MOST_ROOM_MS, Math.max(LEAST_ROOM_MS, time / 10));
+    const room = Math.min(MAX_MARGIN_MS, Math.max(MIN_MARGIN_MS, time / 10));
     return this.deadline - Math.min(room, time / 2);
   }
 
@@ -56,7 +56,7 @@ export class Call implements CancelSignal, OperationContext {
    */
   get slackMs(): number {
     const now = performance.now();
-    const slack = Math.min((now - this.started) * SLACK_SHARE, MOST_SLACK_MS, this.answerBy - now);
+    const slack = Math.min((now - this.started) * SLACK_SHARE, MAX_SLACK_MS, this.answerBy - now);
     return this.#isHurried ? 0 : Math.max(0, Math.floor(slack));
   }
 

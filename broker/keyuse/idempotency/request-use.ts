@@ -30,7 +30,7 @@ export interface CostRecord {
 }
 
 /** The state left by earlier tries of a request. */
-interface Earlier {
+interface EarlierTries {
   /** Undefined if nothing was reserved or the record is no longer available. */
   readonly record?: CostRecord | undefined;
   /** The SHA-256 of built content that may have been signed. The request may not use any other content. */
@@ -74,7 +74,7 @@ export interface Released {
   handOut(caller: Caller, call: Call): Promise<void>;
 }
 
-interface RequestName {
+interface RequestKey {
   /** The caller's SPIFFE ID. Request ids are scoped to it. */
   readonly subject: string;
   /** In base64url, as in audit entries. */
@@ -92,7 +92,7 @@ interface RequestName {
  * atomically with its reservations, before the token call. A crash therefore leaves either no reservation, or a record
  * of it and of the content. The same holds if the store's acknowledgement is lost: the next try reads the row.
  */
-export class RequestUse implements RequestName {
+export class RequestUse implements RequestKey {
   readonly subject: string;
   readonly id: string;
   readonly digest: string;
@@ -100,7 +100,7 @@ export class RequestUse implements RequestName {
   at: number;
   /** The random values in the built content, in the order requested. Every try uses the same ones. */
   readonly randoms: Uint8Array[] = [];
-  earlier: Earlier | undefined;
+  earlier: EarlierTries | undefined;
   result: StoredResult | undefined;
   /** The key version of the last try, if known. */
   version: number | undefined;
@@ -117,7 +117,7 @@ export class RequestUse implements RequestName {
   #content: Uint8Array | undefined;
   #attempts: readonly Attempt[] = [];
 
-  constructor({ subject, id, digest }: RequestName, at: number, memory: Omit<RequestMemory, 'secret'>) {
+  constructor({ subject, id, digest }: RequestKey, at: number, memory: Omit<RequestMemory, 'secret'>) {
     this.subject = subject;
     this.id = id;
     this.digest = digest;
@@ -160,10 +160,10 @@ export class RequestUse implements RequestName {
     try {
       const found = await this.#memory.store.find(subject, id);
       row = found && storedRequest(found);
-      this.#goBy(found && digestOfBody(found));
+      this.#expectRow(found && digestOfBody(found));
       logged = this.#memory.logged.find(subject, this.id);
     } catch (cause) {
-      throw new Failure('BUSY', 'what was done for this request before cannot be looked up now', { cause });
+      throw new Failure('BUSY', 'earlier attempts of this request cannot be looked up now', { cause });
     }
     if (
       (row !== undefined && !sameBytes(row.digest, digest)) ||
@@ -274,12 +274,12 @@ export class RequestUse implements RequestName {
     };
   }
 
-  #goBy(found: string | undefined): void {
+  #expectRow(found: string | undefined): void {
     if (this.#memory.isShared === true) this.#try = { writer: randomUUID(), found };
   }
 
   #condition(): readonly Write[] {
-    if (this.#try === undefined) this.#goBy(undefined);
+    if (this.#try === undefined) this.#expectRow(undefined);
     const by = this.#try;
     return by === undefined ? [] : [{ kind: 'own-request', subject: this.subject, id: this.#stored.id, by }];
   }
@@ -318,12 +318,12 @@ export function costsOf({ rule, limits, guards, quorum }: Allowance): string {
 export function anotherRequest(): Failure {
   return new Failure(
     'REQUEST_INVALID',
-    'request_id names another request: choose a new one for each request',
+    'request_id was already used for a different request: choose a new one for each request',
   );
 }
 
 export function onlyIdentical(): Failure {
-  return new Failure('POLICY_DENIED', 'only the identical bytes may be tried again');
+  return new Failure('POLICY_DENIED', 'a retry must use the identical bytes');
 }
 
 /**

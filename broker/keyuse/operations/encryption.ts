@@ -41,19 +41,19 @@ interface DataKeyRequest {
   readonly associatedData: Uint8Array;
 }
 
-interface OpenRequest {
+interface DecryptRequest {
   readonly key: string;
   /** The output of Encrypt or GenerateDataKey, which names its algorithm and key version. */
   readonly ciphertext: Uint8Array;
   readonly associatedData: Uint8Array;
 }
 
-interface Readable {
+interface PermittedCiphertext {
   readonly permitted: KeyPermitted;
   readonly parsed: NonNullable<ReturnType<typeof parseCiphertext>>;
 }
 
-interface Sealed {
+interface Encrypted {
   readonly plaintext: Uint8Array;
   readonly ciphertext: Uint8Array;
   /** Set if the result is wrong. The result is then withheld and the token is quarantined. */
@@ -98,7 +98,7 @@ export class Encryption {
       });
       const admitted = this.#steps.admit(use, request.version);
       const permitted = admitted instanceof Promise ? await admitted : admitted;
-      const { ciphertext, version, leafIndex } = await this.#seal(
+      const { ciphertext, version, leafIndex } = await this.#encrypt(
         permitted,
         { kind: 'plaintext', bytes: plaintext.length },
         () => plaintext,
@@ -128,7 +128,7 @@ export class Encryption {
       );
       const admitted = this.#steps.admit(use, request.version);
       const permitted = admitted instanceof Promise ? await admitted : admitted;
-      const { plaintext, ciphertext, version, leafIndex } = await this.#seal(
+      const { plaintext, ciphertext, version, leafIndex } = await this.#encrypt(
         permitted,
         { kind: 'data-key', bytes: length },
         (token, context) => token.random(length, context),
@@ -141,10 +141,10 @@ export class Encryption {
   decrypt(
     caller: Caller,
     call: Call,
-    request: OpenRequest,
+    request: DecryptRequest,
   ): Promise<Done & { readonly plaintext: Uint8Array }> {
     return this.#steps.recorded(async () => {
-      const opened = await this.#open(this.#readable(caller, call, request, 'decrypt'), request);
+      const opened = await this.#decrypt(this.#permitCiphertext(caller, call, request, 'decrypt'), request);
       const { value: plaintext, permitted } = opened;
       const leafIndex = await this.#steps.conclude(opened, { kind: 'plaintext', bytes: plaintext.length });
       return { plaintext, version: permitted.version!.version, leafIndex };
@@ -158,27 +158,27 @@ export class Encryption {
   reEncrypt(
     caller: Caller,
     call: Call,
-    request: OpenRequest,
+    request: DecryptRequest,
   ): Promise<Done & { readonly ciphertext: Uint8Array }> {
     return this.#steps.recorded(async () => {
-      const readable = this.#readable(caller, call, request, 're-encrypt');
+      const readable = this.#permitCiphertext(caller, call, request, 're-encrypt');
       const { associatedData } = request;
       const sealing = (bytes: number) => () => {
         const permitted = this.#steps.toSeal(readable.permitted);
-        assertSealable(permitted, bytes, associatedData);
+        assertEncryptable(permitted, bytes, associatedData);
         return permitted;
       };
       // Check first that the encrypting half is possible, so that nothing is decrypted in vain.
       sealing(0)();
-      const opened = await this.#open(readable, request);
+      const opened = await this.#decrypt(readable, request);
       const { value: plaintext, input } = opened;
       try {
-        const { ciphertext, version, leafIndex } = await this.#release(
+        const { ciphertext, version, leafIndex } = await this.#conclude(
           await this.#steps.sealAnew(
             opened,
             sealing(plaintext.length),
             (permitted) =>
-              this.#sealer(
+              this.#encryptor(
                 permitted,
                 associatedData,
                 () => plaintext,
@@ -195,7 +195,12 @@ export class Encryption {
   }
 
   /** Parses a ciphertext and checks that the caller may decrypt it. @throws Refused */
-  #readable(caller: Caller, call: Call, request: OpenRequest, operation: 'decrypt' | 're-encrypt'): Readable {
+  #permitCiphertext(
+    caller: Caller,
+    call: Call,
+    request: DecryptRequest,
+    operation: 'decrypt' | 're-encrypt',
+  ): PermittedCiphertext {
     const parsed = parseCiphertext(request.ciphertext);
     const use = this.#steps.use(caller, call, {
       operation,
@@ -207,7 +212,7 @@ export class Encryption {
       request.ciphertext.length === 0
         ? 'ciphertext is empty'
         : request.ciphertext.length > MAX_PLAINTEXT_BYTES + 512
-          ? 'ciphertext is longer than Encrypt makes'
+          ? 'ciphertext is longer than any that Encrypt produces'
           : associatedDataProblem(request.associatedData),
     );
     const permitted = this.#steps.permit(use, parsed?.key === request.key ? parsed.version : 0);
@@ -223,18 +228,18 @@ export class Encryption {
     return { permitted, parsed };
   }
 
-  async #seal(
+  async #encrypt(
     permitted: KeyPermitted,
     input: DigestedContent,
     source: (token: GuardedToken, context: OperationContext) => Uint8Array | Promise<Uint8Array>,
     associatedData: Uint8Array,
   ): Promise<Done & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
-    assertSealable(permitted, input.bytes, associatedData);
-    return this.#release(
+    assertEncryptable(permitted, input.bytes, associatedData);
+    return this.#conclude(
       await this.#steps.perform(
         permitted,
         input,
-        this.#sealer(permitted, associatedData, source, (plaintext) =>
+        this.#encryptor(permitted, associatedData, source, (plaintext) =>
           digestNow('sha256', plaintext, 'buffer'),
         ),
         findingOf,
@@ -243,24 +248,24 @@ export class Encryption {
   }
 
   /** @param contentSha256 returns the digest of the content to reserve */
-  #sealer(
+  #encryptor(
     { version, jose }: KeyPermitted,
     associatedData: Uint8Array,
     source: (token: GuardedToken, context: OperationContext) => Uint8Array | Promise<Uint8Array>,
     contentSha256: (plaintext: Uint8Array) => Uint8Array,
-  ): Run<Sealed> {
+  ): Run<Encrypted> {
     const header = ciphertextHeader(jose, version.name, version.version);
     return async (token, { object }, context) => {
       const plaintext = await source(token, context);
       token.reserve(() => contentSha256(plaintext));
       return jose === 'RSA-OAEP-256'
-        ? this.#sealForPublicKey(version, plaintext, header, token, object, context)
-        : this.#sealAndOpen(version, plaintext, associatedData, header, token, object, context);
+        ? this.#encryptWithOaep(version, plaintext, header, token, object, context)
+        : this.#encryptWithGcm(version, plaintext, associatedData, header, token, object, context);
     };
   }
 
-  async #release(
-    performed: Performed<Sealed>,
+  async #conclude(
+    performed: Performed<Encrypted>,
   ): Promise<Done & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
     const { ciphertext, plaintext } = performed.value;
     const leafIndex = await this.#steps.conclude(performed, {
@@ -271,7 +276,7 @@ export class Encryption {
     return { plaintext, ciphertext, version: performed.permitted.version!.version, leafIndex };
   }
 
-  async #sealAndOpen(
+  async #encryptWithGcm(
     version: KeyVersion,
     plaintext: Uint8Array,
     associatedData: Uint8Array,
@@ -279,7 +284,7 @@ export class Encryption {
     token: GuardedToken,
     object: number,
     context: OperationContext,
-  ): Promise<Sealed> {
+  ): Promise<Encrypted> {
     // Counted before the token call and never released, because even a failed attempt may have used the key.
     await this.#encryptions.take(version.name, version.version);
     const bound = associatedDataFor(header, associatedData);
@@ -288,35 +293,38 @@ export class Encryption {
     if (!this.#ivs.admit(version.id, iv)) {
       return { plaintext, ciphertext, finding: `an IV of ${version.id} is zero or was used before` };
     }
-    const opened = await openAgain(token, {
+    const opened = await decryptAsCheck(token, {
       operation: { object, algorithm: 'A256GCM', iv, sealed, associatedData: bound, notSession: session },
       context,
     });
-    return { plaintext, ciphertext, finding: unlike(opened, plaintext, version) };
+    return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
   }
 
   /**
    * Encrypts with RSA-OAEP-256 in the broker, using the public key. The token then decrypts the ciphertext as a check.
    */
-  async #sealForPublicKey(
+  async #encryptWithOaep(
     version: KeyVersion,
     plaintext: Uint8Array,
     header: Buffer,
     token: GuardedToken,
     object: number,
     context: OperationContext,
-  ): Promise<Sealed> {
+  ): Promise<Encrypted> {
     const { publicKey } = version.objects.find((candidate) => candidate.tokenSerial === token.serial)!;
     const sealed = encryptForPublicKey(publicKey, plaintext);
-    const opened = await openAgain(token, {
+    const opened = await decryptAsCheck(token, {
       operation: { object, algorithm: 'RSA-OAEP-256', iv: EMPTY, sealed, associatedData: EMPTY },
       context,
     });
     const ciphertext = joinCiphertext(header, EMPTY, sealed);
-    return { plaintext, ciphertext, finding: unlike(opened, plaintext, version) };
+    return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
   }
 
-  #open({ permitted, parsed }: Readable, request: OpenRequest): Promise<Performed<Uint8Array>> {
+  #decrypt(
+    { permitted, parsed }: PermittedCiphertext,
+    request: DecryptRequest,
+  ): Promise<Performed<Uint8Array>> {
     const { algorithm, iv, sealed, header } = parsed;
     const ciphertextDigest = digestNow('sha256', request.ciphertext, 'buffer');
     const input: DigestedContent = {
@@ -333,10 +341,10 @@ export class Encryption {
   }
 }
 
-const findingOf = ({ finding }: Sealed): string | undefined => finding;
+const findingOf = ({ finding }: Encrypted): string | undefined => finding;
 
 /** @throws Refused if the key uses RSA-OAEP-256 and the input is too long or has associated data */
-function assertSealable(permitted: KeyPermitted, bytes: number, associatedData: Uint8Array): void {
+function assertEncryptable(permitted: KeyPermitted, bytes: number, associatedData: Uint8Array): void {
   const { version, jose, decision } = permitted;
   if (jose !== 'RSA-OAEP-256') return;
   const room = version.spec.type === 'rsa' ? version.spec.modulusBits / 8 - 66 : 0;
@@ -354,7 +362,7 @@ function assertSealable(permitted: KeyPermitted, bytes: number, associatedData: 
  * token or the path to it and never of the caller. Other errors become `performed: unknown`, because the key has
  * already been used.
  */
-async function openAgain(
+async function decryptAsCheck(
   token: GuardedToken,
   { operation, context }: { operation: DecryptOperation; context: OperationContext },
 ): Promise<Uint8Array | undefined> {
@@ -371,12 +379,12 @@ async function openAgain(
   }
 }
 
-function unlike(
+function roundTripFinding(
   opened: Uint8Array | undefined,
   plaintext: Uint8Array,
   version: KeyVersion,
 ): string | undefined {
   return opened !== undefined && sameBytes(opened, plaintext)
     ? undefined
-    : `a ciphertext of ${version.id} does not open to what was encrypted`;
+    : `a ciphertext of ${version.id} does not decrypt to its plaintext`;
 }

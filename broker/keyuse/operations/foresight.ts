@@ -16,7 +16,7 @@ import { signingProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 import { type Objecting, Refused, type Use } from '../use.ts';
 
-interface Foreseen {
+interface DryRunResult {
   /** The deciding rule, or empty if there is none. */
   readonly rule: string;
   readonly policyHash: string;
@@ -36,12 +36,12 @@ export class Foresight {
     this.#consumption = consumption;
   }
 
-  async foresee(question: KeyUseQuestion & { readonly circumstances: Circumstances }): Promise<Foreseen> {
+  async foresee(question: KeyUseQuestion & { readonly circumstances: Circumstances }): Promise<DryRunResult> {
     const { operation, key, algorithm, circumstances } = question;
     const { version } = circumstances;
     const refusals: Refused[] = [];
-    const object: Objecting = (refused) => void refusals.push(refused);
-    const caller = imaginedCaller(question.spiffeId, circumstances);
+    const onRefusal: Objecting = (refused) => void refusals.push(refused);
+    const caller = hypotheticalCaller(question.spiffeId, circumstances);
     const call = new Call(Number.POSITIVE_INFINITY);
     const use: Use = { caller, call, operation, key, algorithm, circumstances };
     const { considered, policyHash } = this.#policy().explain({
@@ -56,16 +56,16 @@ export class Foresight {
       const isBare = (operation === 'sign' || operation === 'verify') && algorithm !== '';
       const problem = (): string | undefined =>
         isBare ? signingProblem(circumstances.content, algorithm) : undefined;
-      this.#steps.wellFormed(use, problem, object);
+      this.#steps.wellFormed(use, problem, onRefusal);
       const permitted =
         operation === 'random'
-          ? { ...use, decision: this.#steps.decide(use, object), version: undefined }
-          : this.#steps.permit(use, version, object);
+          ? { ...use, decision: this.#steps.decide(use, onRefusal), version: undefined }
+          : this.#steps.permit(use, version, onRefusal);
       rule = refusals.at(-1)?.decision?.rule ?? permitted?.decision.rule ?? '';
       if (permitted?.decision.effect === 'allow') {
         const consumed = await this.#steps.consume(
           permitted,
-          () => imaginedContent(use),
+          () => hypotheticalContent(use),
           this.#consumption.looking(),
         );
         rule = consumed.rule;
@@ -73,8 +73,8 @@ export class Foresight {
         await consumed.reserve(() => randomBytes(32), '');
       }
     } catch (error) {
-      if (error instanceof Refused) object(error);
-      else if (error instanceof Failure) object(new Refused(use, error));
+      if (error instanceof Refused) onRefusal(error);
+      else if (error instanceof Failure) onRefusal(new Refused(use, error));
       else throw error;
     }
     return { rule, considered, policyHash, refusals: refusals.map(forOperators) };
@@ -84,7 +84,7 @@ export class Foresight {
 /**
  * Returns a caller whose credential has no fingerprint or expiry, so that only freezes on the described identity apply.
  */
-function imaginedCaller(spiffeId: string, { attested }: Circumstances): Caller {
+function hypotheticalCaller(spiffeId: string, { attested }: Circumstances): Caller {
   return {
     identity: {
       spiffeId: spiffeIdOrUndefined(spiffeId) ?? { id: spiffeId, trustDomain: '', segments: [] },
@@ -101,13 +101,13 @@ function imaginedCaller(spiffeId: string, { attested }: Circumstances): Caller {
 }
 
 /** The real content is unknown, so only an approval that covers any content can match. */
-function imaginedContent({ operation, circumstances: { content } }: Use): ContentForApprovers {
+function hypotheticalContent({ operation, circumstances: { content } }: Use): ContentForApprovers {
   return content === 'message' || operation.startsWith('sign-')
     ? { content: { kind: 'any' } }
     : contentForApprovers({ kind: 'digest', bytes: new Uint8Array() });
 }
 
 /** Prefers the operator-only explanation to the message that a caller would get. */
-function forOperators({ failure, unsaid }: Refused): Foreseen['refusals'][number] {
+function forOperators({ failure, unsaid }: Refused): DryRunResult['refusals'][number] {
   return { reason: failure.reason, text: unsaid === '' ? failure.message : unsaid };
 }

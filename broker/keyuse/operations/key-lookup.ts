@@ -69,7 +69,7 @@ export class KeyLookup {
       const { accepts = [], withNext = false } = request;
       this.#steps.wellFormed(use, () =>
         withNext && request.version !== 0
-          ? 'the next version comes with the active one: name no version'
+          ? 'the next version is returned only with the active one: do not name a version'
           : acceptsProblem(accepts),
       );
       const usable = this.#policy().usableOperations(
@@ -85,7 +85,7 @@ export class KeyLookup {
       }
       const [first, ...rest] = publishedKeysOf(version);
       if (first === undefined)
-        throw new Refused(use, new Failure('REQUEST_INVALID', 'the key has no public half'));
+        throw new Refused(use, new Failure('REQUEST_INVALID', 'the key is symmetric and has no public key'));
       const newest = this.#catalog.versions(version.name).at(-1);
       const next =
         request.version === 0 && newest?.state === 'pre-activation'

@@ -21,10 +21,10 @@ import { acceptsProblem } from '../request-form.ts';
 import type { Steps } from '../steps.ts';
 
 /** The limit per response, which is about 1.5 MB if all keys are large. */
-const MOST_VERSIONS = 2_000;
-const MOST_NAMES = 100;
+const MAX_VERSIONS = 2_000;
+const MAX_NAMES = 100;
 /** How many workloads' key lists are cached: roughly the number that can be connected. */
-const WORKLOADS = 4_096;
+const MAX_CACHED_WORKLOADS = 4_096;
 /** The length of a SHA-256 in base64url. */
 const CURSOR_LENGTH = 43;
 
@@ -45,7 +45,7 @@ export interface WatchedKey {
   readonly versions: readonly [WatchedVersion, ...WatchedVersion[]];
 }
 
-interface KeyNews {
+interface KeyUpdates {
   readonly keys: readonly WatchedKey[];
   /** A digest of the keys' state. The same state gives the same cursor on any broker and after a restart. */
   readonly cursor: string;
@@ -75,7 +75,7 @@ export class KeyWatch {
   readonly #options: KeyWatchOptions;
   readonly #waiting = new Set<Waiting>();
   /** Caches usable key names by SPIFFE ID and subject. Reset when the policy or the set of keys changes. */
-  #usable = new RecentMemo<readonly string[]>(WORKLOADS);
+  #usable = new RecentMemo<readonly string[]>(MAX_CACHED_WORKLOADS);
   #policy: PolicySet | undefined;
   #names: ReadonlySet<string> = new Set();
   #turns: Promise<void> = Promise.resolve();
@@ -93,7 +93,7 @@ export class KeyWatch {
     const isAny = key === undefined || !this.#names.has(key);
     if (isAny) {
       this.#names = new Set(this.#options.catalog.names());
-      this.#usable = new RecentMemo(WORKLOADS);
+      this.#usable = new RecentMemo(MAX_CACHED_WORKLOADS);
     }
     for (const { names, wake } of [...this.#waiting]) if (isAny || names.includes(key)) wake();
   }
@@ -112,7 +112,7 @@ export class KeyWatch {
       readonly keys: readonly string[];
       readonly accepts?: readonly string[];
     },
-  ): Promise<KeyNews> {
+  ): Promise<KeyUpdates> {
     const { accepts = [] } = asked;
     const { steps } = this.#options;
     return steps.recorded(async () => {
@@ -125,23 +125,28 @@ export class KeyWatch {
           bytes: 0,
         });
         // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
-        steps.wellFormed(use, () => objection(asked) ?? acceptsProblem(accepts));
+        steps.wellFormed(use, () => watchProblem(asked) ?? acceptsProblem(accepts));
         const names = this.#namesFor(caller, asked.keys);
-        const news = this.#look(names);
+        const news = this.#snapshot(names);
         const isNew = news.cursor !== asked.cursor;
         if (isNew || call.aborted || performance.now() >= call.answerBy) {
-          if (!call.aborted) this.#told(caller, news, accepts, asked.cursor !== '');
+          if (!call.aborted) this.#recordConsumer(caller, news, accepts, asked.cursor !== '');
           return isNew ? news : { ...news, keys: [], leftOff: 0 };
         }
         // The cursor proves that the caller knows the current state, even if this call never returns.
-        if (isFirst) this.#told(caller, news, accepts, true);
-        await this.#change(call, names);
-        await this.#ownTurn();
+        if (isFirst) this.#recordConsumer(caller, news, accepts, true);
+        await this.#waitForChange(call, names);
+        await this.#yieldTurn();
       }
     });
   }
 
-  #told(caller: Caller, { keys }: KeyNews, accepts: readonly string[], hasCursor: boolean): void {
+  #recordConsumer(
+    caller: Caller,
+    { keys }: KeyUpdates,
+    accepts: readonly string[],
+    hasCursor: boolean,
+  ): void {
     const { consumers } = this.#options;
     for (const { name, versions } of keys) {
       const { version, publicKeys } = versions.at(-1)!;
@@ -152,7 +157,7 @@ export class KeyWatch {
   }
 
   /** Resolves when one of these keys may have changed, or when the call is cancelled or times out. */
-  #change(call: Call, names: readonly string[]): Promise<void> {
+  #waitForChange(call: Call, names: readonly string[]): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
         this.#waiting.delete(waiting);
@@ -171,7 +176,7 @@ export class KeyWatch {
    * Thousands of watchers can wake at once. Runs one per turn of the event loop, so that other requests are not
    * starved.
    */
-  #ownTurn(): Promise<void> {
+  #yieldTurn(): Promise<void> {
     this.#turns = this.#turns.then(() => nextTurn());
     return this.#turns;
   }
@@ -183,7 +188,7 @@ export class KeyWatch {
   #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
     const { catalog, policy } = this.#options;
     const set = policy();
-    if (set !== this.#policy) this.#usable = new RecentMemo(WORKLOADS);
+    if (set !== this.#policy) this.#usable = new RecentMemo(MAX_CACHED_WORKLOADS);
     this.#policy = set;
     const [spiffeId, subject] = [identity.spiffeId.id, actsFor(identity)];
     const who = `${spiffeId} ${subject ?? ''}`;
@@ -201,7 +206,7 @@ export class KeyWatch {
     return asked.length === 0 ? names : names.filter((name) => asked.includes(name));
   }
 
-  #look(names: readonly string[]): KeyNews {
+  #snapshot(names: readonly string[]): KeyUpdates {
     const { catalog, rotations } = this.#options;
     let planned: ReadonlyMap<string, string> | undefined;
     const usedFrom = ({ id, state }: KeyVersion): string => {
@@ -214,7 +219,7 @@ export class KeyWatch {
       return planned.get(id) ?? '';
     };
     const keys: WatchedKey[] = [];
-    let versionsLeft = MOST_VERSIONS;
+    let versionsLeft = MAX_VERSIONS;
     let leftOff = 0;
     for (const name of names) {
       const [first, ...others] = catalog.versions(name);
@@ -233,16 +238,18 @@ export class KeyWatch {
   }
 }
 
-function objection({
+function watchProblem({
   cursor,
   keys,
 }: {
   readonly cursor: string;
   readonly keys: readonly string[];
 }): string | undefined {
-  if (keys.length > MOST_NAMES) return `at most ${MOST_NAMES} keys can be named`;
+  if (keys.length > MAX_NAMES) return `at most ${MAX_NAMES} keys can be named`;
   if (!keys.every((name) => isKeyName(name))) return 'a key name is malformed';
-  return cursor === '' || cursor.length === CURSOR_LENGTH ? undefined : 'cursor is none of an answer before';
+  return cursor === '' || cursor.length === CURSOR_LENGTH
+    ? undefined
+    : 'cursor is not from an earlier response';
 }
 
 function cursorOf(keys: readonly WatchedKey[], leftOff: number): string {

@@ -83,7 +83,7 @@ export class MessageAuthentication {
         // Compute a MAC twice if it is returned. Once is enough for verification, where a wrong MAC just fails the
         // comparison.
         if (!isReleased) return { value: await compute(), isSame: true };
-        const [value, again] = await both(compute);
+        const [value, again] = await computeTwice(compute);
         return { value, isSame: sameBytes(value, again) };
       },
       ({ isSame }) => (isSame ? undefined : `two MACs of ${permitted.version.id} over one message differ`),
@@ -93,7 +93,7 @@ export class MessageAuthentication {
 }
 
 /** Runs `compute` twice and waits for both. If either may have run, the key counts as used even if the other failed. */
-async function both(compute: () => Promise<Uint8Array>): Promise<[Uint8Array, Uint8Array]> {
+async function computeTwice(compute: () => Promise<Uint8Array>): Promise<[Uint8Array, Uint8Array]> {
   const [first, second] = await Promise.allSettled([compute(), compute()]);
   if (first.status === 'fulfilled' && second.status === 'fulfilled') return [first.value, second.value];
   const reasons = [first, second].flatMap((outcome) =>

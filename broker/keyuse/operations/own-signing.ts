@@ -77,14 +77,16 @@ export class OwnSigning {
     if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
     if (this.#options.freshness?.isBeyondGrace() === true) return staleView();
     if (isReservedKeyName(name) || version.purpose !== 'sign')
-      return conflict(`${name} is no key for an issuer`);
+      return conflict(`${name} cannot be used as an issuer key`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
     // A version suspended by a rollback has a replacement and keeps signing CRLs. Suspending the last active one stops
     // the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
     if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
     if (!freezes.isFrozen('key', name)) return undefined;
-    return conflict(`${name} is frozen: ${lastmile`unfreeze key ${name} --reason '…'`} lifts that`);
+    return conflict(
+      `${name} is frozen: run ${lastmile`unfreeze key ${name} --reason '…'`} to lift the freeze`,
+    );
   }
 
   /**
@@ -138,12 +140,12 @@ export class OwnSigning {
     const { version, jose, publicKey, message } = request;
     const holders = version.objects.filter((object) => sameBytes(object.publicKey, publicKey));
     const only = new Set(holders.map(({ tokenSerial }) => tokenSerial));
-    const look = (): void => {
+    const assertAllowed = (): void => {
       const objection = this.objection(request);
       if (objection !== undefined) throw objection;
     };
     for (let except: TokenAdapter | undefined; attempts.length < 2; ) {
-      look();
+      assertAllowed();
       const context = { deadline: performance.now() + ATTEMPT_MS };
       const binding = await pool.choose(
         SUBJECT,
@@ -158,7 +160,7 @@ export class OwnSigning {
       const handed = permitted?.[jose] === 'message' ? message : data;
       let signature: Uint8Array;
       try {
-        look();
+        assertAllowed();
         this.#reach.recheck(version, token);
         if (freezes.isFrozen('token', token.name))
           throw new Failure('TOKEN_UNREACHABLE', 'the token is frozen');

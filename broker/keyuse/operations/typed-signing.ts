@@ -60,27 +60,29 @@ export class TypedSigning {
 
   sign(caller: Caller, call: Call, wanted: TypedRequest): Promise<Result> {
     return this.#steps.recorded(async () => {
-      const { request: again } = call;
+      const { request: idempotent } = call;
       let request = wanted;
       let permitted = this.#permit(caller, call, request);
       const isKept = request.type === 'x509';
-      if (again !== undefined) {
-        again.isBuilt = true;
+      if (idempotent !== undefined) {
+        idempotent.isBuilt = true;
         if (isKept || !isPlain(permitted.decision)) {
-          const { at } = again;
-          await this.#steps.lookUp(again, permitted);
+          const { at } = idempotent;
+          await this.#steps.lookUp(idempotent, permitted);
           // A retry must sign the same bytes, so use the time and key version of the earlier try.
-          const isOther = again.at !== at && request.atMoment !== undefined;
-          if (isOther) request = await request.atMoment!(again.at);
-          const isBound = (again.boundVersion ?? permitted.version.version) !== permitted.version.version;
+          const isOther = idempotent.at !== at && request.atMoment !== undefined;
+          if (isOther) request = await request.atMoment!(idempotent.at);
+          const isBound =
+            (idempotent.boundVersion ?? permitted.version.version) !== permitted.version.version;
           if (isOther || isBound) permitted = this.#permit(caller, call, request);
         }
-        if (again.result !== undefined) return this.#handOutKept(permitted, again, again.result);
+        if (idempotent.result !== undefined)
+          return this.#returnStored(permitted, idempotent, idempotent.result);
       }
       const { jose, version } = permitted;
       const { hash } = FACTS[jose];
       // All tries share their random values, so that they sign identical bytes.
-      const randoms: Uint8Array[] = again?.randoms ?? [];
+      const randoms: Uint8Array[] = idempotent?.randoms ?? [];
       let built: { readonly publicKey: Uint8Array; readonly content: BuiltContent } | undefined;
       const performed = await this.#steps.perform(
         permitted,
@@ -122,11 +124,11 @@ export class TypedSigning {
         const holder = { workload: asker.subject, credential: digestsOf(asker).join(' ') };
         try {
           await this.#onIssued({ ...certificate, ...holder, key: version.name, version: version.version });
-          await again?.keep({ bytes: result, input, output, detail });
+          await idempotent?.keep({ bytes: result, input, output, detail });
         } catch (cause) {
           const reason =
             cause instanceof Failure && cause.reason === 'STATE_UNAVAILABLE' ? cause.reason : 'BUSY';
-          const failure = new Failure(reason, 'the certificate cannot be kept, so it is not released', {
+          const failure = new Failure(reason, 'the certificate could not be stored, so it is withheld', {
             performed: 'yes',
             cause,
           });
@@ -152,11 +154,11 @@ export class TypedSigning {
     this.#steps.wellFormed(use, () => undefined);
     const permitted = this.#steps.permit(use, call.request?.boundVersion ?? request.version);
     if (use.stands?.() === false) throw new Refused(use, denied(), permitted.decision);
-    return signedBy(request, permitted);
+    return restrictToSigners(request, permitted);
   }
 
   /** Returns a result that was stored before a restart, and writes its audit entry if the earlier try did not. */
-  async #handOutKept(
+  async #returnStored(
     permitted: KeyPermitted,
     request: RequestUse,
     { bytes, input, output, detail }: StoredResult,
@@ -212,7 +214,7 @@ export class TypedSigning {
  * If the version has a different key on each token, restricts the use to the tokens that can sign this request. @throws
  * Refused
  */
-function signedBy({ signers }: TypedRequest, permitted: KeyPermitted): KeyPermitted {
+function restrictToSigners({ signers }: TypedRequest, permitted: KeyPermitted): KeyPermitted {
   const { objects } = permitted.version;
   if (signers === undefined || objects.length === 1) return permitted;
   const all = distinct(objects);

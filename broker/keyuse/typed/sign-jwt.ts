@@ -19,11 +19,11 @@ const MAX_DEPTH = 16;
  * Claims that only the broker may set, so that a caller cannot choose the validity period. Each value explains the
  * claim's source.
  */
-const NOT_CLAIMED = {
-  iat: 'the broker writes it, the moment of signing',
-  exp: 'the broker writes it, from lifetime_seconds',
-  nbf: 'ask for it with not_before, and it is the moment of signing',
-  jti: 'the broker writes it, at random',
+const BROKER_CLAIMS = {
+  iat: 'the broker sets it to the signing time',
+  exp: 'the broker sets it from lifetime_seconds',
+  nbf: 'request it with not_before, and the broker sets it to the signing time',
+  jti: 'the broker sets it to a random value',
 } as const;
 /** Fields that conditions read alongside the claims. A claim with one of these names could shadow them. */
 const FACT_NAMES = ['header', 'lifetime'] as const;
@@ -119,12 +119,12 @@ function parseClaims(bytes: Uint8Array): JsonObject {
   if (bytes.length > MAX_CLAIMS_BYTES) throw invalid('claims are over 16 KiB');
   const claims = parseStrictJson(bytes, { what: 'claims', maxDepth: MAX_DEPTH, integers: true });
   if (!isJsonObject(claims)) throw invalid('claims are not a JSON object');
-  for (const [name, origin] of Object.entries(NOT_CLAIMED)) {
+  for (const [name, origin] of Object.entries(BROKER_CLAIMS)) {
     if (Object.hasOwn(claims, name)) throw invalid(`claims must not have \`${name}\`: ${origin}`);
   }
   for (const name of FACT_NAMES) {
     if (Object.hasOwn(claims, name)) {
-      throw invalid(`no claim can be called \`${name}\`: that is what rules call something else`);
+      throw invalid(`no claim can be called \`${name}\`: the name is reserved for policy conditions`);
     }
   }
   for (const name of ['iss', 'sub'] as const) {
