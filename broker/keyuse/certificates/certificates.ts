@@ -1,4 +1,4 @@
-/** Keeps the record of issued certificates, and keeps what verifiers are told of them (CRLs, renewalInfo) in step with it. */
+/** Records issued certificates and keeps the published CRLs and renewalInfo up to date. */
 
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
@@ -16,27 +16,29 @@ import { Feed } from './feed.ts';
 import { IssuerKeys } from './issuer-keys.ts';
 
 const TICK_MS = 2000;
-/** How long the first certificates of a key wait for its first CRL. */
+/** How long a key's first certificates wait for its first CRL. */
 const FIRST_CRL_MS = 2000;
-/** Rows outlive their certificates by a day, and so many go with each tick. */
+/** Rows are kept for a day after their certificate expires. Each tick prunes at most `PRUNE_BATCH` of them. */
 const KEPT_MS = 86_400_000;
 const PRUNED = 2000;
-/** In one record of a cluster's journal. */
+/** Certificates per record in a cluster's journal. */
 const SENT = 500;
 
 interface CertificatesOptions extends CrlOptions {
   readonly catalog: KeyCatalog;
-  /** Kept in a cluster. A broker that has left one sends them to its own state. */
+  /** Certificates pending replication. A broker that has left its cluster moves them into its own store. */
   readonly unsent?: UnsentCertificateRows;
   readonly profiles: () => readonly CertificateProfile[];
-  /** @returns what calls it off */
+  /** Schedules `run` and returns a function that cancels it. */
   readonly after: (milliseconds: number, run: () => void) => () => void;
 }
 
 interface Gateway {
-  /** `https://keys.example.org`. */
+  /** For example `https://keys.example.org`. */
   readonly origin: string;
-  /** Another for each of its processes; undefined while none listens. */
+  /**
+   * Returns the channel to the current gateway process, or undefined if none is listening. Each process has its own.
+   */
   readonly outlet: () => CertificateOutlet | undefined;
 }
 
@@ -47,12 +49,12 @@ export class Certificates {
   readonly #options: CertificatesOptions;
   readonly #crls = new Map<string, Crl>();
   readonly #issued: IssuedCertificate[] = [];
-  /** Keys, by `authorityKeyId`, whose certificates no longer wait for a first CRL. */
+  /** The `authorityKeyId` of each key whose certificates no longer wait for a first CRL. */
   readonly #begun = new Set<string>();
-  /** What has failed when it was last tried, by what it is. */
+  /** The warning for each background task whose last run failed. */
   readonly #problems = new Map<string, string>();
   readonly #underWay = new Set<Promise<void>>();
-  /** Undefined: nothing is published, and so no CRL is signed. */
+  /** Undefined if publication is off, in which case no CRLs are signed. */
   #gateway: Gateway | undefined;
   #feed: Feed | undefined;
   #callOff: () => void;
@@ -83,7 +85,7 @@ export class Certificates {
     this.#following.use(cluster.follow(CrlRows, () => this.#takeCrls().then(() => void this.#bring())));
   }
 
-  /** From now on CRLs are signed, and everything is brought to the gateway. Waits for no token. @throws what the store throws */
+  /** Starts signing CRLs and publishing to the gateway, without waiting for a token. @throws if the store fails */
   async publishTo(gateway: Gateway): Promise<void> {
     await this.#takeCrls();
     this.#gateway = gateway;
@@ -98,7 +100,10 @@ export class Certificates {
     }
   }
 
-  /** Resolves when `store` has what was issued so far at any broker, as far as the database can be reached. Never rejects. */
+  /**
+   * Resolves when `store` has the certificates issued so far by all brokers, as far as the database is reachable. Never
+   * rejects.
+   */
   async settled(): Promise<void> {
     const { cluster } = this.#options;
     if (cluster !== undefined) await Promise.allSettled([this.#send(), cluster.catchUp()]);
@@ -107,7 +112,7 @@ export class Certificates {
   async #sendUnsent(): Promise<void> {
     const { unsent } = this.#options;
     if (unsent === undefined || this.#following.disposed) return;
-    // What is issued meanwhile asks for another run.
+    // A certificate issued during this loop schedules another run.
     for (let isFull = true; isFull; ) {
       const page = unsent.first(SENT);
       if (page.length === 0) return;
@@ -118,7 +123,10 @@ export class Certificates {
     }
   }
 
-  /** To be awaited before a certificate is released, so that none is out that cannot be revoked. @throws what the store throws */
+  /**
+   * Records a certificate. Await it before returning the certificate, so that every issued one can be revoked. @throws
+   * if the store fails
+   */
   async issued(certificate: Omit<IssuedCertificate, 'issuedAt'>): Promise<void> {
     const { clock, profiles } = this.#options;
     this.#issued.push({ ...certificate, issuedAt: Math.floor(clock.now()) });
@@ -126,17 +134,20 @@ export class Certificates {
     void this.#bring();
     if (this.#begun.has(certificate.authorityKeyId)) return;
     if (!profiles().some(({ id, crl }) => id === certificate.profile && crl !== undefined)) return;
-    // A version signs no CRL before it is active, and a verifier who finds none refuses the certificate.
+    // A version signs no CRL until it is active, and a verifier that finds no CRL rejects the certificate.
     await this.refreshWithin(FIRST_CRL_MS);
     this.#begun.add(certificate.authorityKeyId);
   }
 
-  /** Signs the CRLs that are due; resolves when they are served, or known not to be. Never rejects. `isUrgent`: see `Crl.refresh`. */
+  /**
+   * Signs the CRLs that are due, and resolves once each is served or has failed. Never rejects. See `Crl.refresh` for
+   * `isUrgent`.
+   */
   refresh(isUrgent: boolean): Promise<void> {
     return this.#attempt('the issuers that have CRLs cannot be read', async () => {
       if (this.#gateway === undefined) return;
       await this.#findSigners();
-      // Each by itself: a token that hangs holds up neither another issuer's CRL nor a withdrawal.
+      // Run these independently, so that a hung token delays neither another issuer's CRL nor a withdrawal.
       await Promise.all([
         this.#bring(),
         ...[...this.#crls.values()].map((crl) => crl.refresh(isUrgent).then(this.#bring)),
@@ -144,14 +155,17 @@ export class Certificates {
     });
   }
 
-  /** The same, urgently. False: it takes longer than that, and goes on. */
+  /** Refreshes urgently. Resolves to false if that takes too long, while the refresh continues in the background. */
   refreshWithin(milliseconds: number): Promise<boolean> {
     const { promise, resolve } = Promise.withResolvers<boolean>();
     void this.refresh(true).then(() => resolve(true));
     return promise.finally(this.#options.after(milliseconds, () => resolve(false)));
   }
 
-  /** PublishedCrl of admin.proto, for each that a profile wants, that is still served, or that is missed. */
+  /**
+   * Returns a PublishedCrl (admin.proto) for each CRL that a profile requires, that is still served, or that has a
+   * problem.
+   */
   crls() {
     const isFed = this.#feed?.outlet === this.#gateway?.outlet();
     return [...this.#crls.values()]
@@ -176,7 +190,7 @@ export class Certificates {
     ].filter((warning) => warning !== '');
   }
 
-  /** Resolves when nothing uses store, log or tokens any more. */
+  /** Resolves when all background use of the store, the audit log and the tokens has ended. */
   async close(): Promise<void> {
     this.#gateway = undefined;
     this.#callOff();
@@ -197,7 +211,9 @@ export class Certificates {
     void this.refresh(false);
   }
 
-  /** Where profiles share an issuer they share its CRL, and the one with the shortest validity decides. */
+  /**
+   * Assigns each CRL its signing key. Profiles with the same issuer share a CRL, which gets their shortest validity.
+   */
   async #findSigners(): Promise<void> {
     const profiles = this.#options.profiles().filter(({ crl }) => crl !== undefined);
     const found = await this.keys.of(profiles.sort((a, b) => b.crl!.validity - a.crl!.validity));
@@ -222,7 +238,7 @@ export class Certificates {
     await this.#feed.bring();
   }
 
-  /** Work in the background: its failure is a warning until it succeeds, and the next tick tries again. */
+  /** Runs a background task. A failure is reported as a warning until a later tick succeeds. */
   async #attempt(what: string, work: () => Promise<void>): Promise<void> {
     const done = work().then(
       () => void this.#problems.delete(what),

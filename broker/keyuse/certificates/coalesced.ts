@@ -1,8 +1,8 @@
-/** Work that many ask for and one run does for all of them. */
+/** Coalesces concurrent requests for the same work into one run. */
 
 /**
- * `work` runs once at a time. Each call settles as a run does that began after it, and all calls until that run begins, a turn of
- * the event loop later at the earliest, share it.
+ * Returns a function that runs `work`, one run at a time. Each call settles with a run that started after the call, at
+ * least one turn of the event loop later. All calls made before a run starts share it.
  */
 export function coalesced(work: () => Promise<void>): () => Promise<void> {
   let last: Promise<void> = Promise.resolve();

@@ -1,8 +1,9 @@
 /**
- * The CRL of one key of an issuer: signed again after each revocation, and when half of its validity has passed.
+ * Maintains the CRL of one issuer key, and signs it again after each revocation and at half of its validity.
  *
- * It lists what was revoked under the issuer's name, whichever key signed the certificate: a CRL without an issuing distribution
- * point is complete for that name (RFC 5280, section 5.2.5), so a verifier may be shown that of one key in place of another's.
+ * The CRL lists every revocation under the issuer's name, whichever key signed the certificate. A CRL without an
+ * issuing distribution point is complete for that name (RFC 5280, section 5.2.5), so a verifier could be given one
+ * key's CRL in place of another's.
  */
 
 import { lastmile } from '../../common/command-hint.ts';
@@ -15,11 +16,11 @@ import type { OwnSigning } from '../operations/own-signing.ts';
 import { coalesced } from './coalesced.ts';
 import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
 
-/** Revocations that are read and encoded in one turn of the event loop. */
+/** Revocations read and encoded per turn of the event loop. */
 const PAGE = 500;
-/** After a failure, which may have cost an entry of the log. */
+/** The delay after a failure, since each failure may write an audit entry. */
 const RETRY_MS = 10_000;
-/** How long another broker leaves one that is due to the steward, which may lack the token or the profile. */
+/** How long other brokers leave a due CRL to the leader, which may lack the token or the profile. */
 const STEWARD_MS = 5000;
 
 export interface CrlOptions {
@@ -28,23 +29,25 @@ export interface CrlOptions {
   readonly cluster?: Cluster | undefined;
   readonly signing: Pick<OwnSigning, 'objection' | 'sign'>;
   readonly audit: { readonly size: number };
-  /** Added to the size of a log that follows another, whose CRLs verifiers have seen. */
+  /**
+   * Added to the audit log's size in CRL numbers if this log succeeds another, whose CRLs verifiers have already seen.
+   */
   readonly numberFloor?: number;
-  /** Milliseconds of the Unix epoch, and how far that may be wrong. */
+  /** Unix time and its uncertainty, in milliseconds. */
   readonly clock: { now(): number; doubtMs(): number };
   readonly log: Log;
 }
 
-/** Revocations that are in effect and not stored yet, one element per request. CRLs list them too. */
+/** Revocations that are in effect but not yet stored, with one element per request. CRLs list them too. */
 export type UnstoredRevocations = Set<readonly RevokedCertificate[]>;
 
 type Owner = Pick<CrlRow, 'path' | 'key' | 'version' | 'authorityKeyId'>;
 
 export class Crl {
   readonly owner: Owner;
-  /** Undefined: no profile with `crl` has this issuer any more. */
+  /** Undefined if no profile with `crl` has this issuer any more. */
   signer: IssuerKey | undefined;
-  /** Why verifiers lack a CRL that they need, or soon will; empty: nothing is wrong. */
+  /** Explains why verifiers lack, or will soon lack, a CRL that they need. Empty if there is no problem. */
   problem = '';
   readonly #options: CrlOptions;
   readonly #keys: IssuerKeys;
@@ -52,12 +55,12 @@ export class Crl {
   /** The unstored revocations that the current CRL lists. */
   #listed: ReadonlySet<RevokedCertificate> = new Set();
   #row: CrlRow | undefined;
-  /** Of the last one that was signed, whether or not the store then took it. */
+  /** The number of the last CRL signed, even if it was not stored. */
   #number: number;
   #retryAt = 0;
-  /** In a cluster: from when on this broker signs one that is due although it is not the steward. */
+  /** In a cluster, the time from which this broker signs a due CRL although it is not the leader. */
   #signFrom: number | undefined;
-  /** Somebody waits for the next look here, and not at the steward. */
+  /** True if a caller at this broker is waiting for the next refresh, so it must not be left to the leader. */
   #isAsked = false;
   readonly #refresh = coalesced(() => this.#look());
 
@@ -75,13 +78,15 @@ export class Crl {
     this.#number = row?.number ?? 0;
   }
 
-  /** Undefined: there is none that may be believed. Whoever has a compromised key signs any CRL with it. */
+  /**
+   * The CRL to serve. Undefined if there is none, it has expired, or its key is compromised and so could sign any CRL.
+   */
   get served(): CrlRow | undefined {
     const isValid = (this.#row?.nextUpdate ?? 0) > this.#options.clock.now();
     return isValid && !this.#keys.isCompromised(this.owner) ? this.#row : undefined;
   }
 
-  /** One that the state has, of whichever broker. */
+  /** Adopts a stored CRL from any broker, if it is newer. */
   take(row: CrlRow): void {
     if (row.number <= (this.#row?.number ?? 0)) return;
     this.#row = row;
@@ -89,12 +94,15 @@ export class Crl {
     this.#number = Math.max(this.#number, row.number);
   }
 
-  /** The key will never issue again, so holders should renew its certificates. */
+  /** True if the key will never issue again, so its certificates should be renewed. */
   get isEnding(): boolean {
     return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
   }
 
-  /** Signs another if one is due. Never rejects. `isUrgent`: also soon after a failure. */
+  /**
+   * Signs a new CRL if one is due. Never rejects. `isUrgent` skips the delay after a failure and the wait for the
+   * leader.
+   */
   refresh(isUrgent: boolean): Promise<void> {
     if (isUrgent) this.#retryAt = 0;
     this.#isAsked ||= isUrgent;
@@ -117,7 +125,7 @@ export class Crl {
     this.problem = problem;
   }
 
-  /** @returns what `problem` is to be */
+  /** Signs a CRL if one is due, and returns the new value for `problem`. */
   async #renew(isAsked: boolean): Promise<string> {
     const { store, signing, clock, cluster } = this.#options;
     const { signer } = this;
@@ -125,18 +133,19 @@ export class Crl {
     const { issuer, version, profile } = signer;
     if (this.isEnding && version.state !== 'deactivated') return this.#ending();
     if (version.state === 'pre-activation') return '';
-    // A version that is out of use signs only for as long as its certificates live.
+    // An inactive version signs CRLs only until its last certificate expires.
     if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return '';
     const objection = signing.objection({ operation: 'sign-crl', version });
     if (objection !== undefined) return this.#unsigned(objection.message);
-    // Before the revocations: those that another broker's CRL has are in the state before it.
+    // Read the row before the revocations. Any revocation that another broker's CRL lists is stored before that CRL.
     const row = this.#row;
     const covers = await store.lastRevocation(issuer.nameDigest);
     const validityMs = profile.crl!.validity * 1000;
     const age = clock.now() - (row?.signedAt ?? 0);
     const lastsMs = (row?.nextUpdate ?? 0) - (row?.signedAt ?? 0);
     const isSteward = cluster?.isSteward !== false;
-    // Brokers whose clocks or policies differ are not to replace each other's for ever.
+    // Only the leader reacts to these, or brokers with different clocks or policies would keep replacing each other's
+    // CRLs.
     const isOther = isSteward && (age < 0 || lastsMs !== validityMs);
     const isListed = this.#unstoredOf(signer).every((one) => this.#listed.has(one));
     if (row?.covers === covers && isListed && !isOther && age < lastsMs / 2) {
@@ -169,10 +178,10 @@ export class Crl {
     const signedAt = Math.floor(clock.now() / 1000) * 1000;
     const thisUpdate = signedAt - (profile.validity.backdate ?? 0) * 1000;
     const nextUpdate = signedAt + validityMs;
-    // An entry stays until it has been on a CRL from after the certificate's expiry (RFC 5280, section 3.3).
+    // An entry stays until it has appeared on a CRL issued after the certificate's expiry (RFC 5280, section 3.3).
     const liveAt = Math.min(thisUpdate - validityMs, this.#row?.signedAt ?? thisUpdate);
     const unstored = this.#unstoredOf(signer);
-    // Each serial is listed once, and its first revocation stands.
+    // List each serial once, with its first revocation.
     const missing = new Map(unstored.toReversed().map((one) => [one.serial, one]));
     const pages: Uint8Array[] = [];
     let revoked = 0;
@@ -185,7 +194,8 @@ export class Crl {
     }
     pages.push(crlEntries([...missing.values()], thisUpdate));
     revoked += missing.size;
-    // Each CRL has an entry before it is served: the size of the log grows from one to the next, whatever the state has lost.
+    // Each CRL is audited before it is served, so the audit log's size increases between CRLs even if the state
+    // database is lost.
     const number = Math.max(numberFloor + audit.size, this.#number + 1);
     const jose = version.algorithms[0]!;
     const message = tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries: Buffer.concat(pages) });
@@ -209,7 +219,8 @@ export class Crl {
       der: signed(message, jose, signature),
     };
     const isCurrent = await crlStore.put(row, cluster && (before?.number ?? 0)).catch((error: unknown) => {
-      // A full disk must not keep a revocation from verifiers. In a cluster the store decides between brokers' CRL numbers.
+      // A full disk must not keep a revocation from verifiers. A cluster cannot skip the store, which arbitrates CRL
+      // numbers.
       if (cluster !== undefined || !isDiskFull(error)) throw error;
       return true;
     });
@@ -219,12 +230,12 @@ export class Crl {
     }
     const other = cluster && (await crlStore.all()).find(({ path }) => path === row.path);
     if (other === undefined) throw new Error('the state has a CRL with a higher number');
-    // Another broker came first, perhaps without the revocation that this one was signed for.
+    // Another broker stored its CRL first, and it may lack the revocation that this one was signed for.
     this.take(other);
     await this.#renew(true);
   }
 
-  /** When the last certificate of this key expires; 0 if there is none. */
+  /** Returns the expiry time of this key's last certificate, or 0 if there is none. */
   async #lastExpiry(withRevoked: boolean): Promise<number> {
     const { store } = this.#options;
     const { authorityKeyId } = this.owner;
@@ -232,7 +243,9 @@ export class Crl {
     return Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
   }
 
-  /** Of a key that signs no CRL any more: that is a problem for as long as its certificates live. */
+  /**
+   * Returns the problem for a key that can no longer sign CRLs, or an empty string once its certificates have expired.
+   */
   async #ending(): Promise<string> {
     const { key, version } = this.owner;
     const last = await this.#lastExpiry(this.served !== undefined);

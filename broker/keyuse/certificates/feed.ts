@@ -1,6 +1,6 @@
 /**
- * Brings CRLs and certificates to one process of the publication gateway. It remembers how far that has got, and reads the rest from
- * the store a page at a time: the broker holds no list of certificates, and sends none twice.
+ * Sends CRLs and certificates to one process of the publication gateway. It keeps a cursor and pages through the store,
+ * so the broker holds no list of certificates and sends none twice.
  */
 
 import type { CertificateOutlet, PublishedCertificate } from '../../proto/certificate-update.ts';
@@ -20,13 +20,13 @@ interface FeedSources {
 
 export class Feed {
   readonly outlet: CertificateOutlet;
-  /** The cRLNumber that is served at each path. */
+  /** The cRLNumber served at each path. */
   readonly numbers = new Map<string, number>();
-  /** Certificates that the gateway has had no room for. */
+  /** The number of certificates for which the gateway had no capacity. */
   dropped = 0;
   readonly #sources: FeedSources;
   #change = 0;
-  /** A certificate of each issuer's key, by `authorityKeyId`. */
+  /** One certificate from each issuer key, by `authorityKeyId`. */
   readonly #issuers = new Map<string, CertificateRow>();
 
   constructor(outlet: CertificateOutlet, sources: FeedSources) {
@@ -34,11 +34,11 @@ export class Feed {
     this.#sources = sources;
   }
 
-  /** Resolves when the gateway serves what holds now, or has ended. One call at a time. @throws what the store throws */
+  /** Resolves when the gateway is up to date or has exited. Calls must not overlap. @throws if the store fails */
   async bring(): Promise<void> {
     const { store, clock, keys, crls } = this.#sources;
     for (let isComplete = false; !isComplete; ) {
-      // Before each page: a revocation does not wait until a new process has all certificates.
+      // Send CRLs before each page, so that a revocation does not wait for a new process to receive all certificates.
       const paths = await this.#bringCrls();
       const rows = await store.changedAfter(this.#change, PAGE);
       const now = clock.now();
@@ -65,7 +65,7 @@ export class Feed {
     }
   }
 
-  /** @returns the paths of all that are to be served */
+  /** Sends the CRLs that changed, and returns the paths of all CRLs to serve. */
   async #bringCrls(): Promise<readonly string[]> {
     for (const { owner, served } of this.#sources.crls()) {
       if (served === undefined) this.numbers.delete(owner.path);
@@ -81,7 +81,10 @@ export class Feed {
   }
 }
 
-/** RFC 9773, section 4.1: the serial as DER has it, with a zero octet before one whose first bit is set. */
+/**
+ * The id uses the DER form of the serial, which has a leading zero octet if the first bit is set (RFC 9773, section
+ * 4.1).
+ */
 function published({
   authorityKeyId,
   serial,

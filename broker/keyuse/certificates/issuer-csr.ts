@@ -1,4 +1,4 @@
-/** Certification requests (PKCS#10, RFC 2986) for an issuer's key, so that its parent CA can certify the next version. */
+/** Builds CSRs (PKCS#10, RFC 2986) for an issuer's key, so that its parent CA can certify the next version. */
 
 import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
@@ -14,7 +14,10 @@ import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
 
-/** keyUsage, subjectAltName, basicConstraints, extKeyUsage: what a certificate says of its subject, and not of its key or parent. */
+/**
+ * The extensions that describe the subject and not its key or parent: keyUsage, subjectAltName, basicConstraints and
+ * extKeyUsage.
+ */
 const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
 /** OBJECT IDENTIFIER 1.2.840.113549.1.9.14 (RFC 2985, section 5.4.2). */
 const EXTENSION_REQUEST = Buffer.from('06092a864886f70d01090e', 'hex');
@@ -24,17 +27,17 @@ const SUBJECT_KEY_IDENTIFIER = Buffer.from('0603551d0e', 'hex');
 interface IssuerCsr {
   readonly der: Uint8Array;
   readonly subject: string;
-  /** RFC 7638 thumbprint of the public key. */
+  /** The RFC 7638 thumbprint of the public key. */
   readonly kid: string;
 }
 
 /**
- * One request for each public key of a version, and each name under which the key issues. Name and extensions are copied from the
- * issuer's certificate in the policy: whoever asks chooses nothing of what is signed.
+ * Returns one CSR for each combination of a version's public keys and the key's issuer names. The name and extensions
+ * are copied from the issuer's certificate in the policy, so the caller cannot choose any signed content.
  *
- * @param versions all of one key, the oldest first
- * @param wanted 0: the pre-active one
- * @throws Failure CONFLICT; what `OwnSigning.sign` throws
+ * @param versions all versions of one key, oldest first
+ * @param wanted the version, or 0 for the pre-active one
+ * @throws Failure CONFLICT or REQUEST_INVALID, or an error from `OwnSigning.sign`
  */
 export async function issuerCsrs(
   signing: Pick<OwnSigning, 'sign'>,
@@ -63,7 +66,7 @@ export async function issuerCsrs(
       `${key} has no next version yet: ${lastmile`keys rotate ${key} --reason '…'`} makes it; to renew the certificate of the one in use, name that version`,
     );
   const jose = version.algorithms[0]!;
-  // Refuses an algorithm that signs no certificates, before the key is used.
+  // Rejects an algorithm that cannot sign certificates, before the key is used.
   algorithmIdentifier(jose);
   const requests: IssuerCsr[] = [];
   for (const publicKey of distinct(version.objects)) {
@@ -87,7 +90,7 @@ export async function issuerCsrs(
   return { version: version.version, requests };
 }
 
-/** Of each profile, a certificate of the newest version that it has one of; each name once. */
+/** Returns each profile's issuer certificate for the newest version that has one, deduplicated by subject. */
 function templatesOf(
   profiles: readonly CertificateProfile[],
   versions: readonly KeyVersion[],

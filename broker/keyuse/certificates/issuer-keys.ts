@@ -1,4 +1,4 @@
-/** Which versions of the catalog stand behind the issuers of certificate profiles, which name them by their public keys alone. */
+/** Maps the issuer certificates in profiles to key versions in the catalog, by public key. */
 
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
@@ -15,7 +15,7 @@ const textOf = (spki: Uint8Array): string => Buffer.from(spki).toString('latin1'
 
 export class IssuerKeys {
   readonly #catalog: KeyCatalog;
-  /** Several versions where one key is bound under several names. Undefined: the catalog has changed. */
+  /** A key bound under several names has several versions. Reset to undefined when the catalog changes. */
   #byPublicKey: ReadonlyMap<string, readonly { readonly version: KeyVersion }[]> | undefined;
 
   constructor(catalog: KeyCatalog) {
@@ -25,11 +25,11 @@ export class IssuerKeys {
     });
   }
 
-  /** Each certificate of their issuers whose key is in the catalog. */
+  /** Returns each issuer certificate of these profiles whose key is in the catalog. */
   async of(profiles: readonly CertificateProfile[]): Promise<readonly IssuerKey[]> {
     const below = profiles.filter(({ issuer }) => issuer !== 'self');
     if (below.length === 0) return [];
-    // Not loaded by a broker that signs no certificates.
+    // Loaded lazily, because a broker that signs no certificates does not need it.
     const { issuersOf } = await import('./issuance/issuer.ts');
     return below.flatMap((profile) =>
       issuersOf(profile).flatMap((issuer) => {
@@ -40,7 +40,7 @@ export class IssuerKeys {
     );
   }
 
-  /** Whether somebody else may have this key, under whichever of its names that was said. */
+  /** True if this key is marked as compromised under any of its names. */
   isCompromised({ key, version }: { readonly key: string; readonly version: number }): boolean {
     const found = this.#catalog.find(key, version);
     const same =

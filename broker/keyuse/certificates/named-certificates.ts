@@ -1,4 +1,4 @@
-/** Finds the certificates that an operator names by their serials, or hands in. */
+/** Finds the certificates that an operator identifies by serial or supplies as DER. */
 
 import { X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -13,15 +13,16 @@ import { nameDigestOf } from './issuance/issuer.ts';
 import { shownName } from './issuance/tbs-certificate.ts';
 import type { IssuerKey } from './issuer-keys.ts';
 
-/** More than there are: two tries of one request share a serial where their tokens have different keys. */
+/** A generous bound on rows per serial. Two tries of one request share a serial if their tokens have different keys. */
 const OF_ONE_SERIAL = 16;
 
 /**
- * A certificate without a row is `adopted` where an issuer's key verifies it: an earlier version of Lastmile issued it, or somebody
- * who had the PIN.
+ * Looks up each certificate in the store. One without a row is `adopted` if an issuer's key verifies it, which means
+ * that an older Lastmile release or a holder of the PIN issued it.
  *
- * @param liveAt milliseconds of the Unix epoch: what has expired by then is `unknown`, as is what was never ours
- * @throws Failure REQUEST_INVALID for what is no serial, or no certificate
+ * @param liveAt Unix milliseconds. Certificates that have expired by then are `unknown`, as are those from other
+ * issuers.
+ * @throws Failure REQUEST_INVALID for a malformed serial or certificate
  */
 export async function findNamed(
   store: CertificateStore,
@@ -37,7 +38,8 @@ export async function findNamed(
     const serial = serialOf(isSerial ? one : one.x509.serialNumber);
     const withSerial = await store.select({ serial, liveAt }, OF_ONE_SERIAL);
     const ours = isSerial ? undefined : adopt(one.x509, serial, issuers);
-    // A forger can copy the serial of a certificate that expires sooner, and whose entry then leaves the CRL.
+    // A forger could copy the serial of a certificate that expires sooner, whose entry would then leave the CRL too
+    // early.
     const found = withSerial.filter(
       ({ issuerName, notAfter }) =>
         isSerial || (issuerName === one.issuerName && notAfter >= (ours?.notAfter ?? 0)),
@@ -50,7 +52,7 @@ export async function findNamed(
   return { rows: [...rows.values()], adopted: [...adopted.values()], unknown };
 }
 
-/** From hex as OpenSSL prints it: in either case, with or without colons. */
+/** Normalises hex as OpenSSL prints it, in either case and with or without colons. */
 function serialOf(text: string): string {
   const [, digits] = /^0*([0-9a-f]{1,40})$/.exec(text.toLowerCase().replaceAll(':', '')) ?? [];
   if (digits === undefined)

@@ -1,11 +1,11 @@
-/** The bytes of a CRL that are signed (RFC 5280, section 5.1). Times are milliseconds of the Unix epoch. */
+/** Encodes the TBSCertList, the signed part of a CRL (RFC 5280, section 5.1). Times are Unix milliseconds. */
 
 import type { RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import { encoded, integer, sequence, tagged } from './issuance/der.ts';
 import type { Issuer } from './issuance/issuer.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
 
-/** The last arcs of their object identifiers, below 2.5.29. */
+/** The last arc of each extension's OID under 2.5.29. */
 const EXTENSIONS = { cRLNumber: 20, reasonCode: 21, authorityKeyIdentifier: 35 } as const;
 const VERSION_2 = '1';
 
@@ -15,7 +15,7 @@ interface CrlPlan {
   readonly number: number;
   readonly thisUpdate: number;
   readonly nextUpdate: number;
-  /** Results of `crlEntries`, one after the other. */
+  /** The concatenated results of `crlEntries`. */
   readonly entries: Uint8Array;
 }
 
@@ -30,13 +30,15 @@ export function tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries }
     encoded(issuer.name),
     time(thisUpdate),
     time(nextUpdate),
-    // Absent, and not empty, where nothing is revoked (section 5.1.2.6).
+    // If nothing is revoked, the list must be absent and not empty (section 5.1.2.6).
     ...(entries.length === 0 ? [] : [sequence(entries)]),
     tagged(0xa0, extensions),
   );
 }
 
-/** Members of revokedCertificates. The reason `unspecified` is said by leaving the code out (section 5.3.1). */
+/**
+ * Encodes members of revokedCertificates. The reason `unspecified` is expressed by omitting the code (section 5.3.1).
+ */
 export function crlEntries(rows: readonly RevokedCertificate[], thisUpdate: number): Uint8Array {
   return Buffer.concat(
     rows.map(({ serial, revokedAt, reasonCode }) => {
@@ -51,7 +53,7 @@ function extension(name: keyof typeof EXTENSIONS, value: Uint8Array): Uint8Array
   return sequence(Buffer.from([0x06, 3, 0x55, 0x1d, EXTENSIONS[name]]), tagged(0x04, value));
 }
 
-/** UTCTime through 2049, GeneralizedTime from then on (section 5.1.2.4). */
+/** Encodes UTCTime through 2049 and GeneralizedTime after that (section 5.1.2.4). */
 function time(at: number): Uint8Array {
   const text = new Date(at).toISOString().replaceAll(/[-:T]|\.\d+/g, '');
   return text < '2050' ? tagged(0x17, Buffer.from(text.slice(2))) : tagged(0x18, Buffer.from(text));

@@ -1,4 +1,4 @@
-/** What a broker does at its start and in between where budgets, guards and requests are shared with others. */
+/** Adapts startup recovery and pruning of budgets, guards and idempotency records to a cluster. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -9,7 +9,11 @@ import type { RequestStore } from '../../state/tables/request-rows.ts';
 
 const PRUNE_MS = 10_000;
 
-/** What one log tells of is part of what all have used: where the copy has less, the database may have been put back with it. */
+/**
+ * Wraps a budget store so that `raise` writes only the totals that the local replica is below. One broker's audit log
+ * covers part of the cluster's usage, so a lower total suggests that the database and the replica were restored from a
+ * backup.
+ */
 export function budgetsInCluster(budgets: BudgetStore): BudgetStore {
   return {
     used: budgets.used,
@@ -24,7 +28,10 @@ export function budgetsInCluster(budgets: BudgetStore): BudgetStore {
   };
 }
 
-/** For `checkGuards`: what this broker's log has and its copy lacks goes to all. Nothing is sent where nothing lacks. */
+/**
+ * Wraps a guard store for `checkGuards`. It replicates only the values that this broker's audit log has and its replica
+ * lacks.
+ */
 export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
   return {
     progress: guards.progress,
@@ -39,7 +46,9 @@ export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
   };
 }
 
-/** To be called every second. The steward does it for all, and writes only where there is something to forget. */
+/**
+ * Returns a function to call every second. Only the leader prunes, and it writes only if there are records to remove.
+ */
 export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs: number) => Promise<void> {
   let lookedAt = Number.NEGATIVE_INFINITY;
   return async (nowMs) => {
@@ -50,8 +59,8 @@ export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs:
 }
 
 /**
- * Of a step that comes about without its caller when the database is away now: a restriction, which is kept on the disk and sent
- * before this broker spends anything; or one that falls due again.
+ * Ignores STATE_UNAVAILABLE for a write that will happen later anyway. Either it is a restriction, which is queued on
+ * disk and replicated before this broker spends anything, or it is periodic work.
  */
 async function nowOrLater(step: Promise<unknown>): Promise<void> {
   try {

@@ -1,14 +1,14 @@
-/** The broker's own idea of the time, and of how far that may be wrong. */
+/** The broker's clock, which tracks the time and its uncertainty. */
 
 import { existsSync } from 'node:fs';
 
-/** What the operating system says of its clock. `unknown` is no doubt: many machines do not say. */
+/** The operating system's synchronisation status. `unknown` adds no uncertainty, because many machines report none. */
 export type Synchronisation = 'synchronised' | 'unsynchronised' | 'unknown';
 
 export type ClockEvent =
-  /** The wall clock moved against the monotonic one. Milliseconds; negative: back. */
+  /** The wall clock moved relative to the monotonic clock. `byMs` is negative for a backward jump. */
   | { readonly kind: 'jump'; readonly byMs: number }
-  /** This process began before the last entry of the log was written. */
+  /** At startup, the wall clock was earlier than the last audit entry. */
   | { readonly kind: 'behind-the-log'; readonly byMs: number }
   | { readonly kind: 'unsynchronised' }
   | { readonly kind: 'synchronised' }
@@ -16,39 +16,38 @@ export type ClockEvent =
   | { readonly kind: 'doubt-over'; readonly because: 'agreement' | 'operator' };
 
 export interface BrokerClockOptions {
-  /** Time of the log's last entry; a clock that says less is wrong now, or was wrong then. */
+  /** The time of the last audit entry. If the clock is earlier, it is wrong now or was wrong then. */
   readonly lastEntryTimeMs?: number | undefined;
   readonly onEvent: (event: ClockEvent) => void;
-  /** Wall clock, milliseconds of the Unix epoch. */
+  /** Returns the wall clock in Unix milliseconds. */
   readonly wallMs?: (() => number) | undefined;
-  /** Never set, never goes back; milliseconds from any start. */
+  /** Returns monotonic milliseconds from an arbitrary origin. */
   readonly monotonicMs?: (() => number) | undefined;
   readonly synchronisation?: (() => Synchronisation) | undefined;
-  /** Differences up to this are how clocks are read, not jumps; 20 ms. */
+  /** Differences up to this count as measurement noise and not as jumps. Defaults to 20 ms. */
   readonly toleranceMs?: number | undefined;
-  /** How long the clocks have to agree until an old jump is forgotten; 10 minutes. */
+  /** How long the clocks must agree before past jumps are forgotten. Defaults to 10 minutes. */
   readonly settleMs?: number | undefined;
 }
 
 const ASK_AGAIN_MS = 10_000;
 
 /**
- * The broker's idea of the time: the wall clock as it was at the start, carried on by the monotonic clock, so that
- * setting the wall clock moves no window and resets no limit. Both clocks run at the rate that NTP gives them.
+ * Keeps time as the wall clock at startup plus the monotonic time since, so that setting the wall clock moves no time
+ * window and resets no limit. NTP adjusts the rate of both clocks.
  *
- * How far it may be wrong is `doubtMs`:
+ * `doubtMs` reports the uncertainty, which has three sources:
  *
- *   - what the wall clock differs by now, and the sum of all jumps since the two last agreed: a jump is followed by
- *     doubt even when another one takes it back;
- *   - how far the start lay before the last entry of the log: one of the two times was wrong;
- *   - everything (Infinity), while the operating system says that its clock is not synchronised.
+ * - The wall clock's current offset, and the sum of all jumps since the clocks last agreed. A jump counts even if
+ *   another undoes it.
+ * - How far the startup time was behind the last audit entry, since one of the two was wrong.
+ * - An operating system that reports an unsynchronised clock. The uncertainty is then Infinity.
  *
- * Jumps are forgotten once the clocks have agreed for `settleMs` and the last entry of the log has been passed, or when
- * an operator says that the wall clock is right (`accept`). A suspended machine wakes up with such a jump: the
- * monotonic clock stood still.
+ * Jumps are forgotten once the clocks have agreed for `settleMs` and the time has passed the last audit entry, or when
+ * an operator calls `accept`. Resuming a suspended machine looks like a jump, because the monotonic clock stood still.
  *
- * It has to be looked at now and then (`observe`, every second): two jumps that cancel out between two looks are not
- * seen, and do not matter, as no decision fell between them.
+ * Call `observe` every second. Two jumps that cancel out between calls go unnoticed, which is harmless because no
+ * decision was made between them.
  */
 export class BrokerClock {
   readonly #wallMs: () => number;
@@ -58,13 +57,13 @@ export class BrokerClock {
   readonly #toleranceMs: number;
   readonly #settleMs: number;
   readonly #lastEntryTimeMs: number;
-  /** Add the monotonic clock to these. */
+  /** Offsets from the monotonic clock to `now` and `steadyNow`. */
   #offsetMs: number;
   readonly #steadyOffsetMs: number;
-  /** Wall clock minus `now`, when it was last looked at. */
+  /** The wall clock minus `now`, as last observed. */
   #driftMs = 0;
   #jumpedMs = 0;
-  /** Since when the clocks agree, monotonic; undefined while they do not. */
+  /** The monotonic time since which the clocks have agreed. Undefined while they disagree. */
   #agreesSince: number | undefined;
   #isUnsynchronised = false;
   #askAt = Number.NEGATIVE_INFINITY;
@@ -80,7 +79,7 @@ export class BrokerClock {
     const monotonic = this.#monotonicMs();
     this.#lastEntryTimeMs = options.lastEntryTimeMs ?? Number.NEGATIVE_INFINITY;
     this.#offsetMs = wall - monotonic;
-    // What limits count goes on from the last entry: what was consumed then did not happen in the future.
+    // Limits resume no earlier than the last audit entry, so that past usage never lies in the future.
     this.#steadyOffsetMs = Math.max(wall, this.#lastEntryTimeMs) - monotonic;
     this.#agreesSince = monotonic;
     const behindMs = this.#lastEntryTimeMs - wall;
@@ -91,17 +90,19 @@ export class BrokerClock {
     this.observe();
   }
 
-  /** For windows, expiry and entries: whole milliseconds of the Unix epoch. Goes back only when an operator says so. */
+  /**
+   * Returns whole Unix milliseconds, for time windows, expiry and audit entries. Only `accept` can move it backwards.
+   */
   now(): number {
     return Math.floor(this.#offsetMs + this.#monotonicMs());
   }
 
-  /** For limits: never goes back and never jumps in this process, not even when an operator accepts the wall clock. */
+  /** Returns the time for limits. It never jumps or goes backwards within a process, even after `accept`. */
   steadyNow(): number {
     return this.#steadyOffsetMs + this.#monotonicMs();
   }
 
-  /** How far `now` may be wrong, milliseconds; Infinity: nobody knows. */
+  /** Returns the uncertainty of `now` in milliseconds, or Infinity if the clock is unsynchronised. */
   doubtMs(): number {
     this.observe();
     if (this.#isUnsynchronised) return Number.POSITIVE_INFINITY;
@@ -109,14 +110,14 @@ export class BrokerClock {
     return Math.ceil(Math.max(this.#jumpedMs, differs > this.#toleranceMs ? differs : 0));
   }
 
-  /** Looks at both clocks. */
+  /** Compares the two clocks and records any jump. */
   observe(): void {
     const monotonic = this.#monotonicMs();
     const drift = this.#wallMs() - (this.#offsetMs + monotonic);
     if (!Number.isFinite(drift)) throw new TypeError('a clock says no time');
     const byMs = drift - this.#driftMs;
     if (Math.abs(byMs) > this.#toleranceMs) {
-      // The drift is kept as it was for smaller steps, so that many of them are a jump as well.
+      // Smaller steps do not update the drift, so they accumulate until they count as a jump.
       this.#driftMs = drift;
       this.#jumpedMs += Math.abs(byMs);
       this.#onEvent({ kind: 'jump', byMs });
@@ -125,7 +126,7 @@ export class BrokerClock {
     this.#askSystem(monotonic);
   }
 
-  /** An operator says that the wall clock is right, now. */
+  /** Adopts the current wall clock, on an operator's confirmation that it is correct. */
   accept(): void {
     this.observe();
     this.#offsetMs = this.#wallMs() - this.#monotonicMs();
@@ -158,9 +159,9 @@ export class BrokerClock {
 }
 
 /**
- * What systemd-timesyncd says. The kernel itself cannot be asked from here (adjtimex), and chrony and others leave no
- * file that says it: `unknown`. Its directory may outlive it: where another program has taken over since the machine was
- * started, it still says `unsynchronised`, and is to be removed.
+ * Returns the status of systemd-timesyncd. Node cannot call adjtimex, and chrony and others write no status file, so
+ * they give `unknown`. If another daemon has replaced timesyncd since boot, the leftover directory reads as
+ * `unsynchronised` and must be removed.
  */
 export function timesyncdSynchronisation(directory = '/run/systemd/timesync'): Synchronisation {
   if (existsSync(`${directory}/synchronized`)) return 'synchronised';

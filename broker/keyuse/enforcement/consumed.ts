@@ -1,4 +1,4 @@
-/** What a permitted use has taken from limits, guards and approvals, until it is known what came of it. */
+/** Holds a permitted use's reservations of limits, guards and approvals until its outcome is known. */
 
 import type { Allowance, Guard, Observation } from '../../../policy/decision.ts';
 import type { ApprovalBefore, ApprovalUse } from '../../approvals/request/petition.ts';
@@ -11,33 +11,37 @@ import type { GuardReservation, Guards } from './guards/guards.ts';
 import type { Admission } from './limits/memory-limits.ts';
 
 export interface Consumed {
-  /** The rule that decided: the first whose limits had room. */
+  /** The deciding rule, which is the first whose limits had capacity. */
   readonly rule: string;
   readonly allowance: Allowance | undefined;
-  /** As the entry says it, so that it is counted again after a restart. */
+  /** Encoded for the audit entry, from which they are recounted after a restart. */
   readonly charges: readonly EntryValue[];
   readonly guards: readonly EntryValue[];
   readonly approval: Pick<ApprovalUse, 'record' | 'objection'> | undefined;
-  /** Rules on probation that would have refused, and what they lack. */
+  /** The verdicts of dry-run rules, with their unmet requirements. */
   readonly observed: readonly Observation[];
-  /** For the same request, made again; undefined where nothing was taken. */
+  /** The record that a retry reuses. Undefined if nothing was reserved. */
   readonly record: CostRecord | undefined;
   /**
-   * Reserves the guards' values durably for exactly this content (its SHA-256, made only when it is needed), before the
-   * token (by its serial) is asked. Undefined: there is nothing to wait for. Much can change while it waits: whoever has
-   * waited looks at the use again, in the turn of the event loop in which the frame leaves.
+   * Durably reserves the guard values for exactly this content, before the token call. If it returns a promise, the
+   * caller must await it and then recheck the use in the same turn of the event loop as the send.
    *
-   * @throws Failure POLICY_DENIED; BUSY when the state is away
+   * @param contentSha256 called only if the digest is needed
+   * @param token the token's serial
+   * @throws Failure POLICY_DENIED; BUSY if the state database is unavailable
    */
   reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined;
-  /** Once: `no` gives everything back, anything else uses it up. Never rejects: what cannot be given back stays used. */
+  /**
+   * Releases everything if `performed` is `no`, and otherwise commits it. Only the first call has an effect. Never
+   * rejects: a reservation that cannot be released stays used.
+   */
   settle(performed: Performed): Promise<void> | undefined;
 }
 
 const NO_VALUES: readonly EntryValue[] = Object.freeze([]);
 const NOTHING_OBSERVED: readonly Observation[] = Object.freeze([]);
 
-/** Of a rule that costs nothing. */
+/** The empty reservation of a rule without limits, guards or approvals. */
 export class NothingConsumed implements Consumed {
   readonly rule: string;
   readonly allowance: Allowance | undefined;
@@ -53,11 +57,11 @@ export class NothingConsumed implements Consumed {
   }
 
   reserve(): undefined {
-    // Nothing is guarded.
+    // There are no guards to reserve.
   }
 
   settle(): undefined {
-    // Nothing was taken.
+    // There is nothing to release.
   }
 }
 
@@ -71,11 +75,11 @@ interface ConsumedOptions {
   readonly key: string;
   readonly request: RequestUse | undefined;
   readonly onError: (message: string, cause: unknown) => void;
-  /** Something was asked of a store, which gave no answer: it may be taken. */
+  /** True if a store did not acknowledge a reservation, which may therefore exist. */
   readonly isUnanswered?: boolean;
 }
 
-/** What this use has taken. */
+/** Reservations made by the current try. */
 export class ConsumedNow implements Consumed {
   observed = NOTHING_OBSERVED;
   readonly #options: ConsumedOptions;
@@ -117,10 +121,10 @@ export class ConsumedNow implements Consumed {
     const { request } = this.#options;
     if (this.allowance.guards.length === 0 && request === undefined) return undefined;
     const content = contentSha256();
-    // A second attempt holds what the first one reserved, for the identical bytes alone.
+    // A second attempt reuses the first one's reservation, but only for identical content.
     if (this.#content !== undefined && !this.#content.equals(content)) throw onlyIdentical();
     const guards = this.#content === undefined ? this.allowance.guards : [];
-    // A value that is used is told with all that was taken, also where nothing else of that outlives the broker.
+    // A guard value is stored with the request's full record, even if none of its other reservations is durable.
     if (guards.length > 0) request?.take(this.record);
     const writes = request?.leave(content, token) ?? [];
     return guards.length + writes.length === 0 ? undefined : this.#reserve(guards, content, writes);
@@ -141,13 +145,15 @@ export class ConsumedNow implements Consumed {
     this.#isSettled = true;
     const { approval, admission, request, writer, onError } = this.#options;
     if (performed === 'no') admission?.giveBack();
-    // What may be taken for a request with an id stays taken: made again, it finds that in the state and goes on with it.
+    // If the request has an id, keep an unacknowledged reservation. A retry finds it in the state database and reuses
+    // it.
     if (performed !== 'no' || (this.#isUnanswered && request !== undefined)) {
       this.#reservation?.keep();
       approval?.keep();
       return;
     }
-    // One list: a broker that dies meanwhile leaves no number used by a request that nobody can make again.
+    // Write these atomically, so that a crash cannot leave a value reserved for a request that can no longer be
+    // retried.
     const writes = [
       ...(request?.forget() ?? []),
       ...(admission?.returns ?? []),
@@ -171,8 +177,8 @@ interface ConsumedBeforeOptions extends Pick<ConsumedOptions, 'allowance' | 'adm
 }
 
 /**
- * What an earlier try of the same request has taken: taken once, whatever becomes of this one. Guards are reserved again
- * for the identical content, or now, where the broker ended before they were.
+ * Reservations inherited from an earlier try of the same request. They stay used whatever this try's outcome. Guards
+ * are reserved again for the identical content, or for the first time if the broker stopped before reserving them.
  */
 export class ConsumedBefore implements Consumed {
   readonly allowance: Allowance;
@@ -188,7 +194,7 @@ export class ConsumedBefore implements Consumed {
     const { record, leafIndex } = options.request.earlier ?? {};
     this.#options = options;
     this.allowance = options.allowance;
-    // They are counted where they were told first.
+    // Charges appear only in the request's first audit entry.
     this.charges = leafIndex === undefined ? (record?.charges ?? NO_VALUES) : NO_VALUES;
     this.guards = record?.guards ?? NO_VALUES;
     this.approval = options.approval;
@@ -209,16 +215,16 @@ export class ConsumedBefore implements Consumed {
   async #reserve(guards: readonly Guard[], content: Uint8Array, writes: readonly Write[]): Promise<void> {
     const reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
     if (!reservation.ok) throw new Failure('POLICY_DENIED', reservation.message);
-    // The identical content again, or for the first time: neither takes another value.
+    // Whether the content is repeated or new, the request holds only this one value.
     reservation.keep();
   }
 
-  /** What the record tells of was settled by the try that took it. */
+  /** Settles only this try's additions. The earlier try settled the reservations in its record. */
   settle(performed: Performed): undefined {
     if (this.#isSettled) return;
     this.#isSettled = true;
     const { admission, approval } = this.#options;
-    // People can reject it until a try has run, or may have.
+    // Approvers can still reject the request until a try has run or may have run.
     if (performed === 'no') admission?.giveBack();
     else approval?.keep();
   }

@@ -1,4 +1,7 @@
-/** What a permitted use costs, taken before the token is asked, under the first rule that has room for it. */
+/**
+ * Enforces limits, guards and approvals by reserving them before the token call, under the first rule that has
+ * capacity.
+ */
 
 import type { Allowance, Decision, Limit, Observation } from '../../../policy/decision.ts';
 import type { ApprovalBefore, Approvals, Petition } from '../../approvals/request/petition.ts';
@@ -25,39 +28,42 @@ import { lookingAt } from './looking.ts';
 
 export interface ConsumptionOptions {
   readonly limits: Pick<MemoryLimits, 'consume' | 'refusal'>;
-  /** Whether `limits` takes from this one in the state, with the writes that it is given. Default: budgets for life. */
+  /**
+   * True if `limits` stores this limit's charges durably, together with the writes passed to it. Defaults to budgets
+   * only.
+   */
   readonly isLasting?: ((limit: Limit) => boolean) | undefined;
-  /** Where guarded values are, and what is written together with what a use takes or gives back. */
+  /** Stores guard values, and the writes that accompany a reservation or a release. */
   readonly state: ReservationStore;
   readonly refusals: Pick<RefusalLimiter, 'refused' | 'penalty'>;
   readonly approvals: Approvals;
-  /** Monotonic milliseconds mapped to the epoch. */
+  /** Returns monotonic time mapped to Unix milliseconds. */
   readonly now: () => number;
-  /** The entry of a use that ran or may have run is durable. */
+  /** Called when the audit entry of a use that ran, or may have run, is durable. */
   readonly onUsed?: ((leafIndex: number, timeMs: number, entry: EntryDraft) => void) | undefined;
-  /** A use has been counted that the log does not tell of. */
+  /** Called when a use without an audit entry has been counted. */
   readonly onCounted?: ((timeMs: number, charges: readonly LoggedCharge[]) => void) | undefined;
-  /** Something could not be given back: it stays used. */
+  /** Called when a reservation cannot be released, and so stays used. */
   readonly onError?: ((message: string, cause: unknown) => void) | undefined;
 }
 
-/** A permitted use, as far as its costs are concerned. */
+/** The parts of a permitted use that enforcement needs. */
 export interface Costs {
   readonly decision: Decision;
   readonly identity: WorkloadIdentity;
   readonly key: string;
   readonly bytes: number;
-  /** The caller asks for emergency access, where a rule has it. */
+  /** True if the caller requests emergency access. */
   readonly isEmergency: boolean;
-  /** What people are to agree to; asked for only when a rule wants them to. */
+  /** Describes the operation to approve. Called only if a rule requires approval. */
   readonly petition: () => Omit<Petition, 'allowance'>;
-  /** Of a request that carries an id: what it takes is taken once, however often it is made. */
+  /** Set if the request has an id. Its retries are then not charged again. */
   readonly request?: RequestUse | undefined;
 }
 
 const NO_GUARDS: readonly EntryValue[] = Object.freeze([]);
 
-/** A use whose outcome is not known stays counted. */
+/** Reserves limits, guards and approvals. A use with an unknown outcome stays counted. */
 export class Consumption {
   readonly #options: ConsumptionOptions;
   readonly #guards: Guards;
@@ -69,17 +75,17 @@ export class Consumption {
     this.#isLasting = options.isLasting ?? (({ perMs }) => perMs === undefined);
   }
 
-  /** Decides over the same stores, and takes nothing. */
+  /** Returns a dry-run instance, which decides from the same stores but reserves nothing. */
   looking(): Consumption {
     return new Consumption(lookingAt(this.#options));
   }
 
-  /** To be told of every durable entry of a use that ran or may have run. */
+  /** Call this for every durable audit entry of a use that ran or may have run. */
   recorded(leafIndex: number, entry: EntryDraft): void {
     this.#options.onUsed?.(leafIndex, this.#options.now(), entry);
   }
 
-  /** To be told of a use that ran and has no entry: after a restart nothing else would know of it. */
+  /** Call this for a use that ran and has no audit entry, so that it still counts after a restart. */
   counted({ charges }: Consumed, { identity, key }: Pick<Costs, 'identity' | 'key'>): void {
     if (charges.length > 0)
       this.#options.onCounted?.(
@@ -88,7 +94,10 @@ export class Consumption {
       );
   }
 
-  /** Resolves when people have agreed. @throws Failure when they have not, or nobody waits any longer */
+  /**
+   * Resolves when the approval is granted. @throws Failure if it is not granted, or if the call is cancelled or times
+   * out
+   */
   async approved(id: string, call: Call): Promise<void> {
     const giveUp = new AbortController();
     const stop = (): void => giveUp.abort();
@@ -101,7 +110,7 @@ export class Consumption {
       if (!giveUp.signal.aborted) throw error;
       throw call.aborted
         ? new Failure('CANCELLED', 'the caller went away')
-        : // Of all that ends a wait, what can still be approved: whoever asks again goes on waiting for the same.
+        : // The approval is still open, so a retry resumes waiting for the same one.
           new Failure('APPROVAL_REQUIRED', 'not yet approved', {
             metadata: { approval: id, state: 'open', ...(call.isHurried ? { ask_again: 'true' } : {}) },
           });
@@ -111,7 +120,10 @@ export class Consumption {
     }
   }
 
-  /** @throws Failure RATE_LIMITED with `retry_after`, APPROVAL_REQUIRED with `approval` */
+  /**
+   * Reserves the limits and approval for a use. @throws Failure RATE_LIMITED with `retry_after`, or APPROVAL_REQUIRED
+   * with `approval`
+   */
   take(costs: Costs): Consumed | Promise<Consumed> {
     const { alternatives, rule, observed } = costs.decision;
     if (observed !== undefined) return this.#takeObserved(costs);
@@ -121,11 +133,11 @@ export class Consumption {
     return this.#takeFirst(alternatives!, costs);
   }
 
-  /** Rules on probation count as if they were in force; only what they say has no effect. */
+  /** Charges the limits of dry-run rules as if they were enforced. Their verdicts are only recorded. */
   async #takeObserved(costs: Costs): Promise<Consumed> {
     const { alternatives, rule, observed = [] } = costs.decision;
     const seen: Observation[] = [];
-    // Rehearsed once for each request, as it is counted once.
+    // A request is counted only once, so skip dry-run rules on a retry.
     const rehearsed = costs.request?.earlier === undefined ? observed : [];
     for (const observation of rehearsed) {
       const charges = this.#charges(observation.limits, costs);
@@ -145,12 +157,12 @@ export class Consumption {
     return consumed;
   }
 
-  /** False: a limit would have refused. */
+  /** Charges a dry-run rule's limits. Returns false if one of them would have refused. */
   async #rehearse(charges: readonly Charge[]): Promise<boolean> {
     try {
       return (await this.#options.limits.consume(charges, this.#options.now())).ok;
     } catch (error) {
-      // What refuses nothing does not do so for want of a cluster's database either.
+      // A dry-run rule must not fail a request, even if the cluster's database is unavailable.
       if (error instanceof Failure && error.reason === 'STATE_UNAVAILABLE') return true;
       throw error;
     }
@@ -169,14 +181,14 @@ export class Consumption {
     const { id: spiffeId } = costs.identity.spiffeId;
     const now = this.#options.now();
     this.#refuseProbing(spiffeId, now);
-    // Undefined: no rule will ever have room for this.
+    // The shortest wait until a rule has capacity. Undefined if none ever will.
     let soonest: number | undefined;
     let needed: Failure | undefined;
     let otherKind: Allowance | undefined;
     for (const allowance of alternatives) {
       const { quorum } = allowance;
-      // People are asked under one rule, and under an emergency's only when the caller says that it is one. Under the
-      // others a request may use what has been agreed to already.
+      // Open an approval request under one rule only, and only if the rule's emergency flag matches the caller's. Under
+      // other rules, the request can only use an existing approval.
       if (quorum !== undefined && (needed !== undefined || quorum.emergency !== costs.isEmergency)) {
         if (!(await approvals.isApproved({ ...costs.petition(), allowance }))) {
           otherKind ??= allowance;
@@ -190,11 +202,12 @@ export class Consumption {
         charges: encodeCharges(charges),
         guards: allowance.guards.length === 0 ? NO_GUARDS : encodeGuards(allowance.guards),
       };
-      // Written with the first thing that is taken durably; the guards come last, and by themselves.
+      // The request's record is written with the first durable reservation. Guards are reserved last, in a separate
+      // write.
       const writes = allowance.limits.some(this.#isLasting) ? request?.take(record) : undefined;
       const admission = charges.length === 0 ? undefined : await limits.consume(charges, now, writes);
       if (admission !== undefined && !admission.ok) {
-        // It was not written either.
+        // The refused reservation did not write the record either.
         request?.forget();
         if (admission.retryAfterMs !== undefined)
           soonest = Math.min(soonest ?? Number.POSITIVE_INFINITY, admission.retryAfterMs);
@@ -224,16 +237,17 @@ export class Consumption {
           record: withApproval(record, id, use, approval.record),
         });
       } catch (error) {
-        // What was not approved did not run. But an approval whose store gave no answer may have given a use.
+        // The operation did not run. But if the store did not acknowledge the write, an approval use may have been
+        // reserved.
         const isUnanswered = error instanceof Failure && ['BUSY', 'STATE_UNAVAILABLE'].includes(error.reason);
         await new ConsumedNow({ ...options, isUnanswered }).settle('no');
-        // One rule's refusal hides no other rule; what is broken for all of them is told at once.
+        // If one rule refuses, try the next. Errors that affect every rule are thrown at once.
         if (!(error instanceof Failure) || isUnanswered || error.reason.startsWith('AUDIT_')) throw error;
         if (needed === undefined || needed.reason !== 'APPROVAL_REQUIRED') needed = error;
       }
     }
     if (needed !== undefined) throw needed;
-    // Only rules of the other kind are left: say so rather than that a limit is used up.
+    // Only rules with the other emergency flag remain, so report that instead of an exhausted limit.
     if (otherKind !== undefined && soonest === undefined) {
       throw new Failure(
         'APPROVAL_REQUIRED',
@@ -245,19 +259,22 @@ export class Consumption {
     throw this.#usedUp(spiffeId, now, soonest);
   }
 
-  /** Whoever probes limits is refused before any is looked at. @throws Failure RATE_LIMITED */
+  /** Refuses a workload that has had too many refusals, before any limit is checked. @throws Failure RATE_LIMITED */
   #refuseProbing(spiffeId: string, now: number): void {
     const penalty = this.#options.refusals.penalty(spiffeId, now);
     if (penalty !== undefined) throw rateLimited(penalty);
   }
 
-  /** Counts a refusal by limits. `soonest`: milliseconds; undefined: they will never have room. */
+  /**
+   * Counts a rate limit refusal and returns its error. `soonest` is the wait in milliseconds, or undefined if waiting
+   * cannot help.
+   */
   #usedUp(spiffeId: string, now: number, soonest: number | undefined): Failure {
     const more = this.#options.refusals.refused(spiffeId, now);
     return rateLimited(soonest === undefined ? undefined : Math.max(soonest, more ?? 0));
   }
 
-  /** What an earlier try of this request took, where the rule under which it did still means the same. @throws Failure */
+  /** Returns an earlier try's reservations, if their rule is unchanged. @throws Failure */
   async #consumedBefore(
     alternatives: readonly Allowance[],
     costs: Costs,
@@ -271,7 +288,7 @@ export class Consumption {
       allowance.quorum === undefined || record === undefined
         ? undefined
         : await this.#approvalOf({ ...costs.petition(), allowance }, record, request);
-    // Last, for nothing else of it is given back. Budgets were taken with the record.
+    // Charge windows last, because a later error would not release them. Budgets were reserved with the record.
     const windows = allowance.limits.filter((limit) => !this.#isLasting(limit));
     const charges = request.earlier?.isCounted === false ? this.#charges(windows, costs) : [];
     const admission = charges.length === 0 ? undefined : await this.#takeWindows(charges, costs);
@@ -290,9 +307,9 @@ export class Consumption {
   }
 
   async #approvalOf(petition: Petition, record: CostRecord, request: RequestUse): Promise<ApprovalBefore> {
-    // People are not asked again; that they agreed to exactly this is looked at again.
+    // Approvers are not asked again, but their approval is verified again against this exact request.
     if (record.approval !== undefined) return this.#options.approvals.takenBefore(petition, record.approval);
-    // The broker ended between what was taken first and this.
+    // The broker stopped after the first reservation and before reserving the approval.
     const approval = await this.#options.approvals.take({
       ...petition,
       alongside: (...cited) => request.take(withApproval(record, ...cited)),

@@ -1,6 +1,6 @@
 /**
- * The stores of what a use costs, for one that nobody makes: decided over them as over the real ones, it gets the same
- * answer, and takes nothing.
+ * Read-only views of the limit, guard and approval stores, with which a dry run gets a real request's decision but
+ * reserves nothing.
  */
 
 import { quorumWords } from '../../../policy/rule/quorum-words.ts';
@@ -55,7 +55,7 @@ export function lookingAt({
 
 function notApproved(petition: Petition): Failure {
   try {
-    // What nobody can be asked about is refused for good.
+    // If no approval request could be created, report that permanent error instead.
     termsOf(petition, () => '');
   } catch (error) {
     if (error instanceof Failure) return error;

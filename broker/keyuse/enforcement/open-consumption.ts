@@ -1,4 +1,4 @@
-/** Opens limits, windows and guards, and brings them to where the log is. */
+/** Opens the clock, limits and guards at startup, and restores their state from the audit log. */
 
 import { join } from 'node:path';
 import type { Approvals } from '../../approvals/request/petition.ts';
@@ -29,14 +29,14 @@ import { type LoggedUsage, UsageIndex } from './limits/usage-index.ts';
 export interface OpenConsumption {
   readonly clock: BrokerClock;
   readonly consumption: Consumption;
-  /** What is known of requests that carry an id. */
+  /** The stores for idempotent requests. */
   readonly requests: RequestMemory;
-  /** For the operator, in words. */
+  /** Returns warnings for operators. */
   warnings(): string[];
   close(): Promise<void>;
 }
 
-/** The log, as far as it tells of what was consumed. */
+/** The part of the audit log that enforcement needs. */
 interface CountedLog extends Pick<AuditLog, 'origin' | 'size' | 'failure' | 'append'> {
   readonly reader: Pick<LogReader, 'read' | 'getEntry'>;
 }
@@ -45,19 +45,19 @@ const FLUSH_MS = 1000;
 const GUARD_SNAPSHOT_ENTRIES = 100_000;
 
 /**
- * Brings counters and histories to where the log is: the log is the truth, what lies beside it may be older or gone.
+ * Brings counters and guard history up to date with the audit log. The log is the source of truth, and the other stores
+ * may be stale or missing.
  *
- * @throws when the log cannot be read: a broker that does not know what was signed must not sign
+ * @throws if the log cannot be read, because a broker that does not know its signing history must not sign
  */
 export async function openConsumption(options: {
   readonly audit: CountedLog;
   readonly store: StateStore;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly cluster?: Cluster | undefined;
   readonly stateDirectory: string;
   readonly approvals: Approvals;
-  /** What was found to be older than the log is said there, with what others have found. */
-  /** Collects the differences between the state and the audit log that are found at start-up. */
+  /** Collects the differences between the state database and the audit log that are found at startup. */
   readonly differences: {
     isAheadOfLog: boolean;
     lacksPrunedUsage: boolean;
@@ -79,10 +79,10 @@ export async function openConsumption(options: {
   const guards = portOf(GuardRows, store);
   const budgetRows = portOf(BudgetRows, store);
   const budgets = cluster === undefined ? budgetRows : budgetsInCluster(budgetRows);
-  // Of budgets too: they are put right before guards are.
+  // This also serves as the progress of budgets, which are restored before guards.
   const progress = await guards.progress();
   const onGap = (end: number): void => {
-    // A cluster's journal has what was used, whichever entries of one log this copy has been held against.
+    // In a cluster the journal holds all usage, so a gap in this broker's audit log does not matter.
     if (cluster === undefined) requireSeen(progress, end);
   };
   using opening = new DisposableStack();
@@ -94,7 +94,7 @@ export async function openConsumption(options: {
       origin: audit.origin,
       size: audit.size,
       read: (fromLeaf) => usages(audit, fromLeaf, () => index.noteGap()),
-      // Entries have no index by time that is quick to ask: the whole log is right, and read once.
+      // Entries have no fast index by time. Reading the whole log is correct, and happens only once.
       firstLeafSince: () => 0,
     },
     clock.steadyNow(),
@@ -107,7 +107,7 @@ export async function openConsumption(options: {
   differences.lacksPrunedUsage = index.hasGap && cluster === undefined;
   if (index.hasGap)
     index.closeGap(cluster === undefined ? await budgetsAfter(budgets, usages(audit, progress, onGap)) : []);
-  // A state put back from an old copy has used less of a budget than the log says.
+  // A state database restored from an old copy has lower budget totals than the audit log.
   const raised = await budgets.raise(index.budgetTotals());
   if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
   const writer = new SqliteWriter(store);
@@ -133,7 +133,7 @@ export async function openConsumption(options: {
     try {
       index.flush(audit.size, clock.steadyNow());
       index.prune(clock.steadyNow());
-      // They agree with all that is durable: a value is reserved before its entry is written.
+      // The guard store covers all durable entries, because a value is reserved before its entry is written.
       await guards.absorb([], audit.size);
       await prune(clock.now());
     } catch (error) {
@@ -150,7 +150,7 @@ export async function openConsumption(options: {
     keptUp = keptUp.then(keepUp);
   }, FLUSH_MS);
 
-  /** Where all guards stand: what a lost state is put right with. */
+  /** Writes the state of all guards to the audit log, for recovery if the state database is lost. */
   async function snapshot(): Promise<void> {
     for (const heads of snapshotsOf(await guards.heads())) {
       await audit.append({
@@ -213,7 +213,10 @@ export async function openConsumption(options: {
   };
 }
 
-/** Budgets for life where the log cannot be summed from its beginning. Uses of the state's last second may count twice. */
+/**
+ * Computes budget totals from the state database plus later entries, for a log whose start is pruned. Uses from the
+ * database's last second may count twice.
+ */
 async function budgetsAfter(budgets: BudgetStore, unseen: AsyncIterable<LoggedUsage>) {
   const totals = new Map((await budgets.all()).map((row) => [`${row.counter}\n${row.subject}`, row]));
   for await (const { charges } of unseen)
@@ -232,7 +235,7 @@ async function timeOfLastEntry(audit: CountedLog): Promise<number | undefined> {
   return Date.parse(time);
 }
 
-/** Inputs that were too long for their entry are no reason to count less. @throws Error */
+/** @throws Error if the entry's inputs were omitted for size, because skipping it would undercount */
 function requireWhole(leafIndex: number, inputs: Entry['inputs']): void {
   if (inputs !== undefined && 'omittedBytes' in inputs)
     throw new Error(`entry ${leafIndex} does not say what it consumed`);
@@ -251,7 +254,7 @@ async function* usages(
   }
 }
 
-/** What the entry of a use consumed, and for which request; undefined: nothing that has to be known. */
+/** Extracts the charges and request id from a key use's entry. Returns undefined if there is nothing to index. */
 function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUsage | undefined {
   const { subject, key = '', rule = '', inputs, request } = entry;
   const { charges: encoded, guards, approval, request: digest } = inputs ?? {};
@@ -268,10 +271,11 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
 }
 
 /**
- * Those of the entries that tell of guarded values.
+ * Yields the entries that contain guard values.
  *
- * @param withSnapshots in a cluster they have numbers that another broker had only reserved, and may have given back since
- * @throws Error
+ * @param withSnapshots pass false in a cluster, where a snapshot can hold a number that another broker reserved and
+ * later released
+ * @throws Error if an entry's inputs were omitted or are malformed
  */
 export async function* guardedIn(
   entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,

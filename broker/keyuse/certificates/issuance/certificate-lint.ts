@@ -1,4 +1,4 @@
-/** What standards demand of a certificate, whatever its profile says. */
+/** Checks the requirements that standards place on every certificate, regardless of its profile. */
 
 import { isIP } from 'node:net';
 import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
@@ -17,16 +17,16 @@ const NAME_KINDS = ['dns', 'uri', 'email', 'ip'] as const;
 interface Contents {
   readonly subject: readonly { readonly type: string; readonly value: string }[];
   readonly names: RequestedNames;
-  /** Undefined: the key that signs, which is not known yet. */
+  /** Undefined for a self-signed certificate, whose key is not known yet. */
   readonly key: Pick<SubjectKey, 'type'> | undefined;
 }
 
 const MAX_BACKDATE_SECONDS = 3600;
-/** Profiles live as long as their policy, and are looked at once. */
+/** Each profile is checked once in the lifetime of its policy. */
 const checked = new WeakSet<CertificateProfile>();
 
 /**
- * What is wrong with a profile whatever is asked of it: to be called when a policy comes into force.
+ * Checks a profile independently of any request. Call it when a policy is applied.
  *
  * @throws Failure KEY_UNUSABLE
  */
@@ -45,9 +45,9 @@ export function checkProfile(profile: CertificateProfile): void {
 }
 
 /**
- * What RFC 5280 and the SPIFFE X.509-SVID specification demand of a certificate, whatever its profile says.
+ * Checks a certificate's contents against RFC 5280 and the SPIFFE X.509-SVID specification.
  *
- * @throws Failure REQUEST_INVALID where another request would do, KEY_UNUSABLE where the profile itself is at fault
+ * @throws Failure REQUEST_INVALID if the request is at fault; KEY_UNUSABLE if the profile is
  */
 export function certificateShape(profile: CertificateProfile, contents: Contents): void {
   checkKey(profile, contents.key);
@@ -61,7 +61,7 @@ export function certificateShape(profile: CertificateProfile, contents: Contents
   checkSpiffe(profile, names);
 }
 
-/** Object identifiers of the profile's extended key usages. @throws Failure KEY_UNUSABLE */
+/** Returns the OIDs of the profile's extended key usages. @throws Failure KEY_UNUSABLE */
 export function extendedKeyUsages(profile: CertificateProfile): readonly string[] {
   return (profile.extKeyUsage ?? []).map((name) => {
     const oid = Object.hasOwn(EXTENDED_KEY_USAGES, name) ? EXTENDED_KEY_USAGES[name] : name;
@@ -99,13 +99,16 @@ function checkAuthority(profile: CertificateProfile, issuers: readonly Issuer[])
   }
   if (ca === undefined) return;
   if (!signsCertificates) throw unusable('a CA certificate needs keyCertSign');
-  // One that can is enough: which of them issues, the key that signs says.
+  // One suitable issuer is enough. The signing key determines which one is used.
   const problems = issuers.map(({ pathLength }) => pathLengthProblem(pathLength, profile));
   const [first] = problems;
   if (first !== undefined && !problems.includes(undefined)) throw unusable(first);
 }
 
-/** By RFC 5280, and those that clients took for it when export ciphers were: OpenSSL still does. */
+/**
+ * serverAuth (RFC 5280) and the Server Gated Crypto OIDs from the era of export ciphers, which OpenSSL still treats as
+ * serverAuth.
+ */
 const FOR_SERVERS: ReadonlySet<string | undefined> = new Set([
   EXTENDED_KEY_USAGES['serverAuth'],
   '1.3.6.1.4.1.311.10.3.3',
@@ -113,8 +116,8 @@ const FOR_SERVERS: ReadonlySet<string | undefined> = new Set([
 ]);
 
 /**
- * Old clients still read host names from the common name: what stands there must stand among the names. A certificate
- * that says no purpose serves for every one (RFC 5280, section 4.2.1.12).
+ * Requires a host name in the CN to be among the alternative names too, because old clients still match on the CN. A
+ * certificate without extended key usages is valid for every purpose (RFC 5280, section 4.2.1.12).
  */
 function checkCommonName(profile: CertificateProfile, { subject, names }: Contents): void {
   const purposes = extendedKeyUsages(profile);

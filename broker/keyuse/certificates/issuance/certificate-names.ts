@@ -1,4 +1,4 @@
-/** Subject and alternative names of a certificate: what was asked for, held to what the profile allows. */
+/** Validates and normalises a certificate's subject and alternative names, and checks them against the profile. */
 
 import { BlockList, isIP, isIPv4 } from 'node:net';
 import { parseSpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
@@ -12,19 +12,16 @@ import { invalid } from '../../typed/invalid.ts';
 import type { CertificateProfile, SubjectAttribute } from './certificate-profile.ts';
 import type { RequestedNames, RequestedSubject } from './csr.ts';
 
-/**
- * Names that may stand in a certificate: each well-formed, in one spelling, and allowed by the profile.
- */
 
 const MAX_NAMES = 100;
-/** `**` becomes two segments of a pattern, of which there are at most 30. */
+/** `**` expands to two pattern segments, and a pattern can have at most 30. */
 const MAX_PATTERN_LABELS = 15;
 const LABEL = /^[a-z0-9](?:[a-z0-9-]{0,61}[a-z0-9])?$/;
-// RFC 5322 `atext` without quotes, braces and the like: what other programs read in one way only.
+// RFC 5322 `atext` without quotes, braces and similar characters, which other programs may parse differently.
 const LOCAL_PART = /^[A-Za-z0-9!#$%&*+/=?^_~-]+(?:\.[A-Za-z0-9!#$%&*+/=?^_~-]+)*$/;
-// RFC 3986 without percent-encoding and without what has to be quoted in listings of names.
+// RFC 3986 without percent-encoding and without characters that need quoting in lists of names.
 const URI = /^[a-z][a-z0-9+.-]*:[A-Za-z0-9._~:/?#[\]@!$&()*+;=-]+$/;
-/** RFC 5280, appendix A.1. */
+/** The upper bounds from RFC 5280, appendix A.1. */
 const MAX_LENGTH: { readonly [attribute in SubjectAttribute]: number } = {
   C: 2,
   ST: 128,
@@ -35,7 +32,7 @@ const MAX_LENGTH: { readonly [attribute in SubjectAttribute]: number } = {
   serialNumber: 64,
 };
 
-/** In the profile's order; fixed attributes are added. @throws Failure REQUEST_INVALID */
+/** Returns the subject in the profile's order, with its fixed attributes added. @throws Failure REQUEST_INVALID */
 export function subjectFor(
   profile: CertificateProfile,
   requested: readonly { readonly type: string; readonly value: string }[],
@@ -66,7 +63,7 @@ function checkText(type: SubjectAttribute, value: string): void {
 }
 
 function textProblem(type: SubjectAttribute, value: string): string | undefined {
-  // Control, format and unassigned characters can make a name read as another one.
+  // Control, format and unassigned characters can make one name look like another.
   if (
     value === '' ||
     value.trim() !== value ||
@@ -83,7 +80,7 @@ function textProblem(type: SubjectAttribute, value: string): string | undefined 
   return undefined;
 }
 
-/** `*` stands for any characters. Takes time linear in the text for every part of the pattern. */
+/** `*` matches any characters. Takes linear time in the text for each part of the pattern. */
 function globMatches(pattern: string, text: string): boolean {
   const [first = '', ...rest] = pattern.split('*');
   const last = rest.pop();
@@ -98,7 +95,7 @@ function globMatches(pattern: string, text: string): boolean {
   return at + last.length <= text.length;
 }
 
-/** Each in its one spelling, none twice. @throws Failure REQUEST_INVALID */
+/** Returns the names normalised and deduplicated. @throws Failure REQUEST_INVALID */
 export function namesFor(profile: CertificateProfile, requested: RequestedNames): RequestedNames {
   const { dns = [], uri = [], email = [], ip = [] } = profile.names;
   const count = requested.dns.length + requested.uri.length + requested.email.length + requested.ip.length;
@@ -145,7 +142,8 @@ function isAllowedDns(profile: CertificateProfile, patterns: readonly string[], 
   if (name.startsWith('*.') && profile.wildcards !== true) return false;
   const labels = name.split('.');
   return patterns.some((text) => {
-    // In rules `**` may stand for nothing; here a domain does not stand for what is above it.
+    // In rules `**` can match zero segments. Here it must match at least one label, so that it excludes the parent
+    // domain.
     const segments = text.split('.').flatMap((segment) => (segment === '**' ? ['*', '**'] : [segment]));
     return matchesPattern({ text, segments, exact: !text.includes('*') }, labels);
   });
@@ -155,7 +153,7 @@ function uniformResourceIdentifier(text: string): string {
   if (text.length > 2048 || !URI.test(text))
     throw invalid('a URI is malformed, or has characters that are not taken');
   if (text.startsWith('spiffe:')) return parseSpiffe(text).id;
-  // What a parser would tidy up is refused: `https://host/a/../b` is not below `https://host/a/`.
+  // Reject a URI that a parser would normalise: `https://host/a/../b` is not under `https://host/a/`.
   if (!URL.canParse(text) || new URL(text).href !== text) throw invalid('a URI is not in its normal form');
   return text;
 }
@@ -191,12 +189,12 @@ function ipAddress(text: string): string {
   if (isIPv4(text)) return text;
   if (isIP(text) !== 6 || text.includes('%')) throw invalid('an IP address is malformed');
   const canonical = new URL(`http://[${text}]`).hostname.slice(1, -1);
-  // An IPv4 address in IPv6 clothes would be looked for under the wrong kind.
+  // An IPv4-mapped address would be matched against the wrong address family.
   if (canonical.startsWith('::ffff:')) throw invalid('an IP address is an IPv4 address mapped into IPv6');
   return canonical;
 }
 
-/** A pattern of the profile that can match nothing. Undefined: all is well. */
+/** Describes the first pattern in the profile that can never match, or returns undefined if there is none. */
 export function patternProblem({ names, subject }: CertificateProfile): string | undefined {
   for (const pattern of names.uri ?? []) {
     if (pattern.startsWith('spiffe://') && pattern.includes('*')) {

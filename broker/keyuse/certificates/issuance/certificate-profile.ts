@@ -1,32 +1,30 @@
 /**
- * What a certificate may be. A profile stands in the policy under `certificateProfiles`, is named by the request,
- * and is what makes signing a certificate a decision of the policy's author and not of whoever wrote the CSR:
- * everything that the profile does not allow or give is refused, and nothing is dropped.
+ * A certificate profile, as parsed from the policy's `certificateProfiles`, with durations in seconds.
  *
- * This is the shape after parsing: durations are seconds.
+ * Each request names a profile, so the policy's author and not the CSR's decides what is certified. A request for
+ * anything that the profile does not allow is rejected, never silently trimmed.
  */
 export interface CertificateProfile {
   readonly id: string;
-  /** Of the tenant whose profile it is: it is for no key outside. */
+  /** For a tenant's profile, the tenant's key prefix. Other keys cannot use the profile. */
   readonly keyPrefix?: string;
   /**
-   * `self`, or certificates of the issuer, PEM, one after the other: the one that carries the public key which
-   * signs is taken (a key that cannot be replicated is another one on every token).
+   * `self`, or the issuer's certificates as concatenated PEM. The one that matches the signing key is used, since a key
+   * that cannot be replicated differs on each token.
    */
   readonly issuer: string;
   /**
-   * Attributes of the subject that are allowed, in the order in which they will stand. A value without `*` is fixed:
-   * it is put there when the request has none. With `*`, which stands for any characters, the request may leave it
-   * out. Empty: only an empty subject.
+   * The allowed subject attributes, in output order. A value without `*` is fixed, and is added if the request omits
+   * it. A value with `*`, which matches any characters, is optional. An empty map allows only an empty subject.
    */
   readonly subject: { readonly [attribute in SubjectAttribute]?: string };
-  /** What the request may name; a kind that is absent is refused. */
+  /** The allowed alternative names. Names of a type that is not listed are rejected. */
   readonly names: {
-    /** `*` is one label, `**` one or more, each in the place of whole labels: `*.svc.example.org`. */
+    /** `*` matches one whole label and `**` one or more, as in `*.svc.example.org`. */
     readonly dns?: readonly string[];
     /**
-     * `spiffe://…` as in rules: `*` is one segment of the path, `**` any number. Other schemes: the exact URI, or a
-     * prefix that ends in `/*`.
+     * `spiffe://…` patterns work as in rules: `*` matches one path segment and `**` any number. Other schemes take an
+     * exact URI or a prefix that ends in `/*`.
      */
     readonly uri?: readonly string[];
     /** An exact address, or `*@` and a domain. */
@@ -34,31 +32,34 @@ export interface CertificateProfile {
     /** An address, or a block in CIDR notation. */
     readonly ip?: readonly string[];
   };
-  /** Whether a DNS name that is itself a wildcard (`*.example.org`) may be certified. Default no. */
+  /** Allows wildcard DNS names such as `*.example.org`. Defaults to false. */
   readonly wildcards?: boolean;
   readonly validity: {
-    /** Seconds; the longest that may be asked for. */
+    /** The longest lifetime that a request may ask for. */
     readonly max: number;
-    /** Seconds, for requests that do not say. Default: `max`. */
+    /** The lifetime if the request gives none. Defaults to `max`. */
     readonly default?: number;
-    /** Seconds by which `notBefore` is earlier than now, for clocks that run apart. Default 0; at most 3600. */
+    /** How far `notBefore` is backdated to allow for clock skew. Defaults to 0; at most 3600. */
     readonly backdate?: number;
   };
   readonly keyUsage: readonly KeyUsageName[];
-  /** Names of `EXTENDED_KEY_USAGES`, or object identifiers. */
+  /** Names from `EXTENDED_KEY_USAGES`, or OIDs. */
   readonly extKeyUsage?: readonly string[];
-  /** Present: a CA certificate. `pathLength` absent: no limit of its own. */
+  /** If present, the profile issues CA certificates. Without `pathLength` they have no path length constraint. */
   readonly ca?: { readonly pathLength?: number };
   /**
-   * `csr`: the applicant proves that it has the private key. `none`: a bare public key is taken as well; whoever asks
-   * can then have somebody else's key certified. Default `csr`.
+   * `csr`, the default, requires proof of possession of the private key. `none` also accepts a bare public key, which
+   * lets a caller have another party's key certified.
    */
   readonly possession?: 'csr' | 'none';
-  /** Present: each key of the issuer signs a CRL. */
+  /** If present, each of the issuer's keys signs a CRL. */
   readonly crl?: {
-    /** Seconds from its signing to its nextUpdate. */
+    /** The time from signing to nextUpdate. */
     readonly validity: number;
-    /** With the CRL's path behind it, the distribution point that certificates name. Absent: they name none. */
+    /**
+     * The CRL's path is appended to this to form the distribution point. If absent, certificates have no distribution
+     * point.
+     */
     readonly baseUrl?: string;
   };
 }
@@ -75,7 +76,7 @@ export const SUBJECT_ATTRIBUTES = {
 } as const;
 export type SubjectAttribute = keyof typeof SUBJECT_ATTRIBUTES;
 
-/** RFC 5280, section 4.2.1.3; the numbers are those of the bits. */
+/** The bit positions from RFC 5280, section 4.2.1.3. */
 export const KEY_USAGES = {
   digitalSignature: 0,
   nonRepudiation: 1,

@@ -1,4 +1,4 @@
-/** Certificate signing requests (PKCS#10). */
+/** Parses and verifies certificate signing requests (PKCS#10). */
 
 import { AsnConvert, AsnProp, AsnPropTypes } from '@peculiar/asn1-schema';
 import {
@@ -17,7 +17,7 @@ import { verifiesAsX509 } from './x509-algorithms.ts';
 
 const MAX_CSR_BYTES = 16 * 1024;
 
-/** What an applicant wants to be called. Unchecked: the profile decides. */
+/** The alternative names that an applicant requests, not yet checked against the profile. */
 export interface RequestedNames {
   readonly dns: readonly string[];
   readonly uri: readonly string[];
@@ -63,8 +63,8 @@ AsnProp({ type: AlgorithmIdentifier })(Request.prototype, 'signatureAlgorithm');
 AsnProp({ type: AsnPropTypes.BitString })(Request.prototype, 'signature');
 
 /**
- * Reads a PKCS#10 request (RFC 2986, DER) whose signature proves that the applicant has the private key. What it asks
- * for and nothing here knows is refused.
+ * Parses a DER PKCS#10 request (RFC 2986) and verifies its signature as proof of possession. Rejects unknown attributes
+ * and extensions.
  *
  * @throws Failure REQUEST_INVALID
  */
@@ -90,12 +90,12 @@ export function parseCsr(der: Uint8Array): CertificationRequest {
     const asked = requestedExtensions(info.attributes ?? []);
     return { key, subject: subjectOf(info.subject), names: namesOf(asked), asked };
   } catch (error) {
-    // Whatever the parser makes of hostile bytes, stack overflow included, is the applicant's.
+    // Any parser error on untrusted bytes, including a stack overflow, counts as an invalid request.
     throw error instanceof Failure ? error : invalid('CSR cannot be read', error);
   }
 }
 
-/** Definite length, and nothing behind: the parser would not notice. */
+/** True if the input is one definite-length value without trailing bytes. The parser does not check this. */
 function isOneValue(der: Uint8Array): boolean {
   const first = der[1] ?? 0x80;
   if (der[0] !== 0x30 || first === 0x80) return false;
@@ -107,10 +107,10 @@ function isOneValue(der: Uint8Array): boolean {
   );
 }
 
-/** The parser passes over what it has no field for: written again, the request must be what it was. */
+/** The parser skips unknown fields, so check that re-encoding the request gives the same bytes. */
 function isReadWhole({ info, infoRaw }: Request): boolean {
   const { attributes } = info;
-  // An empty list of attributes is written (RFC 2986, section 4.1), or left out, as some tools do.
+  // An empty attribute list should be encoded (RFC 2986, section 4.1), but some tools omit it.
   const forms = attributes?.length === 0 ? [attributes, undefined] : [attributes];
   return forms.some((form) =>
     Buffer.from(AsnConvert.serialize(Object.assign(new RequestInfo(), info, { attributes: form }))).equals(

@@ -5,7 +5,7 @@ import { parseAlgorithm } from '../../../../hsm-adapters/algorithms.ts';
 import { ecdsaToDer, FACTS } from '../../../keys/algorithms.ts';
 import { algorithmIdentifier } from './x509-algorithms.ts';
 
-/** Tag, length and value; the value is `parts`, one after the other. */
+/** Encodes a tag, a length and the concatenated `parts`. */
 export function tagged(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const digits: number[] = [];
@@ -18,21 +18,22 @@ export function sequence(...parts: readonly Uint8Array[]): Buffer {
   return tagged(0x30, ...parts);
 }
 
-/** A non-negative INTEGER, from hexadecimal digits without leading zero octets. */
+/** Encodes a non-negative INTEGER from hex digits without leading zero octets. */
 export function integer(hex: string): Buffer {
   const even = hex.length % 2 === 0 ? hex : `0${hex}`;
   return tagged(0x02, Buffer.from(/^[0-7]/.test(even) ? even : `00${even}`, 'hex'));
 }
 
-/** The DER of a value of `@peculiar/asn1-x509`. */
+/** Encodes a `@peculiar/asn1-x509` value. */
 export function encoded(value: object): Buffer {
   return Buffer.from(AsnConvert.serialize(value));
 }
 
 /**
- * SEQUENCE { toBeSigned, signatureAlgorithm, signature BIT STRING } (RFC 5280, sections 4.1 and 5.1; RFC 2986, section 4.2).
+ * Encodes SEQUENCE { toBeSigned, signatureAlgorithm, signature BIT STRING } (RFC 5280, sections 4.1 and 5.1; RFC 2986,
+ * section 4.2).
  *
- * @param signature as a token returns it: r‖s for ECDSA
+ * @param signature the token's raw signature (r‖s for ECDSA)
  */
 export function signed(toBeSigned: Uint8Array, jose: string, signature: Uint8Array): Buffer {
   const algorithm = parseAlgorithm(jose);

@@ -1,4 +1,4 @@
-/** The authorities that a certificate profile names, and which of them can issue a certificate. */
+/** Parses a certificate profile's issuer certificates and selects those that can issue a given certificate. */
 
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -16,26 +16,29 @@ import type { CertificateProfile } from './certificate-profile.ts';
 import { encoded } from './der.ts';
 import { keyIdentifier } from './subject-key.ts';
 
-/** One certificate of an issuer: what the certificates below it must agree with. */
+/** A parsed issuer certificate. */
 export interface Issuer {
   readonly x509: X509Certificate;
   readonly name: Name;
   readonly publicKey: KeyObject;
-  /** SubjectPublicKeyInfo, DER. */
+  /** The DER SubjectPublicKeyInfo. */
   readonly spki: Buffer;
   readonly keyIdentifier: Uint8Array;
-  /** That is a hash of its key (RFC 5280, section 4.2.1.2, method 1; RFC 7093, method 1), and so no other key's. */
+  /**
+   * True if `keyIdentifier` is a hash of the key (RFC 5280, section 4.2.1.2, method 1; RFC 7093, method 1), and so is
+   * unique to it.
+   */
   readonly isIdentifierOwn: boolean;
   /** See `nameDigestOf`. */
   readonly nameDigest: string;
-  /** Where its CRL is served: the same for a renewed certificate, another for another name, key or key identifier. */
+  /** The path of its CRL. It depends on the name, key and key identifier, so it survives a renewal. */
   readonly crlPath: string;
-  /** It has a keyUsage, with cRLSign (RFC 5280, section 4.2.1.3). */
+  /** True if it has a keyUsage extension with cRLSign (RFC 5280, section 4.2.1.3). */
   readonly signsCrls: boolean;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly notBefore: number;
   readonly notAfter: number;
-  /** Undefined: no limit. */
+  /** Undefined if there is no constraint. */
   readonly pathLength: number | undefined;
 }
 
@@ -46,9 +49,9 @@ const NAME_CONSTRAINTS = '2.5.29.30';
 const read = new WeakMap<CertificateProfile, readonly Issuer[]>();
 
 /**
- * The issuers of a profile, read once for as long as its policy is in force.
+ * Returns a profile's issuers, which are parsed once and cached for the lifetime of its policy.
  *
- * @throws Failure KEY_UNUSABLE: the profile names what cannot issue; the text says what
+ * @throws Failure KEY_UNUSABLE if one of the certificates cannot be used as an issuer
  */
 export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
   const known = read.get(profile);
@@ -63,7 +66,7 @@ export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
   return issuers;
 }
 
-/** Stands for a distinguished name: 128 bits of the SHA-256 of its DER, hex. */
+/** Identifies a distinguished name by the first 128 bits of the SHA-256 of its DER, in hex. */
 export function nameDigestOf(name: Name): string {
   return shortDigest(encoded(name));
 }
@@ -72,20 +75,20 @@ function shortDigest(...parts: readonly Uint8Array[]): string {
   return hash('sha256', Buffer.concat(parts), 'hex').slice(0, 32);
 }
 
-/** What a certificate asks of the one above it. */
+/** The properties of a new certificate that its issuer must support. */
 export interface Issuance {
-  /** The moment of issuing, and the end of the certificate; milliseconds of the Unix epoch. */
+  /** The time of issuance and the certificate's expiry, in Unix milliseconds. */
   readonly now: number;
   readonly notAfter: number;
   readonly profile: CertificateProfile;
 }
 
 /**
- * Those that can issue it, the one that ends last first. Which of them does is a matter of the key that signs: the others
- * have no say.
+ * Returns the issuers that can issue the certificate, latest expiry first. The signing key later determines which one
+ * is used, so unsuitable issuers do not block the others.
  *
- * @throws Failure what is in the way of the one that comes nearest: REQUEST_INVALID where a shorter life would do,
- *   KEY_UNUSABLE otherwise
+ * @throws Failure for the closest match if there is none: REQUEST_INVALID if a shorter lifetime would work, otherwise
+ * KEY_UNUSABLE
  */
 export function issuersFor(issuers: readonly Issuer[], issuance: Issuance): readonly Issuer[] {
   const able = issuers.filter((issuer) => obstacle(issuer, issuance) === undefined);
@@ -96,7 +99,6 @@ export function issuersFor(issuers: readonly Issuer[], issuance: Issuance): read
   throw nearest!.failure;
 }
 
-/** Whether nothing is in the way of this one. */
 export function canIssue(issuer: Issuer, issuance: Issuance): boolean {
   return obstacle(issuer, issuance) === undefined;
 }
@@ -119,7 +121,7 @@ function obstacle(
   return { failure: invalid(outlived), nearness: 3 };
 }
 
-/** RFC 5280, section 4.2.1.9. Undefined: all is well. */
+/** Describes a violation of the issuer's path length constraint (RFC 5280, section 4.2.1.9), or returns undefined. */
 export function pathLengthProblem(
   pathLength: Issuer['pathLength'],
   { ca }: CertificateProfile,
@@ -148,7 +150,7 @@ function parseIssuer(der: Buffer): Issuer {
   } catch (cause) {
     throw unusable('a certificate of the issuer cannot be read', cause);
   }
-  // The name is written again into every certificate: it must come out as it went in.
+  // The name is re-encoded into every issued certificate, so it must round-trip exactly.
   if (!x509.raw.equals(new Uint8Array(AsnConvert.serialize(certificate)))) {
     throw unusable('a certificate of the issuer is not plain DER');
   }
@@ -158,7 +160,7 @@ function parseIssuer(der: Buffer): Issuer {
     return found === undefined ? undefined : AsnConvert.parse(found.extnValue.buffer, type);
   };
   for (const { extnID, critical } of extensions) {
-    // What they allow would have to be decided here as every verifier decides it.
+    // Supporting them would require evaluating them exactly as every verifier does.
     if (extnID === NAME_CONSTRAINTS) throw unusable('an issuer with name constraints is not supported');
     if (critical && !KNOWN_CRITICAL.has(extnID)) {
       throw unusable(`a certificate of the issuer has the unknown critical extension ${extnID}`);

@@ -1,4 +1,4 @@
-/** Holds what the log knows of an issued certificate against a profile of today, by the checks that issuing makes. */
+/** Checks an audited certificate against a current profile, with the same checks as issuance. */
 
 import { hash } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -11,9 +11,9 @@ import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-prof
 import type { SubjectKey } from './subject-key.ts';
 
 /**
- * Why the profile would not make this certificate; empty: it would. Which issuer signed is not looked at.
+ * Returns the reasons why the profile would not issue this certificate, or an empty list. Does not check the issuer.
  *
- * @param facts `request.x509`, as `certificateRequest` makes it
+ * @param facts `request.x509`, as built by `certificateRequest`
  */
 export function profileGaps(profile: CertificateProfile | undefined, facts: Facts): string[] {
   if (profile === undefined) return ['the profile is gone'];
@@ -59,7 +59,11 @@ export function profileGaps(profile: CertificateProfile | undefined, facts: Fact
   ];
 }
 
-/** `input.sha256` of the entry that tells of a certificate: of its TBSCertificate, base64url. @throws Error for other DER */
+/**
+ * Returns the base64url SHA-256 of the TBSCertificate, which is `input.sha256` in the certificate's audit entry.
+ *
+ * @throws Error if the DER is not a certificate
+ */
 export function signedDigest(der: Uint8Array): string {
   return hash('sha256', new Uint8Array(AsnConvert.parse(der, Certificate).tbsCertificateRaw!), 'base64url');
 }

@@ -1,6 +1,6 @@
 /**
- * What a CSR asks for beside its names: the profile has to give it, or it is refused by its name. Nothing is dropped, so
- * that whoever asked can rely on what came back.
+ * Parses the extensions that a CSR requests. Any that the profile does not provide is rejected by name and never
+ * dropped, so an applicant can rely on getting everything it asked for.
  */
 
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -18,9 +18,9 @@ import { invalid } from '../../typed/invalid.ts';
 import { extendedKeyUsages } from './certificate-lint.ts';
 import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-profile.ts';
 
-/** RFC 2985, section 5.4.2, and the spelling of Microsoft's tools, which has the same syntax. */
+/** extensionRequest (RFC 2985, section 5.4.2), and Microsoft's equivalent with the same syntax. */
 const EXTENSION_REQUESTS: ReadonlySet<string> = new Set(['1.2.840.113549.1.9.14', '1.3.6.1.4.1.311.2.1.14']);
-/** Microsoft's tools tell which machine and program made the request: version, client, key provider. They ask for nothing. */
+/** Microsoft attributes that give the OS version, client and key provider. They request nothing and are ignored. */
 const TELLING: ReadonlySet<string> = new Set([
   '1.3.6.1.4.1.311.13.2.3',
   '1.3.6.1.4.1.311.21.20',
@@ -45,18 +45,18 @@ const OID = {
   subjectKeyIdentifier: '2.5.29.14',
 } as const;
 
-/** Undefined: not asked for. */
+/** Each field is undefined if the CSR does not request it. */
 export interface RequestedExtensions {
   readonly alternativeNames: SubjectAlternativeName | undefined;
-  /** Names of RFC 5280, section 4.2.1.3, such as `digitalSignature`. */
+  /** Names from RFC 5280, section 4.2.1.3, such as `digitalSignature`. */
   readonly keyUsage: readonly string[] | undefined;
-  /** Object identifiers. */
+  /** OIDs. */
   readonly extKeyUsage: readonly string[] | undefined;
   readonly basicConstraints: { readonly ca: boolean; readonly pathLength: number | undefined } | undefined;
   readonly keyIdentifier: Uint8Array | undefined;
 }
 
-/** @throws Failure REQUEST_INVALID for what is not known, by its name; whatever the parser throws for what cannot be read */
+/** @throws Failure REQUEST_INVALID for an unknown attribute or extension, or the parser's error for malformed DER */
 export function requestedExtensions(attributes: readonly Attribute[]): RequestedExtensions {
   const requests = attributes.filter(({ type }) => EXTENSION_REQUESTS.has(type));
   const other = attributes.find(({ type }) => !EXTENSION_REQUESTS.has(type) && !TELLING.has(type));
@@ -98,7 +98,7 @@ function read(extensions: readonly Extension[]): RequestedExtensions {
   };
 }
 
-/** The parser passes over what it has no field for: written again, it must be what it was. */
+/** The parser skips unknown fields, so check that re-encoding the value gives the same bytes. */
 function whole<T>(der: ArrayBuffer, type: new () => T): T {
   const read = AsnConvert.parse(der, type);
   if (!Buffer.from(AsnConvert.serialize(read)).equals(new Uint8Array(der)))
@@ -106,7 +106,7 @@ function whole<T>(der: ArrayBuffer, type: new () => T): T {
   return read;
 }
 
-/** In the order of the bits. */
+/** In bit order. */
 const KEY_USAGE_BITS = [
   'digitalSignature',
   'nonRepudiation',
@@ -129,10 +129,10 @@ function keyUsageNames(usage: KeyUsage | undefined): readonly string[] | undefin
 }
 
 /**
- * Whether the certificate will have everything that was asked for.
+ * Checks that the certificate will have everything that the CSR requests.
  *
- * @param own the key identifier that it will have
- * @throws Failure REQUEST_INVALID with the first thing that it will not have
+ * @param own the certificate's subject key identifier
+ * @throws Failure REQUEST_INVALID for the first request that is not met
  */
 export function checkRequested(
   asked: RequestedExtensions,

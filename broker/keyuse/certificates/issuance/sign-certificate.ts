@@ -1,4 +1,4 @@
-/** Typed signing of X.509 certificates. */
+/** Builds X.509 certificates for typed signing. */
 
 import { createPublicKey, hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -29,9 +29,11 @@ export type Applicant =
   | { readonly kind: 'csr'; readonly der: Uint8Array }
   | {
       readonly kind: 'public-key';
-      /** SubjectPublicKeyInfo, DER; empty: the key that signs. */
+      /** The DER SubjectPublicKeyInfo. Empty means the signing key itself. */
       readonly spki: Uint8Array;
-      /** RFC 7638 thumbprint of the key that signs, where it is another on each of its tokens; empty where it is one. */
+      /**
+       * The RFC 7638 thumbprint of the signing key, if the version has a different key on each token. Otherwise empty.
+       */
       readonly kid?: string | undefined;
       readonly subject: readonly { readonly type: string; readonly value: string }[];
       readonly names: RequestedNames;
@@ -43,42 +45,45 @@ export interface CertificateInput {
   readonly algorithm: string;
   readonly profile: string;
   readonly applicant: Applicant | undefined;
-  /** 0: the profile's default. */
+  /** 0 selects the profile's default. */
   readonly lifetimeSeconds: number;
 }
 
-/** How the applicant stands to the private key. */
+/** How possession of the private key was established. */
 type Possession =
-  /** proven by the signature of a CSR */
+  /** Proven by the CSR's signature. */
   | 'csr'
-  /** nobody has proven anything */
+  /** Not proven. */
   | 'none'
-  /** it is the key that signs */
+  /** The subject key is the signing key. */
   | 'self';
 
 interface Applied {
   readonly key: SubjectKey | undefined;
   readonly possession: Possession;
-  /** Empty: not said. */
+  /** Empty if not given. */
   readonly kid: string;
   readonly subject: readonly { readonly type: string; readonly value: string }[];
   readonly names: RequestedNames;
-  /** Undefined: nothing but the names. */
+  /** Undefined if there is no CSR. */
   readonly asked?: RequestedExtensions;
 }
 
 const SERIAL_BYTES = 18;
 
 /**
- * An X.509 certificate (RFC 5280) within a profile, valid from `now` on.
+ * Returns a request for an X.509 certificate (RFC 5280) under a profile, valid from `now`.
  *
- * Conditions see `request.x509`: `profile`, `subject` (a map of `CN`, `O`, …), `dns`, `uri`, `email`, `ip` (lists),
- * `notBefore`, `notAfter` (timestamps), `lifetime` (seconds, from now), `keyUsage`, `extKeyUsage` (lists, as in the
- * profile), `ca`, `pathLength` (where there is one), `possession` (`csr`, `none` or `self`) and, unless it is `self`,
- * `publicKey` with `type`, `bits` and `sha256` (hexadecimal, of the SubjectPublicKeyInfo).
+ * Conditions see `request.x509`, with these fields:
+ * - `profile`, and `subject` (a map of `CN`, `O`, …)
+ * - `dns`, `uri`, `email` and `ip` (lists)
+ * - `notBefore` and `notAfter` (timestamps), and `lifetime` (seconds from now)
+ * - `keyUsage` and `extKeyUsage` (lists, as in the profile), `ca`, and `pathLength` if there is one
+ * - `possession` (`csr`, `none` or `self`)
+ * - `publicKey`, unless `possession` is `self`, with `type`, `bits` and `sha256` (hex, of the SubjectPublicKeyInfo)
  *
- * @param now milliseconds of the Unix epoch
- * @throws Failure REQUEST_INVALID, or KEY_UNUSABLE when the profile's issuer cannot issue
+ * @param now Unix milliseconds
+ * @throws Failure REQUEST_INVALID, or KEY_UNUSABLE if the profile's issuer cannot issue
  */
 export function certificateRequest(
   input: CertificateInput,
@@ -165,8 +170,8 @@ export function certificateRequest(
 }
 
 /**
- * Whether two profiles say the same of what these keys (SubjectPublicKeyInfo, DER) sign. Certificates of the issuer's other keys come
- * and go with each rotation, and must not fail the requests that are under way.
+ * True if two profiles are equivalent for these signing keys (DER SubjectPublicKeyInfo). Ignores the certificates of
+ * the issuer's other keys, which change with each rotation and must not fail requests in flight.
  */
 export function isSameFor(
   publicKeys: readonly Uint8Array[],
@@ -185,7 +190,7 @@ export function isSameFor(
   return isDeepStrictEqual(first, second);
 }
 
-/** A self-signed certificate is of one key. */
+/** Selects the key that `kid` names, because a self-signed certificate covers exactly one key. */
 function named(publicKeys: readonly Uint8Array[], kid: string): readonly Uint8Array[] {
   if (kid !== '') return publicKeys.filter((spki) => kidOf(spki) === kid);
   throw invalid(
@@ -193,7 +198,7 @@ function named(publicKeys: readonly Uint8Array[], kid: string): readonly Uint8Ar
   );
 }
 
-/** Of the CSR; without one, of the public key and of everything that names its holder. Never none. */
+/** Returns the size that byte limits count: the CSR, or else the public key and all names. It is never zero. */
 function bytesOf(
   applicant: Applicant | undefined,
   subject: readonly { readonly value: string }[],
@@ -244,12 +249,12 @@ function validityFor(
   const start = Math.floor(now / 1000) * 1000;
   const notAfter = start + lifetimeSeconds * 1000;
   const able = profile.issuer === 'self' ? [] : issuersFor(issuers, { now, notAfter, profile });
-  // Not before any that may turn out to be the one: rules look at it now, and which key signs is seen later.
+  // Start no earlier than any candidate issuer, because rules see this value before the signing key is chosen.
   const notBefore = Math.max(start - backdate * 1000, ...able.map((issuer) => issuer.notBefore));
   return { notBefore, notAfter, lifetimeSeconds };
 }
 
-/** Of the issuer's certificates with the key that signs (with any other, nothing would verify) the one that ends last. */
+/** Returns the issuer certificate that matches the signing key and expires last. */
 function issuerFor(
   issuers: readonly Issuer[],
   issuance: Issuance,
@@ -268,7 +273,9 @@ function issuerFor(
   return issuer;
 }
 
-/** RFC 5280, section 4.1.2.2: positive, at most 20 octets. 142 random bits, and one encoding. */
+/**
+ * Returns a positive serial of at most 20 octets (RFC 5280, section 4.1.2.2), with 142 random bits and a fixed length.
+ */
 function positive(random: Uint8Array): Uint8Array {
   if (random.length < SERIAL_BYTES)
     throw new Error('the token gave fewer random bytes than it was asked for');

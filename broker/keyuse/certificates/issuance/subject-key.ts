@@ -1,4 +1,4 @@
-/** Public keys that may be certified. */
+/** Validates the public keys that may be certified. */
 
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
 import { rsaProblem } from '../../../../policy/names/rsa-floor.ts';
@@ -14,15 +14,15 @@ const CURVES: { readonly [openssl: string]: readonly [name: string, bits: number
 /** A public key that may be certified. */
 export interface SubjectKey {
   readonly key: KeyObject;
-  /** SubjectPublicKeyInfo: one encoding for one key. */
+  /** The SubjectPublicKeyInfo in canonical DER. */
   readonly spki: Uint8Array;
   readonly type: 'RSA' | 'P-256' | 'P-384' | 'P-521' | 'Ed25519';
   readonly bits: number;
 }
 
 /**
- * At least RSA 2048 (exponent 65537 or more), P-256 or Ed25519, in its one DER encoding: another encoding of a key
- * would be another certificate for what only looks like another key.
+ * Parses a public key that is at least as strong as RSA 2048 (exponent 65537 or more), P-256 or Ed25519. Requires
+ * canonical DER, because a second encoding would let one key pass as two.
  *
  * @throws Failure REQUEST_INVALID
  */
@@ -30,7 +30,7 @@ export function subjectKey(spki: Uint8Array): SubjectKey {
   if (spki.length > MAX_SPKI_BYTES) throw invalid('public key is over 2048 bytes');
   const key = readKey(() => createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' }));
   const strength = strengthOf(key);
-  // By way of its numbers: OpenSSL would give explicit curve parameters back as they came (RFC 5480, section 2.1.1).
+  // Re-import through JWK, because OpenSSL would preserve explicit curve parameters (RFC 5480, section 2.1.1).
   const numbers = readKey(() => createPublicKey({ key: key.export({ format: 'jwk' }), format: 'jwk' }));
   const exported = numbers.export({ format: 'der', type: 'spki' });
   if (!exported.equals(spki)) throw invalid('public key is not in the usual DER encoding');
@@ -67,7 +67,7 @@ function strengthOf(key: KeyObject): Pick<SubjectKey, 'type' | 'bits'> {
   }
 }
 
-/** RFC 7093, section 2, method 1: the leftmost 160 bits of the SHA-256 of the key's bits. */
+/** Returns the leftmost 160 bits of the SHA-256 of the key's bits (RFC 7093, section 2, method 1). */
 export function keyIdentifier(publicKeyBits: Uint8Array): Uint8Array {
   return hash('sha256', publicKeyBits, 'buffer').subarray(0, 20);
 }

@@ -1,4 +1,4 @@
-/** The bytes of a certificate that are signed. */
+/** Encodes the TBSCertificate, the signed part of a certificate. */
 
 import { X509Certificate } from 'node:crypto';
 import { AsnConvert, OctetString } from '@peculiar/asn1-schema';
@@ -33,15 +33,15 @@ import { encoded, sequence, tagged } from './der.ts';
 import { type Issuer, nameDigestOf } from './issuer.ts';
 import { keyIdentifier, type SubjectKey } from './subject-key.ts';
 
-/** It signs itself: issuer and subject are one. */
+/** Marks a self-signed certificate, whose issuer is its subject. */
 export const SelfIssuer: unique symbol = Symbol('self');
 
-/** Everything that is in the certificate. */
+/** The complete contents of a certificate. */
 export interface CertificatePlan {
   readonly serial: Uint8Array;
   readonly algorithm: AlgorithmIdentifier;
   readonly issuer: Issuer | typeof SelfIssuer;
-  /** Milliseconds of the Unix epoch, whole seconds. */
+  /** Unix milliseconds, in whole seconds. */
   readonly notBefore: number;
   readonly notAfter: number;
   readonly subject: readonly RequestedSubject[];
@@ -52,14 +52,16 @@ export interface CertificatePlan {
 
 const X509_V3 = 2;
 const MAX_BYTES = 0xffff;
-/** PrintableString is what RFC 5280, appendix A.1 has for these two; UTF8String for the rest (section 4.1.2.4). */
+/**
+ * These two attributes must be PrintableString (RFC 5280, appendix A.1). The others use UTF8String (section 4.1.2.4).
+ */
 const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
 
 /**
- * The bytes that are signed. They are read again by OpenSSL, and what it finds must be what was planned: the signer
- * understands what it signs, whatever the encoder does.
+ * Encodes the TBSCertificate, then parses it with OpenSSL and compares it with the plan. An encoder bug therefore
+ * cannot make the broker sign something unintended.
  *
- * @throws Error when it is not: a defect of ours, and nothing is signed
+ * @throws Error on a mismatch, which indicates a bug in Lastmile
  */
 export function tbsCertificate(plan: CertificatePlan): Uint8Array {
   const subject = nameOf(plan.subject);
@@ -81,12 +83,12 @@ export function tbsCertificate(plan: CertificatePlan): Uint8Array {
   return bytes;
 }
 
-/** What the certificate of a key has as its subjectKeyIdentifier. `spki`: DER */
+/** Returns the subjectKeyIdentifier for a DER SubjectPublicKeyInfo. */
 export function keyIdentifierOf(spki: Uint8Array): Uint8Array {
   return keyIdentifier(new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey));
 }
 
-/** What is remembered of the certificate, so that it can be found and revoked. */
+/** Returns the fields that are stored so that the certificate can be found and revoked. */
 export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
   const { issuer, subject, notBefore, notAfter } = plan;
   const isSelf = issuer === SelfIssuer;
@@ -105,7 +107,7 @@ export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
   };
 }
 
-/** On one line, and 128 characters at most. */
+/** Formats a name as one line of at most 128 characters. */
 export function shownName(text: string): string {
   return text.replaceAll('\n', ', ').slice(0, 128).toWellFormed();
 }
@@ -156,7 +158,7 @@ function extensionsOf(plan: CertificatePlan, own: Uint8Array): Extensions {
     ...names.ip.map((iPAddress) => new GeneralName({ iPAddress })),
   ];
   if (general.length > 0) {
-    // Critical where it is all that names the subject (RFC 5280, section 4.2.1.6).
+    // The extension is critical if the subject is empty (RFC 5280, section 4.2.1.6).
     found.push(extension('2.5.29.17', plan.subject.length === 0, new SubjectAlternativeName(general)));
   }
   if (issuer !== SelfIssuer && profile.crl?.baseUrl !== undefined) {
@@ -205,7 +207,7 @@ function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[
   ].sort();
 }
 
-/** OpenSSL writes IPv6 addresses without `::` and in capitals. */
+/** Normalises IPv6 addresses, which OpenSSL prints in upper case and without `::`. */
 function normal(name: string): string {
   const address = /^IP Address:(.*:.*)$/.exec(name)?.[1];
   return address === undefined ? name : `IP Address:${new URL(`http://[${address}]`).hostname.slice(1, -1)}`;

@@ -1,4 +1,4 @@
-/** Signature algorithms as X.509 names them. */
+/** Maps signature algorithms to X.509 AlgorithmIdentifiers, and verifies signatures that use them. */
 
 import { constants, createPublicKey, type KeyObject, verify } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -19,12 +19,12 @@ import {
 import { invalid } from '../../typed/invalid.ts';
 
 const NULL = '0500';
-/** RSASSA-PSS-params (RFC 4055, section 3.1): the hash, MGF1 with the same, a salt of the hash's length. */
+/** RSASSA-PSS-params (RFC 4055, section 3.1): the hash, MGF1 with the same hash, and a salt of the hash's length. */
 const pss = (hash: string, salt: string): string =>
   `3034a00f300d06096086480165030402${hash}0500` +
   `a11c301a06092a864886f70d010108300d06096086480165030402${hash}0500a2030201${salt}`;
 
-/** Object identifier and parameters, hexadecimal DER. Nothing with SHA-1 or MD5; ML-DSA signs no certificates here. */
+/** The OID and hex DER parameters of each algorithm. SHA-1, MD5 and ML-DSA are not supported for certificates. */
 const IDENTIFIERS: {
   readonly [algorithm in SignatureAlgorithm]?: readonly [oid: string, parameters: string];
 } = {
@@ -40,7 +40,7 @@ const IDENTIFIERS: {
   PS512: [RSASSA_PSS, pss('03', '40')],
 };
 
-/** AlgorithmIdentifier of a JOSE name (RFC 5758, RFC 4055, RFC 8410). @throws Failure REQUEST_INVALID */
+/** Returns the AlgorithmIdentifier for a JOSE name (RFC 5758, RFC 4055, RFC 8410). @throws Failure REQUEST_INVALID */
 export function algorithmIdentifier(jose: string): AlgorithmIdentifier {
   const identifier = isSignatureAlgorithm(jose) ? IDENTIFIERS[jose] : undefined;
   if (identifier === undefined) throw invalid(`${jose} does not sign certificates`);
@@ -52,10 +52,9 @@ export function algorithmIdentifier(jose: string): AlgorithmIdentifier {
 }
 
 /**
- * Whether a DER signature in the form of X.509 (RFC 5280, section 4.1.1.2) is one of `key`, by the parameters that its
- * AlgorithmIdentifier names.
+ * Verifies an X.509 signature (RFC 5280, section 4.1.1.2) with `key` and the parameters in its AlgorithmIdentifier.
  *
- * @throws Failure REQUEST_INVALID for an algorithm or a parameter that is not accepted, by its name
+ * @throws Failure REQUEST_INVALID, naming the algorithm or parameter that is not accepted
  */
 export function verifiesAsX509(
   identifier: AlgorithmIdentifier,
@@ -74,7 +73,7 @@ export function verifiesAsX509(
     throw invalid(`signature of the CSR is of the algorithm ${algorithm}, which is not accepted`);
   const [, expected] = IDENTIFIERS[found]!;
   const given = parameters === undefined ? '' : Buffer.from(parameters).toString('hex');
-  // RFC 4055, section 5 lets NULL be left out of PKCS#1 v1.5; the others have none (RFC 5758, RFC 8410).
+  // PKCS#1 v1.5 may omit its NULL parameter (RFC 4055, section 5). The other algorithms have none (RFC 5758, RFC 8410).
   if (given !== expected && !(expected === NULL && given === ''))
     throw invalid(
       `signature of the CSR is of the algorithm ${algorithm}, with parameters that it does not have`,
@@ -104,7 +103,7 @@ function verifiesPss(
   return verify(hash, message, { key: pssKey(key, parameters!), padding, saltLength }, signature);
 }
 
-/** The same key, with the parameters of a signature: OpenSSL takes the hash of the mask from the key alone. */
+/** Re-imports the key with the signature's PSS parameters, because OpenSSL takes the MGF1 hash only from the key. */
 function pssKey(key: KeyObject, parameters: Uint8Array): KeyObject {
   const algorithm = new AlgorithmIdentifier({
     algorithm: RSASSA_PSS,

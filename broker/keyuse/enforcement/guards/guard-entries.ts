@@ -1,11 +1,11 @@
-/** The values of guards as entries of the log have them, and the snapshots that outlive those entries. */
+/** Encodes guard values for audit entries, and for the snapshots that outlive those entries. */
 
 import { createHash } from 'node:crypto';
 import type { Guard } from '../../../../policy/decision.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
 import type { GuardHead, GuardValue } from '../../../state/tables/guard-rows.ts';
 
-/** Room in an entry's `inputs`, bytes of JSON; charges have theirs (charges.ts). */
+/** The guards' share of an entry's `inputs`, in bytes of JSON. Charges have their own share (../limits/charges.ts). */
 export const MAX_GUARDS_BYTES = 1024;
 const MAX_NAME_BYTES = 64;
 const MAX_SNAPSHOT_BYTES = 20_000;
@@ -15,8 +15,8 @@ const MIN_NUMBER = -(2n ** 63n);
 const MAX_NUMBER = 2n ** 63n - 1n;
 
 /**
- * What a guard is called in the state and in entries: its id, or, when that is long because its expression is, the
- * beginning and a hash of it.
+ * Returns a guard's name in the state database and the audit log: its id, or a prefix and a hash if a long expression
+ * makes the id too long.
  */
 export function guardName(id: string): string {
   if (Buffer.byteLength(id) <= MAX_NAME_BYTES) return id;
@@ -24,7 +24,7 @@ export function guardName(id: string): string {
   return `${start}#${createHash('sha256').update(id, 'utf8').digest('base64url').slice(0, 22)}`;
 }
 
-/** What there is of a `unique` guard's value: it may be long, and nobody's business. */
+/** Hashes a `unique` guard's value. Only the hash is stored, because the value may be long or confidential. */
 export function hashOf(value: string): Uint8Array {
   return createHash('sha256').update(value, 'utf8').digest();
 }
@@ -34,9 +34,10 @@ export function isKeepable(value: unknown): value is bigint {
 }
 
 /**
- * For `inputs.guards` of an entry: `[guard, "m", decimal]` or `[guard, "u", SHA-256 in base64url]` each.
+ * Encodes guards for an entry's `inputs.guards`, each as `[guard, "m", decimal]` or `[guard, "u", SHA-256 in
+ * base64url]`. Call it before reserving anything.
  *
- * To be called before anything is reserved. @throws TypeError when it is longer than an entry has room for
+ * @throws TypeError if the result does not fit in an entry
  */
 export function encodeGuards(guards: readonly Guard[]): readonly EntryValue[] {
   const encoded = guards.map(({ id, kind, value }) => [
@@ -49,7 +50,7 @@ export function encodeGuards(guards: readonly Guard[]): readonly EntryValue[] {
   return encoded;
 }
 
-/** @throws TypeError for what `encodeGuards` did not write */
+/** Reverses `encodeGuards`. @throws TypeError if the input is malformed */
 export function decodeGuards(encoded: unknown): readonly GuardValue[] {
   if (!Array.isArray(encoded)) throw new TypeError('guards are a list');
   return encoded.map((item: unknown) => {
@@ -64,8 +65,9 @@ export function decodeGuards(encoded: unknown): readonly GuardValue[] {
 }
 
 /**
- * Where all guards stand, in lists that fit an entry's `detail` each: `[guard, key, "m", highest]` or
- * `[guard, key, "u", how many]`. Never pruned, they keep numbers from falling when everything else is lost.
+ * Encodes the state of all guards as lists that each fit in an entry's `detail`. An item is `[guard, key, "m",
+ * highest]` or `[guard, key, "u", count]`. Snapshots are never pruned, so monotonic guards cannot regress even if
+ * everything else is lost.
  */
 export function* snapshotsOf(heads: readonly GuardHead[]): Generator<readonly EntryValue[]> {
   let list: EntryValue[] = [];
@@ -85,7 +87,7 @@ export function* snapshotsOf(heads: readonly GuardHead[]): Generator<readonly En
   if (list.length > 0) yield list;
 }
 
-/** The numbers of a snapshot. @throws TypeError for what `snapshotsOf` did not write */
+/** Returns the monotonic values in a list from `snapshotsOf`. @throws TypeError if the input is malformed */
 export function decodeSnapshot(encoded: unknown): readonly (GuardValue & { readonly key: string })[] {
   if (!Array.isArray(encoded)) throw new TypeError('a snapshot is a list');
   return encoded.flatMap((item: unknown) => {

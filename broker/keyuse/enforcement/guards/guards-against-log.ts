@@ -1,39 +1,44 @@
-/** Holds what guards have seen against the log: a state that was lost, or put back from an old copy, would sign twice. */
+/**
+ * Restores guard history from the audit log, because a lost or rolled-back state database would allow a value to be
+ * signed twice.
+ */
 
 import type { GuardStore, LoggedGuards } from '../../../state/tables/guard-rows.ts';
 
-/** Of an entry whose operation ran or may have run (`performed: yes` or `unknown`), or of a snapshot. */
+/**
+ * Guard values from a snapshot, or from an entry whose operation ran or may have run (`performed: yes` or `unknown`).
+ */
 export interface GuardedEntry extends LoggedGuards {
   readonly leafIndex: number;
   /** RFC 3339. */
   readonly time: string;
 }
 
-/** The log, as far as guards are concerned. */
+/** The part of the audit log that guard recovery needs. */
 export interface GuardLog {
-  /** Durable entries. */
+  /** The number of durable entries. */
   readonly size: number;
-  /** Entries in their order; those without guards may be left out. */
+  /** Yields entries in order. It may skip those without guards. */
   read(fromLeaf: number): AsyncIterable<GuardedEntry>;
 }
 
 export interface GuardCheck {
   readonly fromLeaf: number;
-  /** Values that the log has and the state had not. They are there now. */
+  /** The number of values that were restored from the audit log. */
   readonly missing: number;
-  /** The first entry that had one. */
+  /** The first entry with a restored value. */
   readonly firstMissing: { readonly leafIndex: number; readonly time: string } | undefined;
-  /** The state has seen more entries than the log has. */
+  /** True if the state database has seen more entries than the audit log has. */
   readonly isAheadOfLog: boolean;
 }
 
 const LONGEST_BATCH = 1000;
 
 /**
- * Compares the state with what the log has since the last time, and adds what is missing. To be called at start, before
- * anything is reserved.
+ * Compares the state database with the audit entries since the last check, and adds missing values. Call it at startup,
+ * before any reservation.
  *
- * @throws what reading the log throws; guarded keys must not be used then
+ * @throws if the audit log cannot be read. Guarded keys must not be used in that case.
  */
 export async function checkGuards(histories: GuardStore, log: GuardLog): Promise<GuardCheck> {
   const target = log.size;

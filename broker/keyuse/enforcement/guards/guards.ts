@@ -1,4 +1,4 @@
-/** What a signature must agree with of what was signed before: reserved for exactly its content before a token is asked. */
+/** Enforces guards against signing history, by reserving each value for specific content before the token call. */
 
 import type { Guard } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -9,9 +9,11 @@ import { guardName, hashOf, isKeepable } from './guard-entries.ts';
 export type GuardReservation =
   | {
       readonly ok: true;
-      /** What frees the values again, to be written once, and only when the operation provably did not run. */
+      /**
+       * The writes that release the values. Commit them at most once, and only if the operation provably did not run.
+       */
       readonly returns: readonly Write[];
-      /** The token answered, or may have: the values are used. */
+      /** Marks the values as used. Call it if the operation ran or may have run. */
       keep(): void;
     }
   | { readonly ok: false; readonly guard: Guard; readonly message: string };
@@ -25,28 +27,33 @@ const MESSAGES: Readonly<Partial<Record<Refusal['why'], string>>> = {
 };
 
 /**
- * A value is written by `reserve` and means: this may have been signed, with this content. `keep` has nothing to write,
- * and what a crash between the two leaves means the same: only `returns` take it away. The identical content may be tried
- * again with the same value, also while the first try is under way: the value is free when all of them have given it back.
+ * A value written by `reserve` means "may have been signed with this content". So `keep` has nothing to write, a crash
+ * before it is safe, and only `returns` can release the value. Identical content may reuse the value, even
+ * concurrently. The value becomes free only when every request that holds it has released it.
  *
- * Two tokens, sessions, requests or brokers cannot come between: a reservation is one step of the store.
+ * A reservation is one atomic store operation, so tokens, sessions, requests and brokers cannot race.
  */
 export class Guards {
   readonly #state: Pick<ReservationStore, 'reserve'>;
   readonly #maxValues: number;
-  /** By guard and key, the highest number that may have been signed with: the store needs none below it. */
+  /** The highest number that may have been signed, by guard and key. The store can discard lower ones. */
   readonly #signed = new Map<string, bigint>();
 
-  /** @param maxValues that one `unique` guard remembers for one key; 10,000,000 take about 1 GB. Then it refuses. */
+  /**
+   * @param maxValues how many values a `unique` guard stores per key before it refuses new ones. 10,000,000 take about
+   * 1 GB.
+   */
   constructor(state: Pick<ReservationStore, 'reserve'>, maxValues = 10_000_000) {
     this.#state = state;
     this.#maxValues = maxValues;
   }
 
   /**
-   * @param content SHA-256 of what is to be signed
-   * @param writes what becomes durable together with the reservation
-   * @throws Failure BUSY when the state cannot be written: what may be reserved then stays that
+   * Reserves all of the guards' values atomically.
+   *
+   * @param content the SHA-256 of the content to sign
+   * @param writes committed atomically with the reservation
+   * @throws Failure BUSY if the state cannot be written. Values that may have been reserved stay reserved.
    */
   async reserve(
     guards: readonly Guard[],
@@ -78,7 +85,7 @@ export class Guards {
     };
   }
 
-  /** Why there is none, in words. */
+  /** Returns the claim, or an error message if the guard's value is invalid. */
   #claim({ id, kind, value }: Guard, key: string, content: Uint8Array): GuardClaim | string {
     const guard = guardName(id);
     if (kind === 'monotonic') {

@@ -1,44 +1,46 @@
-/** Whom the limits of a rule count for one use, and how much: for the counters, and as an entry of the log has it. */
+/** Computes the charges of one use against a rule's limits, and encodes them for the audit entry. */
 
 import type { Limit, LimitScope } from '../../../../policy/decision.ts';
 import { counterSubject } from '../../../../policy/rule/counter-subject.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
 
-/** What one request takes from one limit. */
+/** One request's charge against one limit. */
 export interface Charge {
   readonly limit: Limit;
-  /** Whom the limit counts: a SPIFFE ID, a key name, both joined by a space, a trust domain, or empty for the rule. */
+  /**
+   * The counter's subject: a SPIFFE ID, a key name, both joined by a space, a trust domain, or empty for a per-rule
+   * limit.
+   */
   readonly subject: string;
-  /** 1, or bytes. */
+  /** 1, or a number of bytes. */
   readonly amount: number;
 }
 
-/** Who asks, and for what. */
 interface LimitedUse {
   readonly spiffeId: string;
-  /** SPIFFE ID of whom it acts for. */
+  /** The SPIFFE ID of the subject that the caller acts for. */
   readonly onBehalfOf?: string | undefined;
   readonly key: string;
-  /** Of what is handed in, or asked for: see `Circumstances.bytes`. */
+  /** The size of the input or of the requested output. See `Circumstances.bytes`. */
   readonly bytes: number;
 }
 
-/** What the log says that was consumed; enough to count it again without the policy of then. */
+/** A charge read from the audit log. It can be recounted without the policy that was active at the time. */
 export interface LoggedCharge {
   readonly counter: string;
   readonly subject: string;
   readonly amount: number;
-  /** Undefined: for life. */
+  /** Undefined for a budget. */
   readonly perMs: number | undefined;
 }
 
 /**
- * The longest list that an entry has room for, as JSON: `inputs` has 4 KiB for everything, and what does not fit would
- * be left out of the log, and so not be counted after a restart. 16 limits of a rule with a name of 64 letters fit.
+ * The charges' share of an entry's 4 KiB `inputs`, in bytes of JSON. Charges that did not fit would be omitted from the
+ * audit log and so not recounted after a restart. It fits 16 limits of a rule with a 64-character name.
  */
 export const MAX_CHARGES_BYTES = 1536;
 
-/** In upper case for a limit of one of the subject's own rules. */
+/** The encoded scopes. A limit from one of the subject's own rules uses upper case. */
 const LETTERS = {
   workload: 'w',
   key: 'k',
@@ -51,7 +53,7 @@ const SCOPES: ReadonlyMap<unknown, LimitScope> = new Map(
   Object.entries(LETTERS).map(([scope, letter]) => [letter, scope as LimitScope]),
 );
 
-/** What one use takes from the limits of the rule that allows it. */
+/** Returns one use's charges against the limits of the rule that allows it. */
 export function chargesFor(limits: readonly Limit[], use: LimitedUse): readonly Charge[] {
   return limits.map((limit) => ({
     limit,
@@ -61,11 +63,11 @@ export function chargesFor(limits: readonly Limit[], use: LimitedUse): readonly 
 }
 
 /**
- * For `inputs.charges` of an entry: what the counters' names have in common, then `[rest of the name, scope, amount,
- * milliseconds]` for each, 0 being for life. Subjects are left out: the entry has SPIFFE ID and key already. Nothing
- * was taken: an empty list.
+ * Encodes charges for an entry's `inputs.charges`: the common prefix of the counter names, then `[rest of the name,
+ * scope, amount, milliseconds]` for each charge, with 0 milliseconds for a budget. Subjects are omitted because the
+ * entry already has the SPIFFE ID and the key. No charges give an empty list. Call it before reserving anything.
  *
- * To be called before anything is consumed. @throws TypeError when it is longer than an entry has room for
+ * @throws TypeError if the result does not fit in an entry
  */
 export function encodeCharges(charges: readonly Charge[]): readonly EntryValue[] {
   if (charges.length === 0) return [];
@@ -84,7 +86,7 @@ export function encodeCharges(charges: readonly Charge[]): readonly EntryValue[]
   return encoded;
 }
 
-/** @throws TypeError for what `encodeCharges` did not write */
+/** Reverses `encodeCharges`. @throws TypeError if the input is malformed */
 export function decodeCharges(
   encoded: unknown,
   spiffeId: string,
@@ -111,7 +113,7 @@ export function decodeCharges(
   });
 }
 
-/** Up to a slash, so that no character is cut in two. */
+/** The prefix ends at a slash, so that it cannot split a surrogate pair. */
 function commonPrefix(names: readonly string[]): string {
   const first = names[0] ?? '';
   let length = first.length;

@@ -1,21 +1,20 @@
-/** Fixed windows counted by rate-limiter-flexible, over windows that the caller holds. */
+/** Counts fixed windows with rate-limiter-flexible. */
 
 import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
 import RateLimiterStoreAbstract from 'rate-limiter-flexible/lib/RateLimiterStoreAbstract.js';
 import type { FixedWindow } from '../../../../policy/counting/fixed-window.ts';
 
-/** What a call hands through the limiter to its store. */
+/** The options that a call passes through the limiter to its store. */
 interface Moment {
   readonly window: FixedWindow;
 }
 
 /**
- * Fixed windows from first use, by rate-limiter-flexible, over a store of ours.
+ * A rate-limiter-flexible store for fixed windows that start at first use.
  *
- * The package's memory store does not do: it follows the wall clock, so that a jump resets its windows, and ends them
- * by timers, which end windows of more than 24.8 days at once. Here the window is found by the caller, by the time
- * that it was given, and the limiter counts in it. The count is changed before `consume` returns; only the answer
- * comes as a promise.
+ * The package's memory store is unsuitable: a wall-clock jump resets its windows, and its timers overflow for windows
+ * over 24.8 days. Here the caller selects the window with its own clock, and the limiter counts in it. The count
+ * changes synchronously in `consume`; only the result is a promise.
  */
 export class FixedWindowLimiter extends RateLimiterStoreAbstract {
   constructor(max: number, perMs: number) {
@@ -31,7 +30,7 @@ export class FixedWindowLimiter extends RateLimiterStoreAbstract {
     moment: Moment,
   ): Promise<FixedWindow> {
     moment.window.consumed += points;
-    // As it is now: when the base class looks, another limit over the same window may have counted as well.
+    // Return a copy, because another limit may count in the same window before the base class reads it.
     return Promise.resolve({ ...moment.window });
   }
 

@@ -1,6 +1,4 @@
-/**
- * All limits of a request in one step: windows are counted in this process, budgets for life at the store.
- */
+/** Charges all of a request's limits or none. Windows are counted in memory and budgets in the state database. */
 
 import RateLimiterRes from 'rate-limiter-flexible/lib/RateLimiterRes.js';
 import { FixedWindowCounter } from '../../../../policy/counting/fixed-window.ts';
@@ -15,38 +13,40 @@ import { FixedWindowLimiter } from './fixed-window.ts';
 export type Admission =
   | {
       readonly ok: true;
-      /** What gives budgets back, to be written once, and only when the operation provably did not run. */
+      /**
+       * The writes that release the budgets. Commit them at most once, and only if the operation provably did not run.
+       */
       readonly returns: readonly Write[];
-      /** Gives windows back, once, in the same case. */
+      /** Releases the window charges, under the same conditions. */
       giveBack(): void;
     }
   | {
       readonly ok: false;
       readonly limit: Limit;
-      /** Undefined: never (a budget for life, or an amount above the limit itself). */
+      /** Undefined if waiting cannot help: the limit is a budget, or the amount exceeds the limit itself. */
       readonly retryAfterMs: number | undefined;
     };
 
 export type LimitRefusal = Admission & { readonly ok: false };
 
-/** What earlier lives of this broker consumed. */
+/** Usage from before this process started. */
 export interface UsageHistory {
-  /** Of the last `perMs`, oldest first. @throws when it cannot be read */
+  /** Returns the usage in the last `perMs`, oldest first. @throws if it cannot be read */
   usage(counter: string, subject: string, perMs: number, nowMs: number): readonly UsageSpan[];
 }
 
 export interface MemoryLimitsOptions {
-  /** Where budgets for life are. */
+  /** The store for budgets. */
   readonly state: Pick<ReservationStore, 'reserve' | 'refusal'>;
-  /** Left out: nothing was consumed before `startedMs`. */
+  /** If omitted, there was no usage before `startedMs`. */
   readonly history?: UsageHistory | undefined;
-  /** The time of `consume` at which this life began. */
+  /** When this process started, on the clock passed to `consume`. */
   readonly startedMs: number;
-  /** Subjects that one limit counts at a time; 65,536. */
+  /** The maximum number of counters per limit. Defaults to 65,536. */
   readonly maxSubjectsPerLimit?: number | undefined;
-  /** Subjects of all limits together; 262,144. */
+  /** The maximum number of counters in total. Defaults to 262,144. */
   readonly maxSubjects?: number | undefined;
-  /** Something could not be given back: it stays used. */
+  /** Called when a charge cannot be released, and so stays used. */
   readonly onError?: ((message: string, cause: unknown) => void) | undefined;
 }
 
@@ -55,14 +55,14 @@ type Counter = { readonly family: string } & (
   | { readonly kind: 'fixed'; readonly fixed: FixedWindowCounter }
 );
 
-/** What does not depend on the request, made once for a limit of a policy. */
+/** The request-independent data of a limit, computed once per policy. */
 interface Plan {
   readonly family: string;
   readonly burst: number | undefined;
   readonly limiter: FixedWindowLimiter | undefined;
 }
 
-/** One charge of a window, with its counter. `before`: what the same request takes from the same counter ahead of it. */
+/** A window charge and its counter. `before` is the sum of the same request's earlier charges to that counter. */
 interface Step {
   readonly charge: Charge;
   readonly plan: Plan;
@@ -73,17 +73,17 @@ interface Step {
 export const MAX_SUBJECTS = 65_536;
 const NO_WRITES: readonly Write[] = [];
 const NOTHING: Admission = { ok: true, returns: NO_WRITES, giveBack: () => undefined };
-// How long to wait before all counters are looked through again for idle ones, when there were none.
+// How long to wait before scanning all counters again, after a scan found none idle.
 const FULL_FOR_MS = 1000;
 
 /**
- * The counters of one broker. All windows of a request are checked and counted in one turn of the event loop, so that no
- * other request comes between; budgets are checked and taken in one step of their store. While that answers, the windows
- * are counted already: another request may be refused for it, and none is let through.
+ * One broker's limit counters. A request's windows are checked and charged in one turn of the event loop, so requests
+ * cannot race. Its budgets are checked and charged in one store operation. The windows stay charged while that is
+ * pending, which can refuse another request but never admits too many.
  *
- * A limit is counted under its id, length and kind: who changes `max` keeps the count, who changes `per` or `window`
- * starts a new one. Counters that are as full as new ones are dropped. When too many are in use, new subjects are
- * refused (BUSY) rather than not counted; no limit can use up the places of all the others.
+ * Counters are keyed by the limit's id, period and window type. Changing `max` keeps the count; changing `per` or
+ * `window` starts a new one. Fully recovered counters are evicted. If the table is full, new subjects get BUSY instead
+ * of going uncounted. A per-limit cap stops one limit from filling the table.
  */
 export class MemoryLimits {
   readonly #options: MemoryLimitsOptions;
@@ -102,17 +102,17 @@ export class MemoryLimits {
     this.#maxSubjects = options.maxSubjects ?? 262_144;
   }
 
-  /** Counters in memory. */
+  /** The number of counters in memory. */
   get size(): number {
     return this.#counters.size;
   }
 
   /**
-   * Checks all and consumes all, or consumes nothing. `nowMs` is monotonic time mapped to the epoch: it never goes back,
-   * whatever the wall clock does.
+   * Charges all of the limits or none of them.
    *
-   * @param writes what becomes durable together with what budgets lose; not where there are none
-   * @throws Failure BUSY when a store is away: a limit that cannot be counted is not ignored
+   * @param nowMs monotonic time mapped to Unix milliseconds
+   * @param writes committed atomically with the budget charges, and ignored if there are none
+   * @throws Failure BUSY if a store is unavailable, so that limits fail closed
    */
   consume(
     charges: readonly Charge[],
@@ -150,7 +150,7 @@ export class MemoryLimits {
     return this.#answer(answers, steps, counted, budgets, writes);
   }
 
-  /** What `consume` would refuse with; undefined: nothing. Consumes nothing. */
+  /** Returns the refusal that `consume` would give, if any, without charging. */
   async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
     const now = this.#advance(nowMs);
     const refusal = this.#refusal(this.#steps(charges, now), now);
@@ -168,7 +168,7 @@ export class MemoryLimits {
     const failed = settled.find((answer) => answer.status === 'rejected');
     if (failed !== undefined) {
       counted.giveBack();
-      // There was room in the same turn of the event loop: the limiter and we disagree, and nobody can say who is right.
+      // The check in the same turn found capacity, so the limiter disagrees with it. Fail closed.
       const cause: unknown = failed.reason;
       throw new Failure('BUSY', 'the limits cannot be counted', {
         cause:
@@ -183,7 +183,7 @@ export class MemoryLimits {
     try {
       refusal = usedUp(budgets, await this.#options.state.reserve(claims, writes));
     } catch (cause) {
-      // Windows are ours to give back. The budgets may be taken, and stay that: nobody knows.
+      // Release the windows. The budget write may have succeeded, so any such charge stays.
       counted.giveBack();
       throw asBusy('budgets cannot be written', cause);
     }
@@ -194,7 +194,7 @@ export class MemoryLimits {
     return { ...counted, returns: claims.map((claim) => ({ kind: 'give-back', claim })) };
   }
 
-  /** Waiting for a window does not help where a budget is used up. */
+  /** Prefers an exhausted budget's refusal, because waiting for the window would not help. */
   async #orNever<T extends LimitRefusal | undefined>(
     refusal: T,
     charges: readonly Charge[],
@@ -210,7 +210,7 @@ export class MemoryLimits {
       throw asBusy('budgets cannot be read', cause);
     }
     if (never === undefined) return refusal;
-    // Of several that never have room, the first is named.
+    // If several limits can never admit the request, report the first.
     const first = charges.find(({ limit }) => limit === never.limit || limit === refusal?.limit);
     return refusal !== undefined && refusal.retryAfterMs === undefined && first?.limit === refusal.limit
       ? refusal
@@ -222,7 +222,7 @@ export class MemoryLimits {
     return { kind: 'budget', counter: limit.id, subject, amount, max: limit.max, maxSubjects };
   }
 
-  /** Time never goes back, whatever a caller says. */
+  /** Clamps the time so that it never goes backwards, and evicts a few idle counters. */
   #advance(nowMs: number): number {
     if (!Number.isFinite(nowMs)) throw new TypeError('limits need a finite time');
     this.#latestMs = Math.max(this.#latestMs, nowMs);
@@ -231,7 +231,7 @@ export class MemoryLimits {
   }
 
   #steps(charges: readonly Charge[], nowMs: number): Step[] {
-    // Room first: making it drops idle counters, and those of this request are idle until they are counted in.
+    // Make room first. That evicts idle counters, and this request's new counters are idle until they are charged.
     for (const { limit, subject } of charges) {
       const { family } = this.#plan(limit);
       if (limit.perMs !== undefined && !this.#counters.has(nameOf(family, subject)))
@@ -259,7 +259,7 @@ export class MemoryLimits {
     let refusing: Limit | undefined;
     for (const step of steps) {
       const waitMs = this.#waitFor(step, nowMs);
-      // The longest of all: who waits for it is admitted by every limit.
+      // Report the longest wait, after which every limit admits the request.
       if (waitMs !== undefined && (refusing === undefined || waitMs > longestMs)) {
         longestMs = waitMs;
         refusing = step.charge.limit;
@@ -303,7 +303,7 @@ export class MemoryLimits {
     const known = this.#counters.get(name);
     if (known !== undefined) return known;
     const perMs = limit.perMs!;
-    // Later, what this life consumed is all that there is, and it is in memory.
+    // Once the process has run for a whole window, all relevant usage is in memory.
     const isRemembered = nowMs - this.#options.startedMs < perMs;
     const history = isRemembered ? this.#usage(limit.id, subject, perMs, nowMs) : undefined;
     const counter: Counter =
@@ -320,7 +320,7 @@ export class MemoryLimits {
     if (nowMs >= this.#fullUntilMs) {
       this.#dropIdle(this.#counters.size + 1);
       if (this.#hasRoom(family)) return;
-      // Looking through all of them for every new subject would be an attack of its own.
+      // A full scan for every new subject would allow a denial of service.
       this.#fullUntilMs = nowMs + FULL_FOR_MS;
     }
     throw tooMany();
@@ -332,7 +332,7 @@ export class MemoryLimits {
     );
   }
 
-  /** Looks at the next few counters, going round. */
+  /** Checks the next `count` counters in round-robin order and evicts the idle ones. */
   #dropIdle(count: number): void {
     for (let i = 0; i < count; i++) {
       const next = this.#hand.next();
@@ -366,7 +366,7 @@ function isForLife({ limit }: Charge): boolean {
   return limit.perMs === undefined;
 }
 
-/** @throws Failure BUSY when it is not the budget that has no room */
+/** Converts the store's refusal. @throws Failure BUSY if the cause is too many subjects and not an exhausted budget */
 function usedUp(budgets: readonly Charge[], refusal: Refusal | undefined): LimitRefusal | undefined {
   if (refusal === undefined) return undefined;
   if (refusal.why !== 'used-up') throw tooMany();

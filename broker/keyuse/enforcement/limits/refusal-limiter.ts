@@ -1,25 +1,24 @@
-/** How many refusals by limits one workload may cause, so that probing a limit is not free. */
+/** Limits how many rate limit refusals a workload may cause, so that probing a limit has a cost. */
 
 import { SmoothWindow } from '../../../../policy/counting/smooth-window.ts';
 
 interface RefusalLimiterOptions {
-  /** Refusals by limits that one workload may cause in `perMs`; 1,000. */
+  /** The refusals allowed per workload in `perMs`. Defaults to 1,000. */
   readonly max?: number | undefined;
-  /** Milliseconds; 10,000. */
+  /** Defaults to 10,000. */
   readonly perMs?: number | undefined;
-  /** Workloads that are remembered at a time; 65,536. */
+  /** The maximum number of workloads tracked. Defaults to 65,536. */
   readonly maxWorkloads?: number | undefined;
 }
 
 /**
- * Limits refusals by limits, for each workload: whoever asks on and on to learn how much room a shared limit has, or
- * never waits as long as he is told, is refused before any limit is looked at, until his refusals are old enough.
+ * Blocks a workload that probes a shared limit's capacity or ignores `retry_after`. It is refused before any limit is
+ * checked, until its earlier refusals age out.
  *
- * Refusals of that second kind do not count: they cost nothing and tell nothing, and a workload that never stops asking
- * still gets its turn. A workload that asks for a tenth more than 500 a second never gets here.
+ * Refusals during the block are not counted. They cost and reveal nothing, and a workload that never stops retrying
+ * still gets its turn. A workload that exceeds a limit of 500 a second by 10% is never blocked.
  *
- * When more workloads than can be remembered cause refusals, the one refused for the first time longest ago is
- * forgotten: what it asks for is still limited, only not twice.
+ * If the table is full, the oldest workload is evicted. Its requests are still subject to the limits themselves.
  */
 export class RefusalLimiter {
   readonly #max: number;
@@ -34,12 +33,12 @@ export class RefusalLimiter {
     this.#maxWorkloads = options.maxWorkloads ?? 65_536;
   }
 
-  /** Workloads in memory. */
+  /** The number of workloads in memory. */
   get size(): number {
     return this.#workloads.size;
   }
 
-  /** Counts one refusal. Milliseconds that the workload has to wait when that was the last one; undefined: it was not. */
+  /** Counts one refusal. Returns the milliseconds to wait if the workload is now blocked, or else undefined. */
   refused(spiffeId: string, nowMs: number): number | undefined {
     const now = this.#advance(nowMs);
     let refusals = this.#workloads.get(spiffeId);
@@ -53,7 +52,7 @@ export class RefusalLimiter {
     return refusals.waitFor(1, this.#max, undefined, now);
   }
 
-  /** Milliseconds that this workload has to wait before anything with a limit is looked at; undefined: none. */
+  /** Returns the milliseconds until the workload's block ends, or undefined if it is not blocked. */
   penalty(spiffeId: string, nowMs: number): number | undefined {
     return this.#workloads.get(spiffeId)?.waitFor(1, this.#max, undefined, this.#advance(nowMs));
   }
@@ -63,13 +62,13 @@ export class RefusalLimiter {
     return this.#latestMs;
   }
 
-  /** Drops the oldest two that are idle, or the oldest one when there is no place. */
+  /** Evicts the two oldest workloads if they are idle, and the oldest one regardless if the table is full. */
   #makeRoom(nowMs: number): void {
     let looked = 0;
     for (const [spiffeId, refusals] of this.#workloads) {
       if (looked++ === 2) break;
       if (refusals.isIdle(nowMs)) this.#workloads.delete(spiffeId);
-      // Still in use: to the end, so that the next two are looked at next time.
+      // Still active: move it to the end, so that the next call checks the next two.
       else if (this.#workloads.size < this.#maxWorkloads) {
         this.#workloads.delete(spiffeId);
         this.#workloads.set(spiffeId, refusals);

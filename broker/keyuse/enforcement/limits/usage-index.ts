@@ -1,4 +1,7 @@
-/** `limits.db`: what entries of the log consumed and which requests they tell of, so that a start need not read them all. */
+/**
+ * Maintains `limits.db`, an index of the charges and request ids in the audit log, so that startup need not read the
+ * whole log.
+ */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { UsageSpan } from '../../../../policy/counting/smooth-window.ts';
@@ -8,55 +11,58 @@ import type { LoggedCharge } from './charges.ts';
 import type { UsageHistory } from './memory-limits.ts';
 import { sliced } from './usage-slices.ts';
 
-/** An entry of the log, as far as limits are concerned. */
+/** The parts of an audit entry that limits need. */
 export interface LoggedUsage {
   readonly leafIndex: number;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly timeMs: number;
-  /** Nothing where the operation did not run (`performed: no`): it gave back what it took. */
+  /** Empty if the operation did not run (`performed: no`), because its charges were released. */
   readonly charges: readonly LoggedCharge[];
-  /** Where its caller named it: made again, it is not counted again. */
+  /** Set if the request had an id, so that a retry is not counted again. */
   readonly request?: LoggedRequest | undefined;
 }
 
 interface LoggedRequest {
-  /** SPIFFE ID. */
+  /** The caller's SPIFFE ID. */
   readonly subject: string;
-  /** The caller's own, base64url. */
+  /** The caller's `request_id`, in base64url. */
   readonly id: string;
-  /** Tells it from another one under the same id. */
+  /** Distinguishes the request from a different one with the same id. */
   readonly digest: string;
-  /** The rule that it was counted under. */
+  /** The rule that counted it. */
   readonly rule: string;
-  /** It took something that outlives the broker: that its entry is there has to be known for as long as that can be. */
+  /**
+   * True if it made a durable reservation. The index must then remember its entry for as long as the reservation record
+   * lasts.
+   */
   readonly isLasting: boolean;
 }
 
-/** The log, as far as the index is concerned. */
+/** The part of the audit log that the index needs. */
 export interface UsageLog {
-  /** First line of its checkpoints: another log is another history. */
+  /** The first line of its checkpoints. A different origin means a different history. */
   readonly origin: string;
-  /** Durable entries. */
+  /** The number of durable entries. */
   readonly size: number;
-  /** Entries in their order; those without charges may be left out. */
+  /** Yields entries in order. It may skip those without charges. */
   read(fromLeaf: number): AsyncIterable<LoggedUsage>;
-  /** A leaf index before which all entries are older than this; 0 will do. */
+  /** Returns a leaf index before which all entries are older than `timeMs`. 0 is always valid. */
   firstLeafSince(timeMs: number): number;
 }
 
 interface CatchUpOptions {
   /**
-   * How far back to read when it has to be built again: the longest `per` of the policy. Left out: the whole log,
-   * which budgets for life need when their own state is lost too.
+   * How far back a rebuild reads: the longest `per` in the policy. If omitted, it reads the whole log, which budgets
+   * need if their own state is lost too.
    */
   readonly reachBackMs?: number | undefined;
 }
 
 interface CaughtUp {
-  /** Why it was built again, or undefined. */
+  /** The reason for a rebuild, if there was one. */
   readonly rebuilt: string | undefined;
   readonly fromLeaf: number;
-  /** Entries that had charges. */
+  /** The number of entries with charges. */
   readonly counted: number;
 }
 
@@ -67,7 +73,7 @@ interface BudgetTotal {
 }
 
 const FORMAT = 1;
-/** `LMus`. */
+/** The application id is `LMus` in ASCII. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d7573, tables: ['state', 'usage'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), origin TEXT NOT NULL, size INTEGER NOT NULL);
@@ -87,34 +93,37 @@ const SCHEMA = `
   PRAGMA user_version = ${FORMAT};`;
 const LONGEST_BATCH = 5000;
 const MOST_PENDING = 200_000;
-/** How long a request is known after its entry, milliseconds; those that last an hour longer than their rows in the state. */
+/**
+ * How long a request stays indexed after its entry. Requests with durable reservations stay an hour longer than their
+ * state rows.
+ */
 const REQUEST_MS = 15 * 60_000;
 const LASTING_REQUEST_MS = 25 * 3_600_000;
-/** Of either kind; more of those that last than the state keeps rows of. */
+/** The limit for each of the two kinds. It exceeds the number of rows that the state database keeps. */
 const MOST_REQUESTS = 120_000;
 
 /**
- * What was consumed, so that quotas survive a restart without reading the whole log.
+ * Lets limits survive a restart without a full read of the audit log.
  *
- * Not a record: the log is, and this file may be deleted at any time. It is complete up to `size` and never ahead of
- * the log. While the broker runs, `record` takes what entries consumed and `flush` writes it; what a crash keeps from
- * being written is read from the log at the next start. WAL without a sync at each commit: after a loss of power it
- * may be older, never torn, and older is read from the log as well.
+ * The audit log is the source of truth, so this file may be deleted at any time. It is complete up to `size` and never
+ * ahead of the log. `record` buffers each entry's charges and `flush` writes them. After a crash, the next start reads
+ * the unwritten ones from the log. The database uses WAL without a sync per commit, so a power loss can leave it stale
+ * but never torn.
  */
 export class UsageIndex implements UsageHistory {
   readonly #db: DatabaseSync;
   #finding: StatementSync | undefined;
   #size = 0;
   #damage: string | undefined;
-  /** Recorded and not written; in the order of `record`, which is not that of the log. */
+  /** Usage not yet written, in the order of `record` calls, which can differ from the log's order. */
   #pending: LoggedUsage[] = [];
   #unlogged: LoggedUsage[] = [];
   readonly #pendingRequests = new Map<string, LoggedUsage>();
   #isBehind = false;
-  /** Size of the log when `flush` was called last. */
+  /** The log's size at the previous `flush`. */
   #settled = 0;
 
-  /** @param path `:memory:` for one that is built at each start */
+  /** @param path `:memory:` gives an index that is rebuilt at each start */
   constructor(path: string) {
     let db: DatabaseSync;
     try {
@@ -128,16 +137,16 @@ export class UsageIndex implements UsageHistory {
     this.#db = db;
   }
 
-  /** Entries that it covers: those before this leaf index. */
+  /** The index covers all entries before this leaf index. */
   get size(): number {
     return this.#size;
   }
 
   /**
-   * Reads what it does not cover from the log. To be called once, before anything else. `nowMs` is the time limits
-   * will count from: what the log puts after it counts as of then.
+   * Reads the missing entries from the audit log. Call it once, before any other method.
    *
-   * @throws what reading the log throws; the index is then behind, and the broker must not serve limits from it
+   * @param nowMs the time from which limits will count. Usage with a later timestamp is moved back to it.
+   * @throws if the log cannot be read. The index is then incomplete and must not be used for limits.
    */
   async catchUp(log: UsageLog, nowMs: number, options: CatchUpOptions = {}): Promise<CaughtUp> {
     const target = log.size;
@@ -175,7 +184,7 @@ export class UsageIndex implements UsageHistory {
     return { rebuilt, fromLeaf, counted };
   }
 
-  /** What an entry consumed, once it is durable. */
+  /** Buffers an entry's usage. Call it once the entry is durable. */
   record(usage: LoggedUsage): void {
     if (tellsNothing(usage) || usage.leafIndex < this.#size) return;
     if (this.#pending.length >= MOST_PENDING) this.#isBehind = true;
@@ -189,14 +198,14 @@ export class UsageIndex implements UsageHistory {
   }
 
   /**
-   * What was consumed without an entry, as by verifying with a public key. It is written with the next `flush`, and known
-   * from here alone: an index that is built again does not have it.
+   * Buffers usage that has no audit entry, such as a signature verification, for the next `flush`. Only the index holds
+   * it, so a rebuild loses it.
    */
   recordUnlogged(timeMs: number, charges: readonly LoggedCharge[]): void {
     if (this.#unlogged.length < MOST_PENDING) this.#unlogged.push({ leafIndex: this.#size, timeMs, charges });
   }
 
-  /** The entry that told of this request first. @throws when it cannot be read */
+  /** Returns the request's first audit entry. @throws if the index cannot be read */
   find(subject: string, id: string): (LoggedRequest & { readonly leafIndex: number }) | undefined {
     const pending = this.#pendingRequests.get(nameOf({ subject, id }));
     if (pending?.request !== undefined) return { ...pending.request, leafIndex: pending.leafIndex };
@@ -216,16 +225,19 @@ export class UsageIndex implements UsageHistory {
         };
   }
 
-  /** It could not be written for so long that it waits for the next start, which reads what is missing from the log. */
+  /**
+   * True if writes failed for so long that the buffer was dropped. The next start reads the missing entries from the
+   * log.
+   */
   get isBehind(): boolean {
     return this.#isBehind;
   }
 
   /**
-   * Writes what entries consumed that were durable when it was called the last time: those that became durable since
-   * may still be on their way to `record`. To be called every second or so, from a timer.
+   * Writes the usage of entries that were durable at the previous call. Newer entries may not have reached `record`
+   * yet. Call it about once a second.
    *
-   * @throws when it cannot be written; nothing is lost, the next call tries again
+   * @throws if the write fails. Nothing is lost, and the next call retries.
    */
   flush(logSize: number, nowMs: number): void {
     const upTo = this.#settled;
@@ -255,7 +267,7 @@ export class UsageIndex implements UsageHistory {
     }));
   }
 
-  /** What the log says that was used of budgets for life. */
+  /** Yields each budget's total usage according to the audit log. */
   *budgetTotals(): Generator<BudgetTotal> {
     for (const row of this.#db
       .prepare('SELECT counter, subject, amount FROM usage WHERE per_ms = 0')
@@ -263,7 +275,7 @@ export class UsageIndex implements UsageHistory {
       yield { counter: String(row.counter), subject: String(row.subject), amount: Number(row.amount) };
   }
 
-  /** `catchUp` is passing over pruned entries. That is known, also after a crash, until `closeGap`. */
+  /** Records that `catchUp` is skipping pruned entries. The mark survives a crash and lasts until `closeGap`. */
   noteGap(): void {
     this.#db.exec('INSERT OR IGNORE INTO gap VALUES (1)');
   }
@@ -272,7 +284,7 @@ export class UsageIndex implements UsageHistory {
     return this.#db.prepare('SELECT id FROM gap').get() !== undefined;
   }
 
-  /** Raises the totals of budgets for life to these, which include the entries that were passed over. */
+  /** Raises the budget totals to these values, which include the skipped entries. */
   closeGap(totals: Iterable<BudgetTotal>): void {
     const put = this.#db.prepare(
       'INSERT INTO usage VALUES (?, ?, 0, 0, 0, 0, ?) ON CONFLICT DO UPDATE SET amount = max(amount, excluded.amount)',
@@ -281,14 +293,14 @@ export class UsageIndex implements UsageHistory {
     this.#db.exec('DELETE FROM gap');
   }
 
-  /** Removes what no window reaches back to. */
+  /** Removes usage that has left its window, and expired or excess requests. */
   prune(nowMs: number): void {
     this.#db.prepare('DELETE FROM usage WHERE per_ms > 0 AND last_ms + per_ms <= ?').run(Math.floor(nowMs));
     for (const lasting of [0, 1]) {
       this.#db
         .prepare('DELETE FROM request WHERE lasting = ? AND until <= ?')
         .run(lasting, Math.floor(nowMs));
-      // Found by the index: what stands before the newest that are kept.
+      // Keep only the newest requests. The subquery finds the cut-off through the `request_until` index.
       this.#db
         .prepare(
           `DELETE FROM request WHERE lasting = ?1 AND until <
@@ -298,7 +310,7 @@ export class UsageIndex implements UsageHistory {
     }
   }
 
-  /** After the last entry: writes everything. */
+  /** Writes all buffered usage and closes the database. Call it after the last entry. */
   close(logSize: number, nowMs: number): void {
     try {
       this.flush(logSize, nowMs);

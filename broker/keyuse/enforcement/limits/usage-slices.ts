@@ -1,8 +1,8 @@
-/** Sums what entries consumed into the rows of the usage index. */
+/** Aggregates charges into the rows of the usage index. */
 
 import type { LoggedCharge } from './charges.ts';
 
-// A window is kept in so many slices: a slice counts whole until its last use is old enough.
+// Slices per window. A slice counts in full until its last use leaves the window.
 const SLICES = 64;
 
 interface Row {
@@ -15,7 +15,10 @@ interface Row {
   amount: number;
 }
 
-/** A row for each slice of each window, without what no window reaches any more: most of what short ones count. */
+/**
+ * Returns one row per slice of each window. Skips charges that have already left their window, as most do for short
+ * windows.
+ */
 export function sliced(
   usages: readonly { readonly timeMs: number; readonly charges: readonly LoggedCharge[] }[],
   nowMs: number,

@@ -1,4 +1,4 @@
-/** How old the rows of shared windows are at least: by the time for which this broker has run since it first saw them. */
+/** Gives a lower bound on the age of shared window rows: how long this broker has run since it first saw each row. */
 
 import type { StateStore } from '../../../../state/sqlite/database.ts';
 import { SeenRows, type Sighting } from '../../../../state/tables/seen-rows.ts';
@@ -11,13 +11,13 @@ import {
 } from '../../../../state/tables/window-rows.ts';
 import type { Charge } from '../charges.ts';
 
-/** Where there are many sightings, a row may look younger than it is by this share of its age. */
+/** Once sightings have been thinned, a row can look younger than it is by this fraction of its age. */
 const GRAIN = 1 / 256;
 const MANY = 1024;
 
 /**
- * No wall clock has a part in it: one that is wrong, or is set while the broker is down, makes nothing older. So the time for which a
- * broker does not run counts at the others alone.
+ * Uses no wall clock, so a wrong or changed clock cannot expire rows early. In exchange, rows do not age at a broker
+ * while it is down; only the other brokers count that time.
  */
 export class Ages {
   readonly #rows: WindowRows;
@@ -27,14 +27,14 @@ export class Ages {
   #sightings: Sighting[];
   #thinAt = MANY;
 
-  /** @param now monotonic milliseconds */
+  /** @param now returns monotonic milliseconds */
   constructor(store: StateStore, now: () => number) {
     this.#rows = new WindowRows(store);
     this.#seen = new SeenRows(store);
     this.#now = now;
     const { runMs, sightings } = this.#seen.get();
     this.#offsetMs = runMs - now();
-    // Others are of a cluster that this state has left.
+    // Sightings beyond the last row belong to a cluster that this broker has left.
     this.#sightings = (sightings.at(-1)?.[0] ?? 0) <= this.#rows.lastNumber() ? [...sightings] : [];
   }
 
@@ -42,7 +42,10 @@ export class Ages {
     return this.#offsetMs + this.#now();
   }
 
-  /** To be called when the copy may have new rows: the later, the younger they look. */
+  /**
+   * Records a sighting. Call it whenever the local replica may have new rows, because a late call makes them look
+   * younger.
+   */
   look(): void {
     const number = this.#rows.lastNumber();
     if (number <= (this.#sightings.at(-1)?.[0] ?? 0)) return;
@@ -50,7 +53,7 @@ export class Ages {
     if (this.#sightings.length >= this.#thinAt) this.#thin();
   }
 
-  /** All rows up to this number are at least so old. */
+  /** Returns the highest row number up to which all rows are at least `ageMs` old. */
   olderThan(ageMs: number): number {
     const latest = this.#runMs - ageMs;
     return this.#sightings[this.#first(([, at]) => at > latest) - 1]?.[0] ?? 0;
@@ -60,12 +63,12 @@ export class Ages {
     return { perMs, spentUpTo: this.olderThan(perMs), heldUpTo: this.olderThan(perMs + leaseMs(perMs)) };
   }
 
-  /** As of now. */
+  /** Returns the charge's window with the current expiry cut-offs. */
   windowOf({ limit, subject }: Omit<Charge, 'amount'>): SharedWindow {
     return { counter: limit.id, subject, max: limit.max, ...this.runOut(limit.perMs!) };
   }
 
-  /** Milliseconds until these rows leave room for so much; undefined: they do. */
+  /** Returns the milliseconds until the window has capacity for `amount`, or undefined if it has now. */
   waitFor(amount: number, { max, perMs }: SharedWindow, rows: readonly WindowRow[]): number | undefined {
     let excess = rows.reduce((sum, row) => sum + row.amount, amount - max);
     if (excess <= 0) return undefined;
@@ -81,13 +84,18 @@ export class Ages {
     return Number.POSITIVE_INFINITY;
   }
 
-  /** For the next life of this broker. @param lowest number that a row has, or began with @throws when the state cannot be written */
+  /**
+   * Saves the sightings for the next start.
+   *
+   * @param lowest the lowest number that an existing row has or started with
+   * @throws if the state cannot be written
+   */
   keep(lowest: number): void {
     this.#sightings = this.#sightings.filter(([number]) => number >= lowest);
     this.#seen.put({ runMs: Math.floor(this.#runMs), sightings: this.#sightings });
   }
 
-  /** The place of the first sighting for which it holds, as it does for all later ones. */
+  /** Binary-searches for the first sighting that satisfies `holds`. All later sightings must satisfy it too. */
   #first(holds: (sighting: Sighting) => boolean): number {
     let [low, high] = [0, this.#sightings.length];
     while (low < high) {
@@ -98,7 +106,7 @@ export class Ages {
     return low;
   }
 
-  /** The rows of a sighting that goes count as seen with the next one. */
+  /** Drops closely spaced sightings. Their rows count as first seen at the next sighting. */
   #thin(): void {
     const runMs = this.#runMs;
     const kept: Sighting[] = [];

@@ -1,4 +1,7 @@
-/** What one broker holds of one subject of one limit: spent from memory, and filled up through the journal before it is empty. */
+/**
+ * One broker's lease on part of a shared limit, for one subject. It is spent from memory and refilled through the
+ * journal before it runs out.
+ */
 
 import type { Limit } from '../../../../../policy/decision.ts';
 import type { Cluster } from '../../../../state/cluster/cluster.ts';
@@ -8,39 +11,45 @@ import type { Ages } from './ages.ts';
 
 export interface LeaseParts {
   readonly store: Pick<Port<WindowRows>, 'lease'>;
-  /** This broker's copy. */
+  /** The local replica. */
   readonly copy: Pick<WindowRows, 'rows'>;
   readonly ages: Ages;
   readonly cluster: Pick<Cluster, 'obstacle' | 'announce'>;
   readonly holder: string;
-  /** Monotonic milliseconds. */
+  /** Returns monotonic milliseconds. */
   readonly now: () => number;
-  /** Leases that wait for other brokers to give back: `look` is called for them whenever the copy changes. */
+  /**
+   * Leases that are waiting for other brokers to return capacity. `look` is called on each when the local replica
+   * changes.
+   */
   readonly recalling: Set<Lease>;
-  /** An ask that nobody waits for has failed. */
+  /** Called when a background lease request fails. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** To be called once, where the use provably did not run. */
+/** Releases a charge. Call it at most once, and only if the operation provably did not run. */
 export type Undo = () => void;
 
-/** Uses that one ask tells of. */
+/** The uses that one lease request reports. */
 interface Batch {
   used: number;
-  /** Given back after they were told of. */
+  /** The amount that was released after it had been reported. */
   unspent: number;
   spentIn?: number | undefined;
 }
 
-/** What is held at least, in uses and as a share of `max`; and at most. It is lost for a window when its broker dies. */
+/**
+ * The minimum lease, in uses and as a share of `max`, and the maximum. If its broker crashes, a lease is lost for one
+ * window.
+ */
 const LEAST_USES = 4;
 const LEAST_SHARE = 1 / 1000;
 const MOST_SHARE = 1 / 8;
-/** A lease that is half spent sooner than this becomes twice as large. */
+/** A lease that is half spent within this time doubles in size. */
 const BRISK_MS = 1000;
-/** How long others are waited for, and how often. */
+/** How long a recall waits for other brokers, and the minimum interval between recalls. */
 const RECALL_MS = 1000;
-/** What was spent within this share of a window is one row. */
+/** Usage within this fraction of a window is merged into one row. */
 const ROW_SHARE = 1 / 64;
 const MAX_TRIES = 8;
 
@@ -48,12 +57,12 @@ export class Lease {
   readonly #parts: LeaseParts;
   readonly #subject: string;
   #limit: Limit;
-  /** By the last answer, and what is left of that. */
+  /** The amount that the last response granted, and the remainder of it. */
   #held = 0;
   #left = 0;
   #untilMs = Number.NEGATIVE_INFINITY;
   #wants = 0;
-  /** By requests that wait. */
+  /** The total amount that waiting requests need. */
   #needs = 0;
   #waiting = 0;
   #batch: Batch = { used: 0, unspent: 0 };
@@ -76,12 +85,12 @@ export class Lease {
     return leaseMs(this.#limit.perMs!);
   }
 
-  /** What may be spent now without asking. */
+  /** The amount that can be spent now without a lease request. */
   get left(): number {
     return this.#parts.now() < this.#untilMs ? this.#left : 0;
   }
 
-  /** Undefined: it does not hold so much. @param limit as the policy has it now */
+  /** Spends from the lease, or returns undefined if it holds too little. `limit` comes from the current policy. */
   take(limit: Limit, amount: number): Undo | undefined {
     if (limit.max < this.#limit.max) this.recalled();
     this.#limit = limit;
@@ -105,9 +114,9 @@ export class Lease {
   }
 
   /**
-   * Where `take` has found too little.
+   * Requests more capacity and then spends it. Call it when `take` returns undefined.
    *
-   * @returns a number: the limit is used up, for so many milliseconds
+   * @returns the undo function, or the milliseconds to wait if the limit is exhausted
    * @throws Failure STATE_UNAVAILABLE
    */
   async takeLater(limit: Limit, amount: number): Promise<Undo | number> {
@@ -121,7 +130,7 @@ export class Lease {
         const undo = this.take(limit, amount);
         if (undo !== undefined) return undo;
       }
-      // Others were faster each time.
+      // Other requests took the capacity every time.
       return this.#standing(amount).waitMs ?? 1;
     } finally {
       this.#needs -= amount;
@@ -129,26 +138,29 @@ export class Lease {
     }
   }
 
-  /** Another broker is short of it. */
+  /** Returns the lease because another broker needs the capacity. */
   recalled(): void {
     this.#wants = 0;
     this.#isRecalled = this.#held > 0 || this.#asking !== undefined;
     this.#fillUp();
   }
 
-  /** Ends the wait for others once they have answered, or have had their time. */
+  /** Ends the recall once the other brokers have responded or it has timed out. */
   look(): void {
     const recall = this.#recall!;
     const isAnswered = this.#standing(0).others.every(({ number }) => number > this.#recalled.upTo);
     if (isAnswered || this.#parts.now() >= recall.untilMs) this.#endRecall();
   }
 
-  /** To be called every second: renews what is in use, and gives back what is not. Whether nothing is left of it. */
+  /**
+   * Renews the lease if it is in use and returns it if idle. Call it every second. Returns true if the lease can be
+   * discarded.
+   */
   tend(): boolean {
     if (this.#asking !== undefined || this.#waiting > 0) return false;
     const now = this.#parts.now();
     const isIdle = now - this.#usedAt >= this.#leaseMs;
-    // Whatever it has not been able to tell has run out by then.
+    // By then, any usage that could not be reported has left the window.
     if (isIdle && now >= this.#untilMs + this.#limit.perMs!) return true;
     const isDue = this.#held > 0 && now >= this.#untilMs - this.#leaseMs / 2;
     if (!isDue && this.#withUnspent.size === 0) {
@@ -166,7 +178,7 @@ export class Lease {
     return false;
   }
 
-  /** Gives back what it holds. Never rejects. */
+  /** Returns the lease. Never rejects. */
   async close(): Promise<void> {
     this.#endRecall();
     while (this.#asking !== undefined) await this.#asking.catch(this.#parts.onFailure);
@@ -175,7 +187,7 @@ export class Lease {
     if (this.#held + this.#withUnspent.size > 0) await this.#ask(false).catch(this.#parts.onFailure);
   }
 
-  /** By this broker's copy. What it holds itself and has not used is as good as free. */
+  /** Computes the window's capacity from the local replica. This broker's own unspent lease counts as free. */
   #standing(amount: number) {
     const { ages, copy, holder } = this.#parts;
     const window = ages.windowOf({ limit: this.#limit, subject: this.#subject });
@@ -195,14 +207,14 @@ export class Lease {
     };
   }
 
-  /** @returns what to wait for; or milliseconds, where asking would not help */
+  /** Returns a promise for a lease request, or the milliseconds to wait if a request would not help. */
   #askFor(amount: number): Promise<void> | number {
     const { cluster, now, recalling } = this.#parts;
     const { others, waitMs, isSpent } = this.#standing(amount);
     const hasNews = this.#batch.used + this.#withUnspent.size > 0;
-    // Without the database the copy does not know what has come back, and the ask is refused at once.
+    // Without the database, the replica cannot show returned capacity. Send the request, which then fails at once.
     if (waitMs === undefined || cluster.obstacle !== undefined || hasNews) return this.#ask(false);
-    // Who has not answered once is not waited for again.
+    // Do not wait again for a broker that has already ignored a recall.
     const upTo = others.at(-1)?.number ?? 0;
     if (isSpent || upTo <= this.#recalled.upTo) return waitMs;
     const pauseMs = this.#recalled.at + RECALL_MS - now();
@@ -230,7 +242,7 @@ export class Lease {
     this.#ask(false).catch(onFailure);
   }
 
-  /** One at a time. @throws Failure STATE_UNAVAILABLE */
+  /** Sends a lease request. Only one may be in flight. @throws Failure STATE_UNAVAILABLE */
   #ask(isRecall: boolean): Promise<void> {
     const { ages, cluster, holder, now, store } = this.#parts;
     const wasRecalled = this.#isRecalled;
@@ -264,7 +276,8 @@ export class Lease {
       },
       (error: unknown) => {
         this.#asking = undefined;
-        // Told twice, they count twice at worst. What it keeps it has either way, for as long as before.
+        // Report these uses again; at worst they count twice. The retained amount is valid either way, until its
+        // original expiry.
         this.#batch.used += told.used;
         this.#endRecall();
         throw error;

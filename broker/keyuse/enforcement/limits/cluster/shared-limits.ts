@@ -1,4 +1,7 @@
-/** All limits of a request at one of several brokers: windows are counted over all of them. README.md has why it holds. */
+/**
+ * Enforces a request's limits across all brokers of a cluster. See docs/concepts/cluster-consistency.md for the
+ * guarantees.
+ */
 
 import { randomUUID } from 'node:crypto';
 import { EXACT_UP_TO } from '../../../../../policy/counting/smooth-window.ts';
@@ -27,13 +30,13 @@ import { Ages } from './ages.ts';
 import { Lease, type LeaseParts, type Undo } from './lease.ts';
 
 interface SharedLimitsOptions {
-  /** This broker's own counters, which have to have room as well: they alone know of `burst`. */
+  /** This broker's own counters, which must also have capacity. Only they enforce `burst`. */
   readonly own: Pick<MemoryLimits, 'consume' | 'refusal'>;
   readonly store: StateStore;
   readonly cluster: Cluster;
-  /** Monotonic milliseconds. */
+  /** Returns monotonic milliseconds. */
   readonly now: () => number;
-  /** Subjects of one limit that a lease is held for, and that a budget may have. */
+  /** The maximum number of subjects per leased limit or budget. */
   readonly maxSubjects?: number;
   readonly onError: (message: string, cause: unknown) => void;
 }
@@ -41,7 +44,10 @@ interface SharedLimitsOptions {
 const TEND_MS = 1000;
 const PRUNE_MS = 5000;
 
-/** Whether each use is a step of the journal: of budgets, and of limits too small to be parted among brokers. */
+/**
+ * True if every use is written to the journal. That applies to budgets, and to limits too small to divide among
+ * brokers.
+ */
 export function isExact({ perMs, max }: Limit): boolean {
   return perMs === undefined || max <= EXACT_UP_TO;
 }
@@ -54,7 +60,7 @@ export class SharedLimits {
   readonly #copy: WindowRows;
   readonly #ages: Ages;
   readonly #parts: LeaseParts;
-  /** By `familyOf`, and subject. */
+  /** Keyed by `familyOf`, then by subject. */
   readonly #leases = new Map<string, Map<string, Lease>>();
   readonly #following = new DisposableStack();
   readonly #due = { tend: Number.NEGATIVE_INFINITY, prune: Number.NEGATIVE_INFINITY };
@@ -76,7 +82,7 @@ export class SharedLimits {
       now,
       recalling: new Set(),
       onFailure: (error) => {
-        // That the database is away is said where it is noticed.
+        // A database outage is logged where it is detected.
         if (!(error instanceof Failure)) onError('shared limits cannot be written', error);
       },
     };
@@ -100,16 +106,16 @@ export class SharedLimits {
     this.#following.use(cluster.watch(() => this.#tend()));
   }
 
-  /** Leases in memory. */
+  /** The number of leases in memory. */
   get size(): number {
     return [...this.#leases.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
   /**
-   * As `MemoryLimits.consume`. What is leased is taken from memory while it lasts.
+   * Like `MemoryLimits.consume`. Leased limits are charged in memory while the lease lasts.
    *
-   * @param writes what becomes durable together with what is exact
-   * @throws Failure STATE_UNAVAILABLE; BUSY
+   * @param writes committed atomically with the charges of exact limits
+   * @throws Failure STATE_UNAVAILABLE or BUSY
    */
   async consume(
     charges: readonly Charge[],
@@ -143,7 +149,10 @@ export class SharedLimits {
     }
   }
 
-  /** What `consume` would refuse with, by this broker's copy; undefined: nothing. What brokers hold counts as free. */
+  /**
+   * Returns the refusal that `consume` would give according to the local replica, if any. Leased capacity counts as
+   * free.
+   */
   async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
     const refusals = [
       await this.#options.own.refusal(charges, nowMs),
@@ -152,7 +161,7 @@ export class SharedLimits {
     return longest(refusals);
   }
 
-  /** Gives back what is held. To be called when nothing is consumed any more. */
+  /** Returns all leases. Call it after the last `consume`. */
   async close(): Promise<void> {
     this.#following.dispose();
     const leases = [...this.#leases.values()].flatMap((family) => [...family.values()]);
@@ -162,7 +171,7 @@ export class SharedLimits {
   }
 
   async #claim(exact: readonly Charge[], writes: readonly Write[], giveBack: Undo): Promise<Admission> {
-    // Those who ask on and on write nothing into the journal.
+    // Check the local replica first, so that repeated refused requests write nothing to the journal.
     const full =
       this.#options.cluster.obstacle === undefined
         ? longest(exact.map((charge) => this.#full(charge)))
@@ -194,11 +203,11 @@ export class SharedLimits {
     const charge = exact[refusal.claim]!;
     const { limit } = charge;
     if (limit.perMs === undefined) return usedUp(limit, Number.POSITIVE_INFINITY);
-    // Where nothing is spent, other brokers hold it under a policy with a larger limit.
+    // If the window is not spent, other brokers have leased it under a policy with a larger limit.
     return this.#orNever(this.#full(charge) ?? usedUp(limit, TEND_MS), exact);
   }
 
-  /** Where too much of its window is spent. */
+  /** Returns a refusal if the spent part of the window leaves no room for the charge. */
   #full(charge: Charge): LimitRefusal | undefined {
     if (charge.limit.perMs === undefined) return undefined;
     const window = this.#ages.windowOf(charge);
@@ -207,7 +216,7 @@ export class SharedLimits {
     return waitMs === undefined ? undefined : usedUp(charge.limit, waitMs);
   }
 
-  /** Waiting for a window does not help where a budget is used up. */
+  /** Prefers an exhausted budget's refusal, because waiting for the window would not help. */
   async #orNever(refusal: LimitRefusal, charges: readonly Charge[]): Promise<LimitRefusal> {
     const { own, now } = this.#options;
     const budgets = charges.filter(({ limit }) => limit.perMs === undefined);
@@ -241,7 +250,7 @@ export class SharedLimits {
     this.#prune();
   }
 
-  /** By any broker, not by the steward alone: the one that has run longest knows best what has run out. */
+  /** Any broker may prune, not only the leader, because the one that has run longest has the best bound on row ages. */
   #prune(): void {
     const { onFailure } = this.#parts;
     try {
@@ -267,7 +276,7 @@ function usedUp(limit: Limit, waitMs: number): LimitRefusal {
   return { ok: false, limit, retryAfterMs: Number.isFinite(waitMs) ? waitMs : undefined };
 }
 
-/** Who waits for it is admitted by all. */
+/** Returns the refusal with the longest wait, after which every limit admits the request. */
 function longest(refusals: readonly (LimitRefusal | undefined)[]): LimitRefusal | undefined {
   const waitOf = ({ retryAfterMs }: LimitRefusal): number => retryAfterMs ?? Number.MAX_VALUE;
   return refusals
