@@ -19,10 +19,10 @@ const TICK_MS = 2000;
 /** How long a key's first certificates wait for its first CRL. */
 const FIRST_CRL_MS = 2000;
 /** Rows are kept for a day after their certificate expires. Each tick prunes at most `PRUNE_BATCH` of them. */
-const KEPT_MS = 86_400_000;
-const PRUNED = 2000;
+const RETENTION_MS = 86_400_000;
+const PRUNE_BATCH = 2000;
 /** Certificates per record in a cluster's journal. */
-const SENT = 500;
+const REPLICATION_BATCH = 500;
 
 interface CertificatesOptions extends CrlOptions {
   readonly catalog: KeyCatalog;
@@ -50,15 +50,15 @@ export class Certificates {
   readonly #crls = new Map<string, Crl>();
   readonly #issued: IssuedCertificate[] = [];
   /** The `authorityKeyId` of each key whose certificates no longer wait for a first CRL. */
-  readonly #begun = new Set<string>();
+  readonly #pastFirstCrl = new Set<string>();
   /** The warning for each background task whose last run failed. */
   readonly #problems = new Map<string, string>();
-  readonly #underWay = new Set<Promise<void>>();
+  readonly #running = new Set<Promise<void>>();
   /** Undefined if publication is off, in which case no CRLs are signed. */
   #gateway: Gateway | undefined;
   #feed: Feed | undefined;
-  #callOff: () => void;
-  readonly #following = new DisposableStack();
+  #cancelTick: () => void;
+  readonly #subscriptions = new DisposableStack();
   readonly #write = coalesced(async () => {
     const { cluster, unsent } = this.#options;
     const issued = this.#issued.splice(0);
@@ -67,10 +67,12 @@ export class Certificates {
     void this.#send();
   });
   readonly #send = coalesced(() =>
-    this.#attempt('issued certificates are not known to the other brokers', () => this.#sendUnsent()),
+    this.#runInBackground('issued certificates could not be replicated to the other brokers', () =>
+      this.#replicatePending(),
+    ),
   );
-  readonly #bring = coalesced(() =>
-    this.#attempt('CRLs and renewalInfo cannot be published', () => this.#feedGateway()),
+  readonly #publish = coalesced(() =>
+    this.#runInBackground('CRLs and renewalInfo cannot be published', () => this.#feedGateway()),
   );
 
   constructor(options: CertificatesOptions) {
@@ -78,21 +80,21 @@ export class Certificates {
     this.store = options.store;
     this.keys = new IssuerKeys(options.catalog);
     options.catalog.follow(() => void this.refresh(false));
-    this.#callOff = options.after(TICK_MS, () => this.#tick());
+    this.#cancelTick = options.after(TICK_MS, () => this.#tick());
     const { cluster } = options;
     if (cluster === undefined) return;
-    this.#following.use(cluster.follow(CertificateRows, () => void this.#bring()));
-    this.#following.use(cluster.follow(CrlRows, () => this.#takeCrls().then(() => void this.#bring())));
+    this.#subscriptions.use(cluster.follow(CertificateRows, () => void this.#publish()));
+    this.#subscriptions.use(cluster.follow(CrlRows, () => this.#loadCrls().then(() => void this.#publish())));
   }
 
   /** Starts signing CRLs and publishing to the gateway, without waiting for a token. @throws if the store fails */
   async publishTo(gateway: Gateway): Promise<void> {
-    await this.#takeCrls();
+    await this.#loadCrls();
     this.#gateway = gateway;
     void this.refresh(false);
   }
 
-  async #takeCrls(): Promise<void> {
+  async #loadCrls(): Promise<void> {
     for (const row of await this.#options.crlStore.all()) {
       const known = this.#crls.get(row.path);
       if (known === undefined) this.#crls.set(row.path, new Crl(this.#options, this, row, row));
@@ -109,17 +111,17 @@ export class Certificates {
     if (cluster !== undefined) await Promise.allSettled([this.#send(), cluster.catchUp()]);
   }
 
-  async #sendUnsent(): Promise<void> {
+  async #replicatePending(): Promise<void> {
     const { unsent } = this.#options;
-    if (unsent === undefined || this.#following.disposed) return;
+    if (unsent === undefined || this.#subscriptions.disposed) return;
     // A certificate issued during this loop schedules another run.
     for (let isFull = true; isFull; ) {
-      const page = unsent.first(SENT);
+      const page = unsent.first(REPLICATION_BATCH);
       if (page.length === 0) return;
       await this.store.add(page.map(({ certificate }) => certificate));
       unsent.dropUpTo(page.at(-1)!.place);
-      void this.#bring();
-      isFull = page.length === SENT;
+      void this.#publish();
+      isFull = page.length === REPLICATION_BATCH;
     }
   }
 
@@ -131,12 +133,12 @@ export class Certificates {
     const { clock, profiles } = this.#options;
     this.#issued.push({ ...certificate, issuedAt: Math.floor(clock.now()) });
     await this.#write();
-    void this.#bring();
-    if (this.#begun.has(certificate.authorityKeyId)) return;
+    void this.#publish();
+    if (this.#pastFirstCrl.has(certificate.authorityKeyId)) return;
     if (!profiles().some(({ id, crl }) => id === certificate.profile && crl !== undefined)) return;
     // A version signs no CRL until it is active, and a verifier that finds no CRL rejects the certificate.
     await this.refreshWithin(FIRST_CRL_MS);
-    this.#begun.add(certificate.authorityKeyId);
+    this.#pastFirstCrl.add(certificate.authorityKeyId);
   }
 
   /**
@@ -144,13 +146,13 @@ export class Certificates {
    * `isUrgent`.
    */
   refresh(isUrgent: boolean): Promise<void> {
-    return this.#attempt('the issuers that have CRLs cannot be read', async () => {
+    return this.#runInBackground('the issuers that have CRLs cannot be read', async () => {
       if (this.#gateway === undefined) return;
       await this.#findSigners();
       // Run these independently, so that a hung token delays neither another issuer's CRL nor a withdrawal.
       await Promise.all([
-        this.#bring(),
-        ...[...this.#crls.values()].map((crl) => crl.refresh(isUrgent).then(this.#bring)),
+        this.#publish(),
+        ...[...this.#crls.values()].map((crl) => crl.refresh(isUrgent).then(this.#publish)),
       ]);
     });
   }
@@ -186,26 +188,26 @@ export class Certificates {
     return [
       ...this.#problems.values(),
       ...new Set([...this.#crls.values()].map(({ problem }) => problem)),
-      dropped === 0 ? '' : `the gateway has had no room for the renewalInfo of ${dropped} certificates`,
+      dropped === 0 ? '' : `the gateway had no capacity for the renewalInfo of ${dropped} certificates`,
     ].filter((warning) => warning !== '');
   }
 
   /** Resolves when all background use of the store, the audit log and the tokens has ended. */
   async close(): Promise<void> {
     this.#gateway = undefined;
-    this.#callOff();
+    this.#cancelTick();
     if (this.#options.cluster !== undefined) await this.#send();
-    this.#following.dispose();
-    await Promise.all(this.#underWay);
+    this.#subscriptions.dispose();
+    await Promise.all(this.#running);
   }
 
   #tick(): void {
     const { after, clock, cluster } = this.#options;
-    this.#callOff = after(TICK_MS, () => this.#tick());
-    const expiredBefore = Math.max(0, clock.now() - clock.doubtMs() - KEPT_MS);
-    void this.#attempt('expired certificates cannot be forgotten', async () => {
+    this.#cancelTick = after(TICK_MS, () => this.#tick());
+    const expiredBefore = Math.max(0, clock.now() - clock.doubtMs() - RETENTION_MS);
+    void this.#runInBackground('expired certificates cannot be pruned', async () => {
       if (cluster === undefined || (cluster.isSteward && (await this.store.hasExpired(expiredBefore))))
-        await this.store.prune(expiredBefore, PRUNED);
+        await this.store.prune(expiredBefore, PRUNE_BATCH);
     });
     void this.#send();
     void this.refresh(false);
@@ -239,7 +241,7 @@ export class Certificates {
   }
 
   /** Runs a background task. A failure is reported as a warning until a later tick succeeds. */
-  async #attempt(what: string, work: () => Promise<void>): Promise<void> {
+  async #runInBackground(what: string, work: () => Promise<void>): Promise<void> {
     const done = work().then(
       () => void this.#problems.delete(what),
       (error: unknown) => {
@@ -247,8 +249,8 @@ export class Certificates {
         this.#problems.set(what, `${what}: ${String(error)}`);
       },
     );
-    this.#underWay.add(done);
+    this.#running.add(done);
     await done;
-    this.#underWay.delete(done);
+    this.#running.delete(done);
   }
 }

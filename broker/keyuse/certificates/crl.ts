@@ -21,7 +21,7 @@ const PAGE = 500;
 /** The delay after a failure, since each failure may write an audit entry. */
 const RETRY_MS = 10_000;
 /** How long other brokers leave a due CRL to the leader, which may lack the token or the profile. */
-const STEWARD_MS = 5000;
+const LEADER_GRACE_MS = 5000;
 
 export interface CrlOptions {
   readonly store: CertificateStore;
@@ -61,8 +61,8 @@ export class Crl {
   /** In a cluster, the time from which this broker signs a due CRL although it is not the leader. */
   #signFrom: number | undefined;
   /** True if a caller at this broker is waiting for the next refresh, so it must not be left to the leader. */
-  #isAsked = false;
-  readonly #refresh = coalesced(() => this.#look());
+  #isAwaited = false;
+  readonly #refresh = coalesced(() => this.#renewAndReport());
 
   constructor(
     options: CrlOptions,
@@ -105,38 +105,38 @@ export class Crl {
    */
   refresh(isUrgent: boolean): Promise<void> {
     if (isUrgent) this.#retryAt = 0;
-    this.#isAsked ||= isUrgent;
+    this.#isAwaited ||= isUrgent;
     return this.#refresh();
   }
 
-  async #look(): Promise<void> {
+  async #renewAndReport(): Promise<void> {
     const { clock, log } = this.#options;
     if (this.#retryAt > clock.now() && this.#retryAt <= clock.now() + RETRY_MS) return;
-    const isAsked = this.#isAsked;
-    this.#isAsked = false;
+    const isAwaited = this.#isAwaited;
+    this.#isAwaited = false;
     let problem: string;
     try {
-      problem = await this.#renew(isAsked);
+      problem = await this.#renew(isAwaited);
     } catch (error) {
       this.#retryAt = clock.now() + RETRY_MS;
-      problem = this.#unsigned(error instanceof Error ? error.message : String(error));
+      problem = this.#signingProblem(error instanceof Error ? error.message : String(error));
     }
     if (problem !== '' && problem !== this.problem) log('warn', problem);
     this.problem = problem;
   }
 
   /** Signs a CRL if one is due, and returns the new value for `problem`. */
-  async #renew(isAsked: boolean): Promise<string> {
+  async #renew(isAwaited: boolean): Promise<string> {
     const { store, signing, clock, cluster } = this.#options;
     const { signer } = this;
-    if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#ending();
+    if (signer === undefined || this.#keys.isCompromised(this.owner)) return this.#retiredKeyProblem();
     const { issuer, version, profile } = signer;
-    if (this.isEnding && version.state !== 'deactivated') return this.#ending();
+    if (this.isEnding && version.state !== 'deactivated') return this.#retiredKeyProblem();
     if (version.state === 'pre-activation') return '';
     // An inactive version signs CRLs only until its last certificate expires.
     if (version.state !== 'active' && (await this.#lastExpiry(true)) < clock.now()) return '';
     const objection = signing.objection({ operation: 'sign-crl', version });
-    if (objection !== undefined) return this.#unsigned(objection.message);
+    if (objection !== undefined) return this.#signingProblem(objection.message);
     // Read the row before the revocations. Any revocation that another broker's CRL lists is stored before that CRL.
     const row = this.#row;
     const covers = await store.lastRevocation(issuer.nameDigest);
@@ -152,9 +152,9 @@ export class Crl {
       this.#signFrom = undefined;
       return '';
     }
-    if (cluster?.obstacle !== undefined) return this.#unsigned(cluster.obstacle);
-    this.#signFrom ??= clock.now() + STEWARD_MS;
-    if (isSteward || isAsked || clock.now() >= this.#signFrom)
+    if (cluster?.obstacle !== undefined) return this.#signingProblem(cluster.obstacle);
+    this.#signFrom ??= clock.now() + LEADER_GRACE_MS;
+    if (isSteward || isAwaited || clock.now() >= this.#signFrom)
       await this.#sign(signer, covers, validityMs, row);
     return '';
   }
@@ -229,7 +229,7 @@ export class Crl {
       return this.take(row);
     }
     const other = cluster && (await crlStore.all()).find(({ path }) => path === row.path);
-    if (other === undefined) throw new Error('the state has a CRL with a higher number');
+    if (other === undefined) throw new Error('the state database has a CRL with a higher number');
     // Another broker stored its CRL first, and it may lack the revocation that this one was signed for.
     this.take(other);
     await this.#renew(true);
@@ -246,27 +246,27 @@ export class Crl {
   /**
    * Returns the problem for a key that can no longer sign CRLs, or an empty string once its certificates have expired.
    */
-  async #ending(): Promise<string> {
+  async #retiredKeyProblem(): Promise<string> {
     const { key, version } = this.owner;
     const last = await this.#lastExpiry(this.served !== undefined);
     if (last < this.#options.clock.now()) return '';
     const id = `${key}@${version}`;
-    const live = `its certificates live until ${new Date(last).toISOString()}`;
+    const live = `its certificates are valid until ${new Date(last).toISOString()}`;
     if (this.#keys.isCompromised(this.owner))
       return `${key}#${version} is compromised, its CRL is withdrawn, and ${live}: have the parent CA revoke the issuer's certificate, and run ${lastmile`certificates revoke --issuer ${id} --reason-code cACompromise --reason '…'`}`;
     const why =
       this.signer === undefined
         ? 'no profile with `crl` has its certificate'
         : `it is ${this.signer.version.state}`;
-    return `${this.#unsigned(why)}; ${live}: have them renewed, ${lastmile`certificates list --issuer ${id}`} names them`;
+    return `${this.#signingProblem(why)}; ${live}: renew them (${lastmile`certificates list --issuer ${id}`} lists them)`;
   }
 
-  #unsigned(why: string): string {
+  #signingProblem(why: string): string {
     const { served, owner } = this;
     const left =
       served === undefined
-        ? 'none is served, and verifiers who check refuse its certificates'
-        : `the last one lacks later revocations and ends at ${new Date(served.nextUpdate).toISOString()}`;
-    return `${owner.key}#${owner.version} signs no CRL (${why}): ${left}`;
+        ? 'none is served, so verifiers that check revocation reject its certificates'
+        : `the last one lacks later revocations and expires at ${new Date(served.nextUpdate).toISOString()}`;
+    return `${owner.key}#${owner.version} cannot sign a CRL (${why}): ${left}`;
   }
 }

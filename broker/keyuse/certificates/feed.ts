@@ -39,7 +39,7 @@ export class Feed {
     const { store, clock, keys, crls } = this.#sources;
     for (let isComplete = false; !isComplete; ) {
       // Send CRLs before each page, so that a revocation does not wait for a new process to receive all certificates.
-      const paths = await this.#bringCrls();
+      const paths = await this.#sendCrls();
       const rows = await store.changedAfter(this.#change, PAGE);
       const now = clock.now();
       const live = rows.filter(({ notAfter }) => notAfter >= now);
@@ -66,7 +66,7 @@ export class Feed {
   }
 
   /** Sends the CRLs that changed, and returns the paths of all CRLs to serve. */
-  async #bringCrls(): Promise<readonly string[]> {
+  async #sendCrls(): Promise<readonly string[]> {
     for (const { owner, served } of this.#sources.crls()) {
       if (served === undefined) this.numbers.delete(owner.path);
       if (served === undefined || this.numbers.get(owner.path) === served.number) continue;

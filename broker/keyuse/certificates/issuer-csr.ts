@@ -53,7 +53,7 @@ export async function issuerCsrs(
   if (templates.length === 0)
     throw new Failure(
       'CONFLICT',
-      `no certificate profile has a certificate of ${key} as its issuer, and a request copies its name from that: for a first one, see deploy/certificates.md`,
+      `no certificate profile has a certificate of ${key} as its issuer, so there is no name to copy into the CSR: for a first certificate, see docs/guides/issue-certificates.md`,
     );
   const version = versions.findLast((one) =>
     wanted === 0 ? one.state === 'pre-activation' : one.version === wanted,
@@ -63,7 +63,7 @@ export async function issuerCsrs(
   if (version === undefined)
     throw new Failure(
       'CONFLICT',
-      `${key} has no next version yet: ${lastmile`keys rotate ${key} --reason '…'`} makes it; to renew the certificate of the one in use, name that version`,
+      `${key} has no next version yet: create one with ${lastmile`keys rotate ${key} --reason '…'`}, or name the active version to renew its certificate`,
     );
   const jose = version.algorithms[0]!;
   // Rejects an algorithm that cannot sign certificates, before the key is used.

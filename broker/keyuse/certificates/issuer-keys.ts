@@ -33,7 +33,7 @@ export class IssuerKeys {
     const { issuersOf } = await import('./issuance/issuer.ts');
     return below.flatMap((profile) =>
       issuersOf(profile).flatMap((issuer) => {
-        const versions = this.#having(issuer.spki).filter(({ name }) => isProfileFor(profile, name));
+        const versions = this.#versionsWith(issuer.spki).filter(({ name }) => isProfileFor(profile, name));
         const version = versions.find(({ state }) => state === 'active') ?? versions[0];
         return version === undefined ? [] : [{ profile, issuer, version }];
       }),
@@ -44,11 +44,11 @@ export class IssuerKeys {
   isCompromised({ key, version }: { readonly key: string; readonly version: number }): boolean {
     const found = this.#catalog.find(key, version);
     const same =
-      found === undefined ? [] : everyObject(found).flatMap(({ publicKey }) => this.#having(publicKey));
+      found === undefined ? [] : everyObject(found).flatMap(({ publicKey }) => this.#versionsWith(publicKey));
     return same.some(({ compromisedAt }) => compromisedAt !== '');
   }
 
-  #having(spki: Uint8Array): readonly KeyVersion[] {
+  #versionsWith(spki: Uint8Array): readonly KeyVersion[] {
     this.#byPublicKey ??= Map.groupBy(
       this.#catalog
         .all()

@@ -14,7 +14,7 @@ import { shownName } from './issuance/tbs-certificate.ts';
 import type { IssuerKey } from './issuer-keys.ts';
 
 /** A generous bound on rows per serial. Two tries of one request share a serial if their tokens have different keys. */
-const OF_ONE_SERIAL = 16;
+const MAX_ROWS_PER_SERIAL = 16;
 
 /**
  * Looks up each certificate in the store. One without a row is `adopted` if an issuer's key verifies it, which means
@@ -36,7 +36,7 @@ export async function findNamed(
   for (const one of [...named.serials, ...named.certificates.map(read)]) {
     const isSerial = typeof one === 'string';
     const serial = serialOf(isSerial ? one : one.x509.serialNumber);
-    const withSerial = await store.select({ serial, liveAt }, OF_ONE_SERIAL);
+    const withSerial = await store.select({ serial, liveAt }, MAX_ROWS_PER_SERIAL);
     const ours = isSerial ? undefined : adopt(one.x509, serial, issuers);
     // A forger could copy the serial of a certificate that expires sooner, whose entry would then leave the CRL too
     // early.

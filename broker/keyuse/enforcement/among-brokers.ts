@@ -22,7 +22,7 @@ export function budgetsInCluster(budgets: BudgetStore): BudgetStore {
       const short = [];
       for (const total of Array.from(totals))
         if (((await budgets.used(total.counter, total.subject)) ?? 0) < total.amount) short.push(total);
-      if (short.length > 0) await nowOrLater(budgets.raise(short));
+      if (short.length > 0) await ignoreUnavailable(budgets.raise(short));
       return short.length;
     },
   };
@@ -39,7 +39,7 @@ export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
     absorb: async (uses, progress) => {
       const lacking = await guards.lacking(uses);
       const missing = uses.filter((_, i) => lacking[i]! > 0);
-      if (missing.length > 0) await nowOrLater(guards.add(missing));
+      if (missing.length > 0) await ignoreUnavailable(guards.add(missing));
       await guards.absorb([], progress);
       return lacking;
     },
@@ -54,7 +54,7 @@ export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs:
   return async (nowMs) => {
     if (!cluster.isSteward || Math.abs(nowMs - lookedAt) < PRUNE_MS) return;
     lookedAt = nowMs;
-    if (await requests.hasSurplus(nowMs)) await nowOrLater(requests.prune(nowMs));
+    if (await requests.hasSurplus(nowMs)) await ignoreUnavailable(requests.prune(nowMs));
   };
 }
 
@@ -62,7 +62,7 @@ export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs:
  * Ignores STATE_UNAVAILABLE for a write that will happen later anyway. Either it is a restriction, which is queued on
  * disk and replicated before this broker spends anything, or it is periodic work.
  */
-async function nowOrLater(step: Promise<unknown>): Promise<void> {
+async function ignoreUnavailable(step: Promise<unknown>): Promise<void> {
   try {
     await step;
   } catch (error) {

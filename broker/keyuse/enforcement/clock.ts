@@ -30,7 +30,7 @@ export interface BrokerClockOptions {
   readonly settleMs?: number | undefined;
 }
 
-const ASK_AGAIN_MS = 10_000;
+const SYNC_POLL_MS = 10_000;
 
 /**
  * Keeps time as the wall clock at startup plus the monotonic time since, so that setting the wall clock moves no time
@@ -66,7 +66,7 @@ export class BrokerClock {
   /** The monotonic time since which the clocks have agreed. Undefined while they disagree. */
   #agreesSince: number | undefined;
   #isUnsynchronised = false;
-  #askAt = Number.NEGATIVE_INFINITY;
+  #pollAt = Number.NEGATIVE_INFINITY;
 
   constructor(options: BrokerClockOptions) {
     this.#wallMs = options.wallMs ?? Date.now;
@@ -114,7 +114,7 @@ export class BrokerClock {
   observe(): void {
     const monotonic = this.#monotonicMs();
     const drift = this.#wallMs() - (this.#offsetMs + monotonic);
-    if (!Number.isFinite(drift)) throw new TypeError('a clock says no time');
+    if (!Number.isFinite(drift)) throw new TypeError('a clock returned a non-finite time');
     const byMs = drift - this.#driftMs;
     if (Math.abs(byMs) > this.#toleranceMs) {
       // Smaller steps do not update the drift, so they accumulate until they count as a jump.
@@ -123,7 +123,7 @@ export class BrokerClock {
       this.#onEvent({ kind: 'jump', byMs });
     }
     this.#settle(drift, monotonic);
-    this.#askSystem(monotonic);
+    this.#pollSynchronisation(monotonic);
   }
 
   /** Adopts the current wall clock, on an operator's confirmation that it is correct. */
@@ -148,9 +148,9 @@ export class BrokerClock {
     this.#onEvent({ kind: 'doubt-over', because: 'agreement' });
   }
 
-  #askSystem(monotonic: number): void {
-    if (monotonic < this.#askAt) return;
-    this.#askAt = monotonic + ASK_AGAIN_MS;
+  #pollSynchronisation(monotonic: number): void {
+    if (monotonic < this.#pollAt) return;
+    this.#pollAt = monotonic + SYNC_POLL_MS;
     const isUnsynchronised = this.#synchronisation() === 'unsynchronised';
     if (isUnsynchronised === this.#isUnsynchronised) return;
     this.#isUnsynchronised = isUnsynchronised;

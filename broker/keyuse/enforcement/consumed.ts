@@ -85,12 +85,12 @@ export class ConsumedNow implements Consumed {
   readonly #options: ConsumedOptions;
   #reservation: (GuardReservation & { readonly ok: true }) | undefined;
   #content: Buffer | undefined;
-  #isUnanswered: boolean;
+  #isUnacknowledged: boolean;
   #isSettled = false;
 
   constructor(options: ConsumedOptions) {
     this.#options = options;
-    this.#isUnanswered = options.isUnanswered ?? false;
+    this.#isUnacknowledged = options.isUnanswered ?? false;
   }
 
   get rule(): string {
@@ -131,9 +131,9 @@ export class ConsumedNow implements Consumed {
   }
 
   async #reserve(guards: readonly Guard[], content: Uint8Array, writes: readonly Write[]): Promise<void> {
-    this.#isUnanswered = true;
+    this.#isUnacknowledged = true;
     const reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
-    this.#isUnanswered = false;
+    this.#isUnacknowledged = false;
     if (!reservation.ok) throw new Failure('POLICY_DENIED', reservation.message);
     if (guards.length === 0) return;
     this.#reservation = reservation;
@@ -147,7 +147,7 @@ export class ConsumedNow implements Consumed {
     if (performed === 'no') admission?.giveBack();
     // If the request has an id, keep an unacknowledged reservation. A retry finds it in the state database and reuses
     // it.
-    if (performed !== 'no' || (this.#isUnanswered && request !== undefined)) {
+    if (performed !== 'no' || (this.#isUnacknowledged && request !== undefined)) {
       this.#reservation?.keep();
       approval?.keep();
       return;
@@ -163,7 +163,7 @@ export class ConsumedNow implements Consumed {
       try {
         if (writes.length + uses.length > 0) await writer.write([...writes, ...uses]);
       } catch (cause) {
-        onError('what a use took could not be given back and stays used', cause);
+        onError('a reservation could not be released and stays used', cause);
         if (approval !== undefined) throw cause;
       }
     };

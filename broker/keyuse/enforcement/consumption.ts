@@ -67,12 +67,12 @@ const NO_GUARDS: readonly EntryValue[] = Object.freeze([]);
 export class Consumption {
   readonly #options: ConsumptionOptions;
   readonly #guards: Guards;
-  readonly #isLasting: (limit: Limit) => boolean;
+  readonly #isDurable: (limit: Limit) => boolean;
 
   constructor(options: ConsumptionOptions) {
     this.#options = options;
     this.#guards = new Guards(options.state);
-    this.#isLasting = options.isLasting ?? (({ perMs }) => perMs === undefined);
+    this.#isDurable = options.isLasting ?? (({ perMs }) => perMs === undefined);
   }
 
   /** Returns a dry-run instance, which decides from the same stores but reserves nothing. */
@@ -126,22 +126,22 @@ export class Consumption {
    */
   take(costs: Costs): Consumed | Promise<Consumed> {
     const { alternatives, rule, observed } = costs.decision;
-    if (observed !== undefined) return this.#takeObserved(costs);
+    if (observed !== undefined) return this.#reserveWithDryRun(costs);
     const first = alternatives?.[0];
     if (first === undefined) return new NothingConsumed(rule, undefined);
     if (isFree(first)) return new NothingConsumed(first.rule, first);
-    return this.#takeFirst(alternatives!, costs);
+    return this.#reserveFirst(alternatives!, costs);
   }
 
   /** Charges the limits of dry-run rules as if they were enforced. Their verdicts are only recorded. */
-  async #takeObserved(costs: Costs): Promise<Consumed> {
+  async #reserveWithDryRun(costs: Costs): Promise<Consumed> {
     const { alternatives, rule, observed = [] } = costs.decision;
     const seen: Observation[] = [];
     // A request is counted only once, so skip dry-run rules on a retry.
     const rehearsed = costs.request?.earlier === undefined ? observed : [];
     for (const observation of rehearsed) {
       const charges = this.#charges(observation.limits, costs);
-      const counted = charges.length === 0 || (await this.#rehearse(charges));
+      const counted = charges.length === 0 || (await this.#chargeDryRun(charges));
       seen.push(
         counted ? observation : { ...observation, missing: [...observation.missing, 'a limit is used up'] },
       );
@@ -152,13 +152,13 @@ export class Consumption {
         ? new NothingConsumed(rule, undefined)
         : isFree(first)
           ? new NothingConsumed(first.rule, first)
-          : await this.#takeFirst(alternatives!, costs);
+          : await this.#reserveFirst(alternatives!, costs);
     consumed.observed = seen;
     return consumed;
   }
 
   /** Charges a dry-run rule's limits. Returns false if one of them would have refused. */
-  async #rehearse(charges: readonly Charge[]): Promise<boolean> {
+  async #chargeDryRun(charges: readonly Charge[]): Promise<boolean> {
     try {
       return (await this.#options.limits.consume(charges, this.#options.now())).ok;
     } catch (error) {
@@ -172,11 +172,14 @@ export class Consumption {
     return chargesFor(limits, { spiffeId: identity.spiffeId.id, onBehalfOf: actsFor(identity), key, bytes });
   }
 
-  async #takeFirst(alternatives: readonly Allowance[], costs: Costs): Promise<ConsumedNow | ConsumedBefore> {
+  async #reserveFirst(
+    alternatives: readonly Allowance[],
+    costs: Costs,
+  ): Promise<ConsumedNow | ConsumedBefore> {
     const { key, request } = costs;
     const { approvals, limits, state, onError = () => undefined } = this.#options;
     const before =
-      request === undefined ? undefined : await this.#consumedBefore(alternatives, costs, request);
+      request === undefined ? undefined : await this.#earlierReservation(alternatives, costs, request);
     if (before !== undefined) return before;
     const { id: spiffeId } = costs.identity.spiffeId;
     const now = this.#options.now();
@@ -204,7 +207,7 @@ export class Consumption {
       };
       // The request's record is written with the first durable reservation. Guards are reserved last, in a separate
       // write.
-      const writes = allowance.limits.some(this.#isLasting) ? request?.take(record) : undefined;
+      const writes = allowance.limits.some(this.#isDurable) ? request?.take(record) : undefined;
       const admission = charges.length === 0 ? undefined : await limits.consume(charges, now, writes);
       if (admission !== undefined && !admission.ok) {
         // The refused reservation did not write the record either.
@@ -252,11 +255,11 @@ export class Consumption {
       throw new Failure(
         'APPROVAL_REQUIRED',
         costs.isEmergency
-          ? 'no rule has emergency access for this: ask without it'
-          : 'people have to agree, and only a rule for emergencies lets them: ask for emergency access',
+          ? 'no rule allows emergency access for this request: retry without it'
+          : 'approval is required, and only an emergency rule applies: request emergency access',
       );
     }
-    throw this.#usedUp(spiffeId, now, soonest);
+    throw this.#exhausted(spiffeId, now, soonest);
   }
 
   /** Refuses a workload that has had too many refusals, before any limit is checked. @throws Failure RATE_LIMITED */
@@ -269,13 +272,13 @@ export class Consumption {
    * Counts a rate limit refusal and returns its error. `soonest` is the wait in milliseconds, or undefined if waiting
    * cannot help.
    */
-  #usedUp(spiffeId: string, now: number, soonest: number | undefined): Failure {
+  #exhausted(spiffeId: string, now: number, soonest: number | undefined): Failure {
     const more = this.#options.refusals.refused(spiffeId, now);
     return rateLimited(soonest === undefined ? undefined : Math.max(soonest, more ?? 0));
   }
 
   /** Returns an earlier try's reservations, if their rule is unchanged. @throws Failure */
-  async #consumedBefore(
+  async #earlierReservation(
     alternatives: readonly Allowance[],
     costs: Costs,
     request: RequestUse,
@@ -289,20 +292,20 @@ export class Consumption {
         ? undefined
         : await this.#approvalOf({ ...costs.petition(), allowance }, record, request);
     // Charge windows last, because a later error would not release them. Budgets were reserved with the record.
-    const windows = allowance.limits.filter((limit) => !this.#isLasting(limit));
+    const windows = allowance.limits.filter((limit) => !this.#isDurable(limit));
     const charges = request.earlier?.isCounted === false ? this.#charges(windows, costs) : [];
-    const admission = charges.length === 0 ? undefined : await this.#takeWindows(charges, costs);
+    const admission = charges.length === 0 ? undefined : await this.#chargeWindows(charges, costs);
     const { key } = costs;
     return new ConsumedBefore({ allowance, approval, request, admission, guards: this.#guards, key });
   }
 
   /** @throws Failure RATE_LIMITED */
-  async #takeWindows(charges: readonly Charge[], { identity }: Costs): Promise<Admission & { ok: true }> {
+  async #chargeWindows(charges: readonly Charge[], { identity }: Costs): Promise<Admission & { ok: true }> {
     const { id } = identity.spiffeId;
     const now = this.#options.now();
     this.#refuseProbing(id, now);
     const admission = await this.#options.limits.consume(charges, now);
-    if (!admission.ok) throw this.#usedUp(id, now, admission.retryAfterMs);
+    if (!admission.ok) throw this.#exhausted(id, now, admission.retryAfterMs);
     return admission;
   }
 
@@ -331,11 +334,11 @@ function rateLimited(retryAfterMs: number | undefined): Failure {
   if (retryAfterMs === undefined) {
     return new Failure(
       'RATE_LIMITED',
-      'a limit of the policy is used up for good, or smaller than this request',
+      'a policy limit is permanently exhausted, or is smaller than this request',
     );
   }
   const seconds = Math.max(1, Math.ceil(retryAfterMs)) / 1000;
-  return new Failure('RATE_LIMITED', `a limit of the policy is used up: try again in ${seconds} s`, {
+  return new Failure('RATE_LIMITED', `a policy limit is exhausted: try again in ${seconds} s`, {
     metadata: { retry_after: `${seconds}s` },
   });
 }

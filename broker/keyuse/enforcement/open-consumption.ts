@@ -100,7 +100,7 @@ export async function openConsumption(options: {
     clock.steadyNow(),
   );
   if (caughtUp.rebuilt !== undefined)
-    log('info', 'usage of limits was counted again from the log', {
+    log('info', 'limit usage was rebuilt from the audit log', {
       why: caughtUp.rebuilt,
       entries: caughtUp.counted,
     });
@@ -128,7 +128,7 @@ export async function openConsumption(options: {
   const requests = portOf(RequestRows, store);
   const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
   let snapshotAt = audit.size;
-  const keepUp = async (): Promise<void> => {
+  const maintain = async (): Promise<void> => {
     clock.observe();
     try {
       index.flush(audit.size, clock.steadyNow());
@@ -137,17 +137,19 @@ export async function openConsumption(options: {
       await guards.absorb([], audit.size);
       await prune(clock.now());
     } catch (error) {
-      log('warn', 'counters could not be written, and will be counted again from the log', {
+      log('warn', 'counters could not be written, and will be rebuilt from the audit log', {
         error: String(error),
       });
     }
     if (audit.size - snapshotAt < GUARD_SNAPSHOT_ENTRIES) return;
     snapshotAt = audit.size;
-    snapshot().catch((error) => log('error', 'guards are not on record', { error: String(error) }));
+    snapshot().catch((error) =>
+      log('error', 'the guard snapshot could not be written to the audit log', { error: String(error) }),
+    );
   };
-  let keptUp = Promise.resolve();
+  let maintenance = Promise.resolve();
   const timer = setInterval(() => {
-    keptUp = keptUp.then(keepUp);
+    maintenance = maintenance.then(maintain);
   }, FLUSH_MS);
 
   /** Writes the state of all guards to the audit log, for recovery if the state database is lost. */
@@ -193,19 +195,19 @@ export async function openConsumption(options: {
         ? []
         : [
             Number.isFinite(doubt)
-              ? `the clock may be wrong by ${doubt} ms: windows are closed where the policy's maxDoubt is less`
-              : 'the clock is not synchronised: windows are closed',
+              ? `the clock may be wrong by ${doubt} ms: time windows are closed if the policy's maxDoubt is lower`
+              : 'the clock is not synchronised: time windows are closed',
           ];
     },
     close: async () => {
       clearInterval(timer);
-      await keptUp;
+      await maintenance;
       await shared?.close();
       if (audit.failure === undefined) await snapshot();
       try {
         index.close(audit.size, clock.steadyNow());
       } catch (error) {
-        log('warn', 'counters could not be written, and will be counted again from the log', {
+        log('warn', 'counters could not be written, and will be rebuilt from the audit log', {
           error: String(error),
         });
       }
@@ -236,9 +238,9 @@ async function timeOfLastEntry(audit: CountedLog): Promise<number | undefined> {
 }
 
 /** @throws Error if the entry's inputs were omitted for size, because skipping it would undercount */
-function requireWhole(leafIndex: number, inputs: Entry['inputs']): void {
+function requireInputs(leafIndex: number, inputs: Entry['inputs']): void {
   if (inputs !== undefined && 'omittedBytes' in inputs)
-    throw new Error(`entry ${leafIndex} does not say what it consumed`);
+    throw new Error(`audit entry ${leafIndex} does not record its charges`);
 }
 
 async function* usages(
@@ -247,7 +249,7 @@ async function* usages(
   onGap: (end: number) => void,
 ): AsyncGenerator<LoggedUsage> {
   for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
-    requireWhole(leafIndex, entry.inputs);
+    requireInputs(leafIndex, entry.inputs);
     if (entry.kind !== 'key-use' || entry.performed === 'no') continue;
     const usage = usageOf(leafIndex, Date.parse(entry.time), entry);
     if (usage !== undefined) yield usage;
@@ -288,7 +290,7 @@ export async function* guardedIn(
       continue;
     }
     const encoded = entry.inputs?.['guards'];
-    requireWhole(leafIndex, entry.inputs);
+    requireInputs(leafIndex, entry.inputs);
     if (entry.kind !== 'key-use' || encoded === undefined || entry.performed === 'no') continue;
     const digest = entry.input?.sha256;
     yield {

@@ -55,7 +55,8 @@ export function certificateShape(profile: CertificateProfile, contents: Contents
   const hasNames = NAME_KINDS.some((kind) => names[kind].length > 0);
   // RFC 5280, sections 4.1.2.4 and 4.1.2.6.
   if (subject.length === 0 && profile.ca !== undefined) throw invalid('a CA needs a subject');
-  if (subject.length === 0 && profile.issuer === 'self') throw invalid('what signs itself needs a subject');
+  if (subject.length === 0 && profile.issuer === 'self')
+    throw invalid('a self-signed certificate needs a subject');
   if (subject.length === 0 && !hasNames) throw invalid('a certificate without subject needs a name');
   checkCommonName(profile, contents);
   checkSpiffe(profile, names);
@@ -66,7 +67,8 @@ export function extendedKeyUsages(profile: CertificateProfile): readonly string[
   return (profile.extKeyUsage ?? []).map((name) => {
     const oid = Object.hasOwn(EXTENDED_KEY_USAGES, name) ? EXTENDED_KEY_USAGES[name] : name;
     if (oid === undefined || !OID.test(oid)) throw unusable(`extKeyUsage ${name} is not known`);
-    if (oid === ANY_EXTENDED_KEY_USAGE) throw unusable('anyExtendedKeyUsage takes every limit away');
+    if (oid === ANY_EXTENDED_KEY_USAGE)
+      throw unusable('anyExtendedKeyUsage is not allowed: it removes all usage restrictions');
     return oid;
   });
 }
@@ -82,7 +84,8 @@ function checkUsage(profile: CertificateProfile): void {
 function checkKey({ keyUsage }: CertificateProfile, key: Contents['key']): void {
   if (key === undefined) return;
   const cannot = (name: (typeof keyUsage)[number], types: string): void => {
-    if (keyUsage.includes(name)) throw invalid(`the profile is for ${name}, which ${types} keys do not do`);
+    if (keyUsage.includes(name))
+      throw invalid(`the profile is for ${name}, which ${types} keys do not support`);
   };
   // RFC 3279, section 2.3; RFC 8410, section 5.
   if (key.type !== 'RSA') cannot('keyEncipherment', key.type);
@@ -109,7 +112,7 @@ function checkAuthority(profile: CertificateProfile, issuers: readonly Issuer[])
  * serverAuth (RFC 5280) and the Server Gated Crypto OIDs from the era of export ciphers, which OpenSSL still treats as
  * serverAuth.
  */
-const FOR_SERVERS: ReadonlySet<string | undefined> = new Set([
+const SERVER_AUTH_OIDS: ReadonlySet<string | undefined> = new Set([
   EXTENDED_KEY_USAGES['serverAuth'],
   '1.3.6.1.4.1.311.10.3.3',
   '2.16.840.1.113730.4.1',
@@ -121,7 +124,7 @@ const FOR_SERVERS: ReadonlySet<string | undefined> = new Set([
  */
 function checkCommonName(profile: CertificateProfile, { subject, names }: Contents): void {
   const purposes = extendedKeyUsages(profile);
-  if (purposes.length > 0 && !purposes.some((oid) => FOR_SERVERS.has(oid))) return;
+  if (purposes.length > 0 && !purposes.some((oid) => SERVER_AUTH_OIDS.has(oid))) return;
   const common = subject.find(({ type }) => type === 'CN')?.value;
   if (common === undefined) return;
   const isHost =

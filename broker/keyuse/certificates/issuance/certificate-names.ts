@@ -12,7 +12,6 @@ import { invalid } from '../../typed/invalid.ts';
 import type { CertificateProfile, SubjectAttribute } from './certificate-profile.ts';
 import type { RequestedNames, RequestedSubject } from './csr.ts';
 
-
 const MAX_NAMES = 100;
 /** `**` expands to two pattern segments, and a pattern can have at most 30. */
 const MAX_PATTERN_LABELS = 15;
@@ -70,7 +69,7 @@ function textProblem(type: SubjectAttribute, value: string): string | undefined 
     /[\p{C}\p{Default_Ignorable_Code_Point}]/u.test(value) ||
     value.normalize('NFC') !== value
   ) {
-    return `${type} of the subject is empty, begins or ends with space, or has characters that do not show`;
+    return `${type} of the subject is empty, begins or ends with space, or has invisible characters`;
   }
   if ([...value].length > MAX_LENGTH[type]) return `${type} of the subject is too long`;
   if (type === 'C' && !/^[A-Z]{2}$/.test(value)) return 'C of the subject is not two capital letters';
@@ -101,20 +100,22 @@ export function namesFor(profile: CertificateProfile, requested: RequestedNames)
   const count = requested.dns.length + requested.uri.length + requested.email.length + requested.ip.length;
   if (count > MAX_NAMES) throw invalid(`more than ${MAX_NAMES} names are requested`);
   return {
-    dns: all('DNS name', requested.dns.map(dnsName), (name) => isAllowedDns(profile, dns, name)),
-    uri: all('URI', requested.uri.map(uniformResourceIdentifier), (name) =>
+    dns: allowedNames('DNS name', requested.dns.map(dnsName), (name) => isAllowedDns(profile, dns, name)),
+    uri: allowedNames('URI', requested.uri.map(uniformResourceIdentifier), (name) =>
       uri.some((p) => uriMatches(p, name)),
     ),
-    email: all('email address', requested.email.map(emailAddress), (name) =>
+    email: allowedNames('email address', requested.email.map(emailAddress), (name) =>
       email.some(
         (p) => p === name || (p.startsWith('*@') && name.slice(name.lastIndexOf('@')) === p.slice(1)),
       ),
     ),
-    ip: all('IP address', requested.ip.map(ipAddress), (name) => ip.some((block) => isWithin(block, name))),
+    ip: allowedNames('IP address', requested.ip.map(ipAddress), (name) =>
+      ip.some((block) => isWithin(block, name)),
+    ),
   };
 }
 
-function all(
+function allowedNames(
   what: string,
   names: readonly string[],
   isAllowed: (name: string) => boolean,
@@ -151,7 +152,7 @@ function isAllowedDns(profile: CertificateProfile, patterns: readonly string[], 
 
 function uniformResourceIdentifier(text: string): string {
   if (text.length > 2048 || !URI.test(text))
-    throw invalid('a URI is malformed, or has characters that are not taken');
+    throw invalid('a URI is malformed, or has characters that are not allowed');
   if (text.startsWith('spiffe:')) return parseSpiffe(text).id;
   // Reject a URI that a parser would normalise: `https://host/a/../b` is not under `https://host/a/`.
   if (!URL.canParse(text) || new URL(text).href !== text) throw invalid('a URI is not in its normal form');

@@ -77,7 +77,7 @@ export function parseCsr(der: Uint8Array): CertificationRequest {
     const request = AsnConvert.parse(der, Request);
     const { info } = request;
     if (info.version !== 0) throw invalid('CSR is of an unknown version');
-    if (!isReadWhole(request)) throw invalid('CSR is not plain DER, or has something that nobody would read');
+    if (!roundTrips(request)) throw invalid('CSR is not canonical DER, or has unrecognised content');
     const key = subjectKey(new Uint8Array(AsnConvert.serialize(info.subjectPKInfo)));
     const { signatureAlgorithm, signature, infoRaw } = request;
     const isProven = verifiesAsX509(
@@ -108,7 +108,7 @@ function isOneValue(der: Uint8Array): boolean {
 }
 
 /** The parser skips unknown fields, so check that re-encoding the request gives the same bytes. */
-function isReadWhole({ info, infoRaw }: Request): boolean {
+function roundTrips({ info, infoRaw }: Request): boolean {
   const { attributes } = info;
   // An empty attribute list should be encoded (RFC 2986, section 4.1), but some tools omit it.
   const forms = attributes?.length === 0 ? [attributes, undefined] : [attributes];

@@ -46,7 +46,7 @@ const MAX_ISSUERS = 16;
 const MAX_PEM_CHARACTERS = 256 * 1024;
 const KNOWN_CRITICAL: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
 const NAME_CONSTRAINTS = '2.5.29.30';
-const read = new WeakMap<CertificateProfile, readonly Issuer[]>();
+const issuerCache = new WeakMap<CertificateProfile, readonly Issuer[]>();
 
 /**
  * Returns a profile's issuers, which are parsed once and cached for the lifetime of its policy.
@@ -54,7 +54,7 @@ const read = new WeakMap<CertificateProfile, readonly Issuer[]>();
  * @throws Failure KEY_UNUSABLE if one of the certificates cannot be used as an issuer
  */
 export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
-  const known = read.get(profile);
+  const known = issuerCache.get(profile);
   if (known !== undefined) return known;
   const issuers = parseIssuers(profile.issuer);
   const unfit = profile.crl === undefined ? undefined : issuers.find(({ signsCrls }) => !signsCrls);
@@ -62,7 +62,7 @@ export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
     throw unusable(
       `the issuer's certificate with the serial ${unfit.x509.serialNumber} does not allow cRLSign, which \`crl\` needs`,
     );
-  read.set(profile, issuers);
+  issuerCache.set(profile, issuers);
   return issuers;
 }
 
@@ -91,19 +91,19 @@ export interface Issuance {
  * KEY_UNUSABLE
  */
 export function issuersFor(issuers: readonly Issuer[], issuance: Issuance): readonly Issuer[] {
-  const able = issuers.filter((issuer) => obstacle(issuer, issuance) === undefined);
+  const able = issuers.filter((issuer) => issuanceProblem(issuer, issuance) === undefined);
   if (able.length > 0) return able.toSorted((a, b) => b.notAfter - a.notAfter);
   const [nearest] = issuers
-    .map((issuer) => ({ ...obstacle(issuer, issuance)!, end: issuer.notAfter }))
+    .map((issuer) => ({ ...issuanceProblem(issuer, issuance)!, end: issuer.notAfter }))
     .sort((a, b) => b.nearness - a.nearness || b.end - a.end);
   throw nearest!.failure;
 }
 
 export function canIssue(issuer: Issuer, issuance: Issuance): boolean {
-  return obstacle(issuer, issuance) === undefined;
+  return issuanceProblem(issuer, issuance) === undefined;
 }
 
-function obstacle(
+function issuanceProblem(
   { notBefore, notAfter, pathLength }: Issuer,
   { now, notAfter: end, profile }: Issuance,
 ): { readonly failure: Failure; readonly nearness: number } | undefined {
@@ -112,12 +112,12 @@ function obstacle(
       metadata: { profile: profile.id },
     });
   const at = (time: number): string => new Date(time).toISOString();
-  if (now > notAfter) return { failure: unusable(`ended at ${at(notAfter)}`), nearness: 0 };
+  if (now > notAfter) return { failure: unusable(`expired at ${at(notAfter)}`), nearness: 0 };
   if (now < notBefore) return { failure: unusable(`is not valid before ${at(notBefore)}`), nearness: 1 };
   const problem = pathLengthProblem(pathLength, profile);
   if (problem !== undefined) return { failure: unusable(`cannot issue it: ${problem}`), nearness: 2 };
   if (end <= notAfter) return undefined;
-  const outlived = `the certificate would outlive its issuer, which ends at ${at(notAfter)}`;
+  const outlived = `the certificate would outlive its issuer, which expires at ${at(notAfter)}`;
   return { failure: invalid(outlived), nearness: 3 };
 }
 
@@ -127,7 +127,7 @@ export function pathLengthProblem(
   { ca }: CertificateProfile,
 ): string | undefined {
   if (ca === undefined || pathLength === undefined) return undefined;
-  if (pathLength === 0) return 'the issuer may certify no CA: its path length is 0';
+  if (pathLength === 0) return 'the issuer cannot issue CA certificates: its path length is 0';
   if (ca.pathLength !== undefined && ca.pathLength < pathLength) return undefined;
   return `path length must be below the issuer's ${pathLength}`;
 }
@@ -152,7 +152,7 @@ function parseIssuer(der: Buffer): Issuer {
   }
   // The name is re-encoded into every issued certificate, so it must round-trip exactly.
   if (!x509.raw.equals(new Uint8Array(AsnConvert.serialize(certificate)))) {
-    throw unusable('a certificate of the issuer is not plain DER');
+    throw unusable('a certificate of the issuer is not canonical DER');
   }
   const { subject, subjectPublicKeyInfo, validity, extensions = [] } = certificate.tbsCertificate;
   const extension = <T>(oid: string, type: new () => T): T | undefined => {
@@ -167,7 +167,7 @@ function parseIssuer(der: Buffer): Issuer {
     }
   }
   const constraints = extension('2.5.29.19', BasicConstraints);
-  if (constraints?.cA !== true) throw unusable('a certificate of the issuer is not one of a CA');
+  if (constraints?.cA !== true) throw unusable('a certificate of the issuer is not a CA certificate');
   const usage = extension('2.5.29.15', KeyUsage);
   if (usage !== undefined && !usage.toJSON().includes('keyCertSign')) {
     throw unusable('a certificate of the issuer does not allow keyCertSign');

@@ -16,7 +16,7 @@ import type { SubjectKey } from './subject-key.ts';
  * @param facts `request.x509`, as built by `certificateRequest`
  */
 export function profileGaps(profile: CertificateProfile | undefined, facts: Facts): string[] {
-  if (profile === undefined) return ['the profile is gone'];
+  if (profile === undefined) return ['the profile no longer exists'];
   const list = (name: string): string[] => [facts[name] ?? []].flat().map(String);
   const subject = Object.entries(facts['subject'] ?? {}).map(([type, value]) => ({
     type,
@@ -46,15 +46,17 @@ export function profileGaps(profile: CertificateProfile | undefined, facts: Fact
     ),
     ...unless(
       facts['ca'] === (ca !== undefined),
-      ca === undefined ? 'the profile makes no CA' : 'the profile makes a CA',
+      ca === undefined
+        ? 'the profile does not issue CA certificates'
+        : 'the profile issues only CA certificates',
     ),
     ...unless(
       ca?.pathLength === undefined || Number(facts['pathLength']) <= ca.pathLength,
-      'the profile allows a shorter path',
+      'the profile requires a shorter path length',
     ),
     ...unless(
       facts['possession'] !== 'none' || possession === 'none',
-      'the profile wants proof of possession of the key',
+      'the profile requires proof of possession of the key',
     ),
   ];
 }

@@ -21,7 +21,7 @@ import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-prof
 /** extensionRequest (RFC 2985, section 5.4.2), and Microsoft's equivalent with the same syntax. */
 const EXTENSION_REQUESTS: ReadonlySet<string> = new Set(['1.2.840.113549.1.9.14', '1.3.6.1.4.1.311.2.1.14']);
 /** Microsoft attributes that give the OS version, client and key provider. They request nothing and are ignored. */
-const TELLING: ReadonlySet<string> = new Set([
+const IGNORED_ATTRIBUTES: ReadonlySet<string> = new Set([
   '1.3.6.1.4.1.311.13.2.3',
   '1.3.6.1.4.1.311.21.20',
   '1.3.6.1.4.1.311.13.2.2',
@@ -59,14 +59,14 @@ export interface RequestedExtensions {
 /** @throws Failure REQUEST_INVALID for an unknown attribute or extension, or the parser's error for malformed DER */
 export function requestedExtensions(attributes: readonly Attribute[]): RequestedExtensions {
   const requests = attributes.filter(({ type }) => EXTENSION_REQUESTS.has(type));
-  const other = attributes.find(({ type }) => !EXTENSION_REQUESTS.has(type) && !TELLING.has(type));
+  const other = attributes.find(({ type }) => !EXTENSION_REQUESTS.has(type) && !IGNORED_ATTRIBUTES.has(type));
   if (other !== undefined)
-    throw invalid(`CSR has the attribute ${nameOf(other.type)}, which means nothing here: leave it out`);
+    throw invalid(`CSR has the attribute ${nameOf(other.type)}, which is not supported: leave it out`);
   const [request, ...more] = requests;
   const [value, ...others] = request?.values ?? [];
   if (more.length > 0 || others.length > 0 || (request !== undefined && value === undefined))
-    throw invalid('CSR requests extensions more than once, or none where it says so');
-  return read(value === undefined ? [] : [...whole(value, Extensions)]);
+    throw invalid('CSR requests extensions more than once, or has an empty extension request');
+  return read(value === undefined ? [] : [...parseExactly(value, Extensions)]);
 }
 
 function read(extensions: readonly Extension[]): RequestedExtensions {
@@ -75,13 +75,13 @@ function read(extensions: readonly Extension[]): RequestedExtensions {
     const { extnID } = extension;
     const name = Object.entries(OID).find(([, oid]) => oid === extnID)?.[0];
     if (name === undefined)
-      throw invalid(`CSR asks for the extension ${nameOf(extnID)}, which is not given: leave it out`);
+      throw invalid(`CSR asks for the extension ${nameOf(extnID)}, which is not supported: leave it out`);
     if (known.has(name)) throw invalid(`CSR requests ${name} more than once`);
     known.set(name, extension);
   }
   const parsed = <T>(name: keyof typeof OID, type: new () => T): T | undefined => {
     const extension = known.get(name);
-    return extension === undefined ? undefined : whole(extension.extnValue.buffer, type);
+    return extension === undefined ? undefined : parseExactly(extension.extnValue.buffer, type);
   };
   const constraints = parsed('basicConstraints', BasicConstraints);
   const purposes = parsed('extKeyUsage', ExtendedKeyUsage);
@@ -99,10 +99,10 @@ function read(extensions: readonly Extension[]): RequestedExtensions {
 }
 
 /** The parser skips unknown fields, so check that re-encoding the value gives the same bytes. */
-function whole<T>(der: ArrayBuffer, type: new () => T): T {
+function parseExactly<T>(der: ArrayBuffer, type: new () => T): T {
   const read = AsnConvert.parse(der, type);
   if (!Buffer.from(AsnConvert.serialize(read)).equals(new Uint8Array(der)))
-    throw invalid('CSR is not plain DER, or has something that nobody would read');
+    throw invalid('CSR is not canonical DER, or has unrecognised content');
   return read;
 }
 
@@ -151,7 +151,7 @@ export function checkRequested(
   if (constraints !== undefined) {
     const { ca } = profile;
     if (constraints.ca !== (ca !== undefined))
-      throw notGiven(constraints.ca ? 'a CA certificate' : 'a certificate that is no CA');
+      throw notGiven(constraints.ca ? 'a CA certificate' : 'a non-CA certificate');
     if (constraints.pathLength !== undefined && constraints.pathLength !== ca?.pathLength) {
       throw invalid(
         `CSR asks for the path length ${constraints.pathLength}, and the profile gives ${ca?.pathLength ?? 'none'}`,
@@ -159,7 +159,7 @@ export function checkRequested(
     }
   }
   if (identifier !== undefined && Buffer.compare(identifier, own) !== 0)
-    throw invalid('CSR asks for a subjectKeyIdentifier, which the broker makes (RFC 7093): leave it out');
+    throw invalid('CSR asks for a subjectKeyIdentifier, which the broker computes (RFC 7093): leave it out');
 }
 
 function notGiven(what: string): ReturnType<typeof invalid> {

@@ -58,7 +58,7 @@ type Possession =
   /** The subject key is the signing key. */
   | 'self';
 
-interface Applied {
+interface Application {
   readonly key: SubjectKey | undefined;
   readonly possession: Possession;
   /** Empty if not given. */
@@ -124,9 +124,9 @@ export function certificateRequest(
   });
 
   const build = async (signer: SigningKey): Promise<BuiltContent> => {
-    const serial = positive(await signer.random(SERIAL_BYTES));
+    const serial = serialFrom(await signer.random(SERIAL_BYTES));
     if (applied.kid !== '' && applied.kid !== signer.kid)
-      throw invalid(`the key has no public half with the kid ${JSON.stringify(applied.kid.slice(0, 64))}`);
+      throw invalid(`the key has no public key with the kid ${JSON.stringify(applied.kid.slice(0, 64))}`);
     const key = applied.key ?? subjectKey(signer.publicKey);
     if (applied.key === undefined) certificateShape(profile, { subject, names, key });
     const plan: CertificatePlan = {
@@ -148,7 +148,7 @@ export function certificateRequest(
     };
   };
   const signers = (publicKeys: readonly Uint8Array[]): readonly Uint8Array[] => {
-    if (isSelf) return named(publicKeys, applied.kid);
+    if (isSelf) return selectByKid(publicKeys, applied.kid);
     const able = issuers.filter((issuer) => canIssue(issuer, issuance));
     return publicKeys.filter((spki) => able.some((issuer) => issuer.spki.equals(spki)));
   };
@@ -191,10 +191,10 @@ export function isSameFor(
 }
 
 /** Selects the key that `kid` names, because a self-signed certificate covers exactly one key. */
-function named(publicKeys: readonly Uint8Array[], kid: string): readonly Uint8Array[] {
+function selectByKid(publicKeys: readonly Uint8Array[], kid: string): readonly Uint8Array[] {
   if (kid !== '') return publicKeys.filter((spki) => kidOf(spki) === kid);
   throw invalid(
-    `the key is another on each of its tokens, and a self-signed certificate is of one: say which by its kid, ${publicKeys.map(kidOf).join(' or ')}`,
+    `the key differs on each of its tokens, and a self-signed certificate covers only one: choose it by its kid, ${publicKeys.map(kidOf).join(' or ')}`,
   );
 }
 
@@ -209,12 +209,12 @@ function bytesOf(
   return texts.reduce((sum, text) => sum + Buffer.byteLength(text), applicant?.spki.length ?? 0);
 }
 
-function applicantFor(profile: CertificateProfile, applicant: Applicant | undefined): Applied {
+function applicantFor(profile: CertificateProfile, applicant: Applicant | undefined): Application {
   if (applicant === undefined) throw invalid('neither csr nor public_key is given');
   if (applicant.kind === 'csr') {
     if (profile.issuer === 'self') {
       throw invalid(
-        'a self-signed certificate is asked for with an empty public_key: it is of the key that signs',
+        'a self-signed certificate certifies the signing key: request it with an empty public_key',
       );
     }
     return { possession: 'csr', kid: '', ...parseCsr(applicant.der) };
@@ -225,9 +225,10 @@ function applicantFor(profile: CertificateProfile, applicant: Applicant | undefi
     return { possession: 'self', key: undefined, kid, subject, names };
   }
   if (kid !== '')
-    throw invalid('a kid says which of the keys that sign is certified: there is a public key already');
-  if (profile.issuer === 'self') throw invalid('the profile certifies no other key than the one that signs');
-  if (profile.possession !== 'none') throw invalid('the profile wants a CSR: proof of possession of the key');
+    throw invalid('a kid selects a signing key to certify, so it cannot be combined with a public key');
+  if (profile.issuer === 'self') throw invalid('the profile certifies only the signing key itself');
+  if (profile.possession !== 'none')
+    throw invalid('the profile requires a CSR as proof of possession of the key');
   return { possession: 'none', key: subjectKey(spki), kid, subject, names };
 }
 
@@ -265,18 +266,18 @@ function issuerFor(
   const own = issuers.filter((candidate) => candidate.publicKey.equals(publicKey));
   if (own.length === 0) {
     const { id } = issuance.profile;
-    const text = `no certificate of the issuer in the profile ${id} carries the key that signs`;
+    const text = `no certificate of the issuer in the profile ${id} matches the signing key`;
     throw new Failure('KEY_UNUSABLE', text, { metadata: { profile: id } });
   }
   const issuer = issuersFor(own, issuance)[0]!;
-  if (subject?.key.equals(publicKey)) throw invalid('the public key is the one of the issuer');
+  if (subject?.key.equals(publicKey)) throw invalid("the public key is the issuer's own key");
   return issuer;
 }
 
 /**
  * Returns a positive serial of at most 20 octets (RFC 5280, section 4.1.2.2), with 142 random bits and a fixed length.
  */
-function positive(random: Uint8Array): Uint8Array {
+function serialFrom(random: Uint8Array): Uint8Array {
   if (random.length < SERIAL_BYTES)
     throw new Error('the token gave fewer random bytes than it was asked for');
   const serial = Uint8Array.from(random);

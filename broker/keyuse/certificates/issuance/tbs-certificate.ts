@@ -79,7 +79,7 @@ export function tbsCertificate(plan: CertificatePlan): Uint8Array {
       }),
     ),
   );
-  readAgain(plan, bytes);
+  verifyEncoding(plan, bytes);
   return bytes;
 }
 
@@ -175,7 +175,7 @@ function extension(extnID: string, critical: boolean, content: object): Extensio
   return new Extension({ extnID, critical, extnValue: new OctetString(AsnConvert.serialize(content)) });
 }
 
-function readAgain(plan: CertificatePlan, tbs: Uint8Array): void {
+function verifyEncoding(plan: CertificatePlan, tbs: Uint8Array): void {
   if (tbs.length > MAX_BYTES) throw new Error('a certificate is longer than 64 KiB');
   const read = new X509Certificate(sequence(tbs, encoded(plan.algorithm), tagged(0x03, new Uint8Array(65))));
   const planned: readonly (readonly [what: string, isSo: boolean])[] = [
@@ -191,11 +191,12 @@ function readAgain(plan: CertificatePlan, tbs: Uint8Array): void {
     ],
   ];
   const wrong = planned.filter(([, isSo]) => !isSo).map(([what]) => what);
-  if (wrong.length > 0) throw new Error(`a certificate does not read as it was planned: ${wrong.join(', ')}`);
+  if (wrong.length > 0)
+    throw new Error(`the encoded certificate does not match its plan: ${wrong.join(', ')}`);
 }
 
 function namesOf(read: X509Certificate): readonly string[] {
-  return read.subjectAltName === undefined ? [] : read.subjectAltName.split(', ').map(normal).sort();
+  return read.subjectAltName === undefined ? [] : read.subjectAltName.split(', ').map(normaliseName).sort();
 }
 
 function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[] {
@@ -208,7 +209,7 @@ function plannedNames({ dns, uri, email, ip }: RequestedNames): readonly string[
 }
 
 /** Normalises IPv6 addresses, which OpenSSL prints in upper case and without `::`. */
-function normal(name: string): string {
+function normaliseName(name: string): string {
   const address = /^IP Address:(.*:.*)$/.exec(name)?.[1];
   return address === undefined ? name : `IP Address:${new URL(`http://[${address}]`).hostname.slice(1, -1)}`;
 }

@@ -75,9 +75,7 @@ export function verifiesAsX509(
   const given = parameters === undefined ? '' : Buffer.from(parameters).toString('hex');
   // PKCS#1 v1.5 may omit its NULL parameter (RFC 4055, section 5). The other algorithms have none (RFC 5758, RFC 8410).
   if (given !== expected && !(expected === NULL && given === ''))
-    throw invalid(
-      `signature of the CSR is of the algorithm ${algorithm}, with parameters that it does not have`,
-    );
+    throw invalid(`signature of the CSR is of the algorithm ${algorithm}, with invalid parameters`);
   const row = SCHEMES[found];
   if (key.asymmetricKeyType !== specFor(found, 0).type) return false;
   return verify('hash' in row ? row.hash : null, message, key, signature);

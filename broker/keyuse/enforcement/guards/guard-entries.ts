@@ -52,14 +52,14 @@ export function encodeGuards(guards: readonly Guard[]): readonly EntryValue[] {
 
 /** Reverses `encodeGuards`. @throws TypeError if the input is malformed */
 export function decodeGuards(encoded: unknown): readonly GuardValue[] {
-  if (!Array.isArray(encoded)) throw new TypeError('guards are a list');
+  if (!Array.isArray(encoded)) throw new TypeError('guards must be a list');
   return encoded.map((item: unknown) => {
-    if (!Array.isArray(item) || item.length !== 3) throw new TypeError('a guard has three parts');
+    if (!Array.isArray(item) || item.length !== 3) throw new TypeError('a guard must have three parts');
     const [guard, letter, value]: unknown[] = item;
     if (typeof guard !== 'string' || typeof value !== 'string')
-      throw new TypeError('a guard is [guard, kind, value]');
+      throw new TypeError('a guard must be [guard, kind, value]');
     if (letter === 'm') return { guard, kind: 'monotonic', value: decodeNumber(value) };
-    if (letter !== 'u') throw new TypeError('a guard is of kind m or u');
+    if (letter !== 'u') throw new TypeError('a guard must be of kind m or u');
     return { guard, kind: 'unique', hash: decodeHash(value) };
   });
 }
@@ -89,10 +89,10 @@ export function* snapshotsOf(heads: readonly GuardHead[]): Generator<readonly En
 
 /** Returns the monotonic values in a list from `snapshotsOf`. @throws TypeError if the input is malformed */
 export function decodeSnapshot(encoded: unknown): readonly (GuardValue & { readonly key: string })[] {
-  if (!Array.isArray(encoded)) throw new TypeError('a snapshot is a list');
+  if (!Array.isArray(encoded)) throw new TypeError('a snapshot must be a list');
   return encoded.flatMap((item: unknown) => {
     if (!Array.isArray(item) || item.length !== 4 || item.some((part) => typeof part !== 'string'))
-      throw new TypeError('an item of a snapshot has four texts');
+      throw new TypeError('a snapshot item must have four strings');
     const [guard, key, letter, value] = item as [string, string, string, string];
     if (letter === 'u' || value === '') return [];
     return [{ guard, key, kind: 'monotonic', value: decodeNumber(value) } as const];
@@ -101,12 +101,12 @@ export function decodeSnapshot(encoded: unknown): readonly (GuardValue & { reado
 
 function decodeNumber(text: string): bigint {
   const value = NUMBER.test(text) ? BigInt(text) : undefined;
-  if (!isKeepable(value)) throw new TypeError('a number is at most 64 bits');
+  if (!isKeepable(value)) throw new TypeError('a guard value must be an integer of at most 64 bits');
   return value;
 }
 
 function decodeHash(text: string): Uint8Array {
   const hash = Buffer.from(text, 'base64url');
-  if (hash.length !== HASH_BYTES) throw new TypeError('a hash is a SHA-256');
+  if (hash.length !== HASH_BYTES) throw new TypeError('a guard hash must be a SHA-256');
   return hash;
 }

@@ -32,7 +32,7 @@ export interface GuardCheck {
   readonly isAheadOfLog: boolean;
 }
 
-const LONGEST_BATCH = 1000;
+const MAX_BATCH = 1000;
 
 /**
  * Compares the state database with the audit entries since the last check, and adds missing values. Call it at startup,
@@ -59,7 +59,7 @@ export async function checkGuards(histories: GuardStore, log: GuardLog): Promise
   for await (const entry of log.read(fromLeaf)) {
     if (entry.leafIndex < fromLeaf || entry.leafIndex >= target) continue;
     batch.push(entry);
-    if (batch.length >= LONGEST_BATCH) await absorb(entry.leafIndex + 1);
+    if (batch.length >= MAX_BATCH) await absorb(entry.leafIndex + 1);
   }
   await absorb(target);
   return { fromLeaf, missing, firstMissing, isAheadOfLog };

@@ -19,11 +19,11 @@ export type GuardReservation =
   | { readonly ok: false; readonly guard: Guard; readonly message: string };
 
 const CONTENT_BYTES = 32;
-const NOT_HIGHER = 'the number has to rise: this one or a higher one was signed before or may have been';
+const NOT_HIGHER = 'the number must increase: this one or a higher one has been, or may have been, signed';
 const MESSAGES: Readonly<Partial<Record<Refusal['why'], string>>> = {
   'not-higher': NOT_HIGHER,
-  'other-content': 'this may be signed once, and was signed before or may have been',
-  'too-many-values': 'no more values can be remembered for this key',
+  'other-content': 'this value may be signed once, and has been, or may have been, signed already',
+  'too-many-values': 'the guard cannot store any more values for this key',
 };
 
 /**
@@ -61,7 +61,7 @@ export class Guards {
     content: Uint8Array,
     writes: readonly Write[] = [],
   ): Promise<GuardReservation> {
-    if (content.length !== CONTENT_BYTES) throw new TypeError('content is a SHA-256');
+    if (content.length !== CONTENT_BYTES) throw new TypeError('content must be a SHA-256');
     const claims: GuardClaim[] = [];
     for (const guard of guards) {
       const claim = this.#claim(guard, key, content);
@@ -89,10 +89,10 @@ export class Guards {
   #claim({ id, kind, value }: Guard, key: string, content: Uint8Array): GuardClaim | string {
     const guard = guardName(id);
     if (kind === 'monotonic') {
-      if (!isKeepable(value)) return 'the number has to be a whole one of at most 64 bits';
+      if (!isKeepable(value)) return 'the number must be an integer of at most 64 bits';
       return { kind, guard, key, value, content, signed: this.#signed.get(`${guard} ${key}`) };
     }
-    if (typeof value !== 'string') return 'the value has to be a text';
+    if (typeof value !== 'string') return 'the value must be a string';
     return { kind, guard, key, hash: hashOf(value), content, maxValues: this.#maxValues };
   }
 

@@ -93,17 +93,18 @@ export function decodeCharges(
   key: string,
   onBehalfOf?: string,
 ): readonly LoggedCharge[] {
-  if (!Array.isArray(encoded)) throw new TypeError('charges are a list');
+  if (!Array.isArray(encoded)) throw new TypeError('charges must be a list');
   const [prefix, ...items]: unknown[] = encoded;
   if (prefix === undefined) return [];
-  if (typeof prefix !== 'string') throw new TypeError('charges begin with what their names have in common');
+  if (typeof prefix !== 'string')
+    throw new TypeError('charges must begin with the common prefix of their names');
   return items.map((item) => {
-    if (!Array.isArray(item) || item.length !== 4) throw new TypeError('a charge has four parts');
+    if (!Array.isArray(item) || item.length !== 4) throw new TypeError('a charge must have four parts');
     const [rest, letter, amount, perMs]: unknown[] = item;
     const isOfSubject = onBehalfOf !== undefined && typeof letter === 'string' && !SCOPES.has(letter);
     const by = SCOPES.get(isOfSubject ? letter.toLowerCase() : letter);
     if (typeof rest !== 'string' || by === undefined || !isCount(amount) || !isCount(perMs))
-      throw new TypeError('a charge is [rest of the name, scope, amount, milliseconds]');
+      throw new TypeError('a charge must be [rest of the name, scope, amount, milliseconds]');
     return {
       counter: prefix + rest,
       subject: counterSubject({ by, isOfSubject }, spiffeId, key, onBehalfOf),

@@ -5,7 +5,7 @@ import RateLimiterStoreAbstract from 'rate-limiter-flexible/lib/RateLimiterStore
 import type { FixedWindow } from '../../../../policy/counting/fixed-window.ts';
 
 /** The options that a call passes through the limiter to its store. */
-interface Moment {
+interface StoreOptions {
   readonly window: FixedWindow;
 }
 
@@ -27,11 +27,11 @@ export class FixedWindowLimiter extends RateLimiterStoreAbstract {
     points: number,
     _ms: number,
     _force: boolean,
-    moment: Moment,
+    options: StoreOptions,
   ): Promise<FixedWindow> {
-    moment.window.consumed += points;
+    options.window.consumed += points;
     // Return a copy, because another limit may count in the same window before the base class reads it.
-    return Promise.resolve({ ...moment.window });
+    return Promise.resolve({ ...options.window });
   }
 
   // Called by the base class.
@@ -41,10 +41,10 @@ export class FixedWindowLimiter extends RateLimiterStoreAbstract {
   }
 
   consumeFrom(window: FixedWindow, amount: number): Promise<RateLimiterRes> {
-    return this.consume('', amount, { window } satisfies Moment);
+    return this.consume('', amount, { window } satisfies StoreOptions);
   }
 
   giveBackTo(window: FixedWindow, amount: number): Promise<RateLimiterRes> {
-    return this.reward('', amount, { window } satisfies Moment);
+    return this.reward('', amount, { window } satisfies StoreOptions);
   }
 }

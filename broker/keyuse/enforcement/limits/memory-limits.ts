@@ -74,7 +74,7 @@ export const MAX_SUBJECTS = 65_536;
 const NO_WRITES: readonly Write[] = [];
 const NOTHING: Admission = { ok: true, returns: NO_WRITES, giveBack: () => undefined };
 // How long to wait before scanning all counters again, after a scan found none idle.
-const FULL_FOR_MS = 1000;
+const RESCAN_AFTER_MS = 1000;
 
 /**
  * One broker's limit counters. A request's windows are checked and charged in one turn of the event loop, so requests
@@ -92,7 +92,7 @@ export class MemoryLimits {
   readonly #plans = new WeakMap<Limit, Plan>();
   readonly #counters = new Map<string, Counter>();
   readonly #subjects = new Map<string, number>();
-  #hand: MapIterator<[string, Counter]> = this.#counters.entries();
+  #evictionCursor: MapIterator<[string, Counter]> = this.#counters.entries();
   #latestMs = Number.NEGATIVE_INFINITY;
   #fullUntilMs = Number.NEGATIVE_INFINITY;
 
@@ -123,8 +123,9 @@ export class MemoryLimits {
     const now = this.#advance(nowMs);
     const steps = this.#steps(charges, now);
     const refusal = this.#refusal(steps, now);
-    const budgets = charges.filter(isForLife);
-    if (refusal !== undefined) return budgets.length === 0 ? refusal : this.#orNever(refusal, charges);
+    const budgets = charges.filter(isBudget);
+    if (refusal !== undefined)
+      return budgets.length === 0 ? refusal : this.#preferBudgetRefusal(refusal, charges);
     const undo: (() => void)[] = [];
     const answers: Promise<RateLimiterRes>[] = [];
     for (const { charge, plan, counter } of steps) {
@@ -137,7 +138,7 @@ export class MemoryLimits {
         answers.push(plan.limiter!.consumeFrom(window, amount));
         undo.push(() => {
           plan.limiter!.giveBackTo(window, amount).catch((cause: unknown) => {
-            this.#options.onError?.('a limit could not be given back and stays used', cause);
+            this.#options.onError?.('a charge could not be released and stays used', cause);
           });
         });
       }
@@ -147,17 +148,17 @@ export class MemoryLimits {
     };
     const counted: Admission = { ok: true, returns: NO_WRITES, giveBack };
     if (answers.length === 0 && budgets.length === 0) return counted;
-    return this.#answer(answers, steps, counted, budgets, writes);
+    return this.#finishAdmission(answers, steps, counted, budgets, writes);
   }
 
   /** Returns the refusal that `consume` would give, if any, without charging. */
   async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
     const now = this.#advance(nowMs);
     const refusal = this.#refusal(this.#steps(charges, now), now);
-    return charges.some(isForLife) ? this.#orNever(refusal, charges) : refusal;
+    return charges.some(isBudget) ? this.#preferBudgetRefusal(refusal, charges) : refusal;
   }
 
-  async #answer(
+  async #finishAdmission(
     answers: readonly Promise<RateLimiterRes>[],
     steps: readonly Step[],
     counted: Admission & { readonly ok: true },
@@ -173,7 +174,9 @@ export class MemoryLimits {
       throw new Failure('BUSY', 'the limits cannot be counted', {
         cause:
           cause instanceof RateLimiterRes
-            ? new Error(`limiter of \`${steps[0]?.charge.limit.id}\` refused what fits: ${cause.toString()}`)
+            ? new Error(
+                `limiter of \`${steps[0]?.charge.limit.id}\` refused a charge that fits: ${cause.toString()}`,
+              )
             : cause,
       });
     }
@@ -181,7 +184,7 @@ export class MemoryLimits {
     const claims = budgets.map((charge) => this.#claim(charge));
     let refusal: LimitRefusal | undefined;
     try {
-      refusal = usedUp(budgets, await this.#options.state.reserve(claims, writes));
+      refusal = budgetRefusal(budgets, await this.#options.state.reserve(claims, writes));
     } catch (cause) {
       // Release the windows. The budget write may have succeeded, so any such charge stays.
       counted.giveBack();
@@ -195,14 +198,14 @@ export class MemoryLimits {
   }
 
   /** Prefers an exhausted budget's refusal, because waiting for the window would not help. */
-  async #orNever<T extends LimitRefusal | undefined>(
+  async #preferBudgetRefusal<T extends LimitRefusal | undefined>(
     refusal: T,
     charges: readonly Charge[],
   ): Promise<LimitRefusal | T> {
-    const budgets = charges.filter(isForLife);
+    const budgets = charges.filter(isBudget);
     let never: LimitRefusal | undefined;
     try {
-      never = usedUp(
+      never = budgetRefusal(
         budgets,
         await this.#options.state.refusal(budgets.map((charge) => this.#claim(charge))),
       );
@@ -240,9 +243,9 @@ export class MemoryLimits {
     const steps: Step[] = [];
     for (const charge of charges) {
       if (!Number.isSafeInteger(charge.amount) || charge.amount < 0)
-        throw new TypeError('an amount is a whole number');
+        throw new TypeError('an amount must be a non-negative integer');
       const plan = this.#plan(charge.limit);
-      if (isForLife(charge)) continue;
+      if (isBudget(charge)) continue;
       const counter = this.#counter(charge, plan, nowMs);
       let before = 0;
       for (const other of steps) {
@@ -321,7 +324,7 @@ export class MemoryLimits {
       this.#dropIdle(this.#counters.size + 1);
       if (this.#hasRoom(family)) return;
       // A full scan for every new subject would allow a denial of service.
-      this.#fullUntilMs = nowMs + FULL_FOR_MS;
+      this.#fullUntilMs = nowMs + RESCAN_AFTER_MS;
     }
     throw tooMany();
   }
@@ -335,9 +338,9 @@ export class MemoryLimits {
   /** Checks the next `count` counters in round-robin order and evicts the idle ones. */
   #dropIdle(count: number): void {
     for (let i = 0; i < count; i++) {
-      const next = this.#hand.next();
+      const next = this.#evictionCursor.next();
       if (next.done === true) {
-        this.#hand = this.#counters.entries();
+        this.#evictionCursor = this.#counters.entries();
         continue;
       }
       const [name, counter] = next.value;
@@ -362,12 +365,12 @@ export class MemoryLimits {
   }
 }
 
-function isForLife({ limit }: Charge): boolean {
+function isBudget({ limit }: Charge): boolean {
   return limit.perMs === undefined;
 }
 
 /** Converts the store's refusal. @throws Failure BUSY if the cause is too many subjects and not an exhausted budget */
-function usedUp(budgets: readonly Charge[], refusal: Refusal | undefined): LimitRefusal | undefined {
+function budgetRefusal(budgets: readonly Charge[], refusal: Refusal | undefined): LimitRefusal | undefined {
   if (refusal === undefined) return undefined;
   if (refusal.why !== 'used-up') throw tooMany();
   return { ok: false, limit: budgets[refusal.claim]!.limit, retryAfterMs: undefined };
@@ -378,7 +381,7 @@ function nameOf(family: string, subject: string): string {
 }
 
 export function tooMany(): Failure {
-  return new Failure('BUSY', 'too many callers are counted at once');
+  return new Failure('BUSY', 'too many callers are being rate-limited at once');
 }
 
 export function asBusy(what: string, cause: unknown): Failure {

@@ -91,8 +91,8 @@ const SCHEMA = `
   CREATE INDEX IF NOT EXISTS usage_end ON usage (last_ms + per_ms) WHERE per_ms > 0;
   INSERT OR IGNORE INTO state VALUES (1, '', 0);
   PRAGMA user_version = ${FORMAT};`;
-const LONGEST_BATCH = 5000;
-const MOST_PENDING = 200_000;
+const MAX_BATCH = 5000;
+const MAX_PENDING = 200_000;
 /**
  * How long a request stays indexed after its entry. Requests with durable reservations stay an hour longer than their
  * state rows.
@@ -100,7 +100,7 @@ const MOST_PENDING = 200_000;
 const REQUEST_MS = 15 * 60_000;
 const LASTING_REQUEST_MS = 25 * 3_600_000;
 /** The limit for each of the two kinds. It exceeds the number of rows that the state database keeps. */
-const MOST_REQUESTS = 120_000;
+const MAX_REQUESTS = 120_000;
 
 /**
  * Lets limits survive a restart without a full read of the audit log.
@@ -112,7 +112,7 @@ const MOST_REQUESTS = 120_000;
  */
 export class UsageIndex implements UsageHistory {
   readonly #db: DatabaseSync;
-  #finding: StatementSync | undefined;
+  #findStatement: StatementSync | undefined;
   #size = 0;
   #damage: string | undefined;
   /** Usage not yet written, in the order of `record` calls, which can differ from the log's order. */
@@ -164,10 +164,10 @@ export class UsageIndex implements UsageHistory {
     let counted = 0;
     let batch: LoggedUsage[] = [];
     for await (const usage of log.read(fromLeaf)) {
-      if (usage.leafIndex < this.#size || usage.leafIndex >= target || tellsNothing(usage)) continue;
+      if (usage.leafIndex < this.#size || usage.leafIndex >= target || isEmpty(usage)) continue;
       counted++;
       batch.push(usage);
-      if (batch.length >= LONGEST_BATCH) {
+      if (batch.length >= MAX_BATCH) {
         this.#write(batch, usage.leafIndex + 1, nowMs);
         batch = [];
       }
@@ -186,8 +186,8 @@ export class UsageIndex implements UsageHistory {
 
   /** Buffers an entry's usage. Call it once the entry is durable. */
   record(usage: LoggedUsage): void {
-    if (tellsNothing(usage) || usage.leafIndex < this.#size) return;
-    if (this.#pending.length >= MOST_PENDING) this.#isBehind = true;
+    if (isEmpty(usage) || usage.leafIndex < this.#size) return;
+    if (this.#pending.length >= MAX_PENDING) this.#isBehind = true;
     if (!this.#isBehind) {
       this.#pending.push(usage);
       if (usage.request !== undefined) this.#pendingRequests.set(nameOf(usage.request), usage);
@@ -202,17 +202,17 @@ export class UsageIndex implements UsageHistory {
    * it, so a rebuild loses it.
    */
   recordUnlogged(timeMs: number, charges: readonly LoggedCharge[]): void {
-    if (this.#unlogged.length < MOST_PENDING) this.#unlogged.push({ leafIndex: this.#size, timeMs, charges });
+    if (this.#unlogged.length < MAX_PENDING) this.#unlogged.push({ leafIndex: this.#size, timeMs, charges });
   }
 
   /** Returns the request's first audit entry. @throws if the index cannot be read */
   find(subject: string, id: string): (LoggedRequest & { readonly leafIndex: number }) | undefined {
     const pending = this.#pendingRequests.get(nameOf({ subject, id }));
     if (pending?.request !== undefined) return { ...pending.request, leafIndex: pending.leafIndex };
-    this.#finding ??= this.#db.prepare(
+    this.#findStatement ??= this.#db.prepare(
       'SELECT leaf, digest, rule, lasting FROM request WHERE subject = ? AND id = ?',
     );
-    const row = this.#finding.get(subject, id);
+    const row = this.#findStatement.get(subject, id);
     return row === undefined
       ? undefined
       : {
@@ -306,7 +306,7 @@ export class UsageIndex implements UsageHistory {
           `DELETE FROM request WHERE lasting = ?1 AND until <
            (SELECT until FROM request WHERE lasting = ?1 ORDER BY until DESC LIMIT 1 OFFSET ?2)`,
         )
-        .run(lasting, MOST_REQUESTS);
+        .run(lasting, MAX_REQUESTS);
     }
   }
 
@@ -357,7 +357,7 @@ export class UsageIndex implements UsageHistory {
   }
 }
 
-function tellsNothing({ charges, request }: LoggedUsage): boolean {
+function isEmpty({ charges, request }: LoggedUsage): boolean {
   return charges.length === 0 && request === undefined;
 }
 

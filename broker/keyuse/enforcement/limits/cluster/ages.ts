@@ -12,8 +12,8 @@ import {
 import type { Charge } from '../charges.ts';
 
 /** Once sightings have been thinned, a row can look younger than it is by this fraction of its age. */
-const GRAIN = 1 / 256;
-const MANY = 1024;
+const AGE_PRECISION = 1 / 256;
+const THINNING_INTERVAL = 1024;
 
 /**
  * Uses no wall clock, so a wrong or changed clock cannot expire rows early. In exchange, rows do not age at a broker
@@ -25,7 +25,7 @@ export class Ages {
   readonly #now: () => number;
   readonly #offsetMs: number;
   #sightings: Sighting[];
-  #thinAt = MANY;
+  #thinAt = THINNING_INTERVAL;
 
   /** @param now returns monotonic milliseconds */
   constructor(store: StateStore, now: () => number) {
@@ -112,10 +112,14 @@ export class Ages {
     const kept: Sighting[] = [];
     for (const [i, sighting] of this.#sightings.entries()) {
       const [before, next] = [kept.at(-1), this.#sightings[i + 1]];
-      if (before === undefined || next === undefined || next[1] - before[1] > (runMs - next[1]) * GRAIN)
+      if (
+        before === undefined ||
+        next === undefined ||
+        next[1] - before[1] > (runMs - next[1]) * AGE_PRECISION
+      )
         kept.push(sighting);
     }
     this.#sightings = kept;
-    this.#thinAt = kept.length + MANY;
+    this.#thinAt = kept.length + THINNING_INTERVAL;
   }
 }

@@ -42,11 +42,11 @@ interface Batch {
  * The minimum lease, in uses and as a share of `max`, and the maximum. If its broker crashes, a lease is lost for one
  * window.
  */
-const LEAST_USES = 4;
-const LEAST_SHARE = 1 / 1000;
-const MOST_SHARE = 1 / 8;
+const MIN_USES = 4;
+const MIN_SHARE = 1 / 1000;
+const MAX_SHARE = 1 / 8;
 /** A lease that is half spent within this time doubles in size. */
-const BRISK_MS = 1000;
+const GROW_WITHIN_MS = 1000;
 /** How long a recall waits for other brokers, and the minimum interval between recalls. */
 const RECALL_MS = 1000;
 /** Usage within this fraction of a window is merged into one row. */
@@ -67,8 +67,8 @@ export class Lease {
   #waiting = 0;
   #batch: Batch = { used: 0, unspent: 0 };
   readonly #withUnspent = new Set<Batch>();
-  #asking: Promise<void> | undefined;
-  #askedAt = Number.NEGATIVE_INFINITY;
+  #inFlight: Promise<void> | undefined;
+  #requestedAt = Number.NEGATIVE_INFINITY;
   #usedAt: number;
   #isRecalled = false;
   #recall: (PromiseWithResolvers<void> & { readonly untilMs: number }) | undefined;
@@ -95,13 +95,13 @@ export class Lease {
     if (limit.max < this.#limit.max) this.recalled();
     this.#limit = limit;
     this.#usedAt = this.#parts.now();
-    const least = Math.max(this.#wants, LEAST_USES * amount, limit.max * LEAST_SHARE);
-    this.#wants = Math.ceil(Math.min(least, limit.max * MOST_SHARE));
+    const least = Math.max(this.#wants, MIN_USES * amount, limit.max * MIN_SHARE);
+    this.#wants = Math.ceil(Math.min(least, limit.max * MAX_SHARE));
     if (this.#isRecalled || this.left < amount) return undefined;
     const batch = this.#batch;
     this.#left -= amount;
     batch.used += amount;
-    this.#fillUp();
+    this.#refill();
     return () => {
       if (batch === this.#batch) {
         batch.used -= amount;
@@ -124,14 +124,14 @@ export class Lease {
     this.#waiting++;
     try {
       for (let tries = 0; tries < MAX_TRIES; tries++) {
-        const next = this.#asking ?? this.#recall?.promise ?? this.#askFor(amount);
+        const next = this.#inFlight ?? this.#recall?.promise ?? this.#requestCapacity(amount);
         if (typeof next === 'number') return next;
         await next;
         const undo = this.take(limit, amount);
         if (undo !== undefined) return undo;
       }
       // Other requests took the capacity every time.
-      return this.#standing(amount).waitMs ?? 1;
+      return this.#capacity(amount).waitMs ?? 1;
     } finally {
       this.#needs -= amount;
       this.#waiting--;
@@ -141,14 +141,14 @@ export class Lease {
   /** Returns the lease because another broker needs the capacity. */
   recalled(): void {
     this.#wants = 0;
-    this.#isRecalled = this.#held > 0 || this.#asking !== undefined;
-    this.#fillUp();
+    this.#isRecalled = this.#held > 0 || this.#inFlight !== undefined;
+    this.#refill();
   }
 
   /** Ends the recall once the other brokers have responded or it has timed out. */
   look(): void {
     const recall = this.#recall!;
-    const isAnswered = this.#standing(0).others.every(({ number }) => number > this.#recalled.upTo);
+    const isAnswered = this.#capacity(0).others.every(({ number }) => number > this.#recalled.upTo);
     if (isAnswered || this.#parts.now() >= recall.untilMs) this.#endRecall();
   }
 
@@ -157,38 +157,38 @@ export class Lease {
    * discarded.
    */
   tend(): boolean {
-    if (this.#asking !== undefined || this.#waiting > 0) return false;
+    if (this.#inFlight !== undefined || this.#waiting > 0) return false;
     const now = this.#parts.now();
     const isIdle = now - this.#usedAt >= this.#leaseMs;
     // By then, any usage that could not be reported has left the window.
     if (isIdle && now >= this.#untilMs + this.#limit.perMs!) return true;
     const isDue = this.#held > 0 && now >= this.#untilMs - this.#leaseMs / 2;
     if (!isDue && this.#withUnspent.size === 0) {
-      this.#fillUp();
+      this.#refill();
       return (
         this.#held === 0 &&
-        this.#asking === undefined &&
+        this.#inFlight === undefined &&
         (isIdle || this.#untilMs === Number.NEGATIVE_INFINITY)
       );
     }
     if (this.#parts.cluster.obstacle !== undefined) return false;
     this.#wants = isIdle ? 0 : Math.ceil(this.#wants / 2);
     this.#left = Math.min(this.#left, 2 * this.#wants);
-    this.#ask(false).catch(this.#parts.onFailure);
+    this.#request(false).catch(this.#parts.onFailure);
     return false;
   }
 
   /** Returns the lease. Never rejects. */
   async close(): Promise<void> {
     this.#endRecall();
-    while (this.#asking !== undefined) await this.#asking.catch(this.#parts.onFailure);
+    while (this.#inFlight !== undefined) await this.#inFlight.catch(this.#parts.onFailure);
     this.#left = 0;
     this.#wants = 0;
-    if (this.#held + this.#withUnspent.size > 0) await this.#ask(false).catch(this.#parts.onFailure);
+    if (this.#held + this.#withUnspent.size > 0) await this.#request(false).catch(this.#parts.onFailure);
   }
 
   /** Computes the window's capacity from the local replica. This broker's own unspent lease counts as free. */
-  #standing(amount: number) {
+  #capacity(amount: number) {
     const { ages, copy, holder } = this.#parts;
     const window = ages.windowOf({ limit: this.#limit, subject: this.#subject });
     const rows = copy
@@ -208,12 +208,12 @@ export class Lease {
   }
 
   /** Returns a promise for a lease request, or the milliseconds to wait if a request would not help. */
-  #askFor(amount: number): Promise<void> | number {
+  #requestCapacity(amount: number): Promise<void> | number {
     const { cluster, now, recalling } = this.#parts;
-    const { others, waitMs, isSpent } = this.#standing(amount);
+    const { others, waitMs, isSpent } = this.#capacity(amount);
     const hasNews = this.#batch.used + this.#withUnspent.size > 0;
     // Without the database, the replica cannot show returned capacity. Send the request, which then fails at once.
-    if (waitMs === undefined || cluster.obstacle !== undefined || hasNews) return this.#ask(false);
+    if (waitMs === undefined || cluster.obstacle !== undefined || hasNews) return this.#request(false);
     // Do not wait again for a broker that has already ignored a recall.
     const upTo = others.at(-1)?.number ?? 0;
     if (isSpent || upTo <= this.#recalled.upTo) return waitMs;
@@ -223,7 +223,7 @@ export class Lease {
     const recall = { ...Promise.withResolvers<void>(), untilMs: now() + RECALL_MS };
     this.#recall = recall;
     recalling.add(this);
-    return this.#ask(true);
+    return this.#request(true);
   }
 
   #endRecall(): void {
@@ -232,27 +232,27 @@ export class Lease {
     this.#parts.recalling.delete(this);
   }
 
-  #fillUp(): void {
+  #refill(): void {
     const isHalfSpent = this.#batch.used > 0 && 2 * this.#left <= this.#held;
-    if (!(isHalfSpent || this.#isRecalled) || this.#asking !== undefined) return;
+    if (!(isHalfSpent || this.#isRecalled) || this.#inFlight !== undefined) return;
     const { cluster, now, onFailure } = this.#parts;
     if (cluster.obstacle !== undefined) return;
-    if (now() - this.#askedAt < BRISK_MS)
-      this.#wants = Math.ceil(Math.min(2 * this.#wants, this.#limit.max * MOST_SHARE));
-    this.#ask(false).catch(onFailure);
+    if (now() - this.#requestedAt < GROW_WITHIN_MS)
+      this.#wants = Math.ceil(Math.min(2 * this.#wants, this.#limit.max * MAX_SHARE));
+    this.#request(false).catch(onFailure);
   }
 
   /** Sends a lease request. Only one may be in flight. @throws Failure STATE_UNAVAILABLE */
-  #ask(isRecall: boolean): Promise<void> {
+  #request(isRecall: boolean): Promise<void> {
     const { ages, cluster, holder, now, store } = this.#parts;
     const wasRecalled = this.#isRecalled;
     this.#isRecalled = false;
     this.#left = wasRecalled ? 0 : this.left;
-    const told = this.#batch;
+    const reported = this.#batch;
     const ask: LeaseAsk = {
       ...ages.windowOf({ limit: this.#limit, subject: this.#subject }),
       holder,
-      used: told.used,
+      used: reported.used,
       keeps: this.#left,
       needs: this.#needs,
       wants: wasRecalled ? 0 : this.#wants,
@@ -262,28 +262,28 @@ export class Lease {
     };
     this.#batch = { used: 0, unspent: 0 };
     const askedAt = now();
-    this.#askedAt = askedAt;
-    this.#asking = store.lease(ask).then(
+    this.#requestedAt = askedAt;
+    this.#inFlight = store.lease(ask).then(
       ({ held, spentIn }) => {
-        this.#asking = undefined;
-        told.spentIn = spentIn;
+        this.#inFlight = undefined;
+        reported.spentIn = spentIn;
         this.#held = held;
         this.#left = Math.max(0, held - this.#batch.used);
         this.#untilMs = askedAt + this.#leaseMs;
         ages.look();
         if (isRecall || wasRecalled) cluster.announce();
-        this.#fillUp();
+        this.#refill();
       },
       (error: unknown) => {
-        this.#asking = undefined;
+        this.#inFlight = undefined;
         // Report these uses again; at worst they count twice. The retained amount is valid either way, until its
         // original expiry.
-        this.#batch.used += told.used;
+        this.#batch.used += reported.used;
         this.#endRecall();
         throw error;
       },
     );
-    return this.#asking;
+    return this.#inFlight;
   }
 
   #takeUnspent(): LeaseAsk['unspent'] {

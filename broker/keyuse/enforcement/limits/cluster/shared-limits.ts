@@ -41,7 +41,7 @@ interface SharedLimitsOptions {
   readonly onError: (message: string, cause: unknown) => void;
 }
 
-const TEND_MS = 1000;
+const MAINTENANCE_MS = 1000;
 const PRUNE_MS = 5000;
 
 /**
@@ -57,7 +57,7 @@ export class SharedLimits {
   readonly #maxSubjects: number;
   readonly #state: ReservationStore;
   readonly #store: Port<WindowRows>;
-  readonly #copy: WindowRows;
+  readonly #replica: WindowRows;
   readonly #ages: Ages;
   readonly #parts: LeaseParts;
   /** Keyed by `familyOf`, then by subject. */
@@ -71,11 +71,11 @@ export class SharedLimits {
     this.#maxSubjects = options.maxSubjects ?? MAX_SUBJECTS;
     this.#state = new SqliteWriter(store);
     this.#store = portOf(WindowRows, store);
-    this.#copy = new WindowRows(store);
+    this.#replica = new WindowRows(store);
     this.#ages = new Ages(store, now);
     this.#parts = {
       store: this.#store,
-      copy: this.#copy,
+      copy: this.#replica,
       ages: this.#ages,
       cluster,
       holder: randomUUID(),
@@ -103,7 +103,7 @@ export class SharedLimits {
         for (const lease of this.#parts.recalling) lease.look();
       }),
     );
-    this.#following.use(cluster.watch(() => this.#tend()));
+    this.#following.use(cluster.watch(() => this.#maintain()));
   }
 
   /** The number of leases in memory. */
@@ -136,7 +136,8 @@ export class SharedLimits {
         if (isExact(limit)) continue;
         const lease = this.#leaseOf(limit, subject);
         const taken = lease.take(limit, amount) ?? (await lease.takeLater(limit, amount));
-        if (typeof taken === 'number') return await this.#orNever(usedUp(limit, taken), charges);
+        if (typeof taken === 'number')
+          return await this.#preferBudgetRefusal(exhausted(limit, taken), charges);
         undos.push(taken);
       }
       admission =
@@ -156,7 +157,7 @@ export class SharedLimits {
   async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
     const refusals = [
       await this.#options.own.refusal(charges, nowMs),
-      ...charges.map((charge) => this.#full(charge)),
+      ...charges.map((charge) => this.#windowRefusal(charge)),
     ];
     return longest(refusals);
   }
@@ -174,9 +175,9 @@ export class SharedLimits {
     // Check the local replica first, so that repeated refused requests write nothing to the journal.
     const full =
       this.#options.cluster.obstacle === undefined
-        ? longest(exact.map((charge) => this.#full(charge)))
+        ? longest(exact.map((charge) => this.#windowRefusal(charge)))
         : undefined;
-    if (full !== undefined) return this.#orNever(full, exact);
+    if (full !== undefined) return this.#preferBudgetRefusal(full, exact);
     const claims = exact.map((charge) => {
       const { limit, subject, amount } = charge;
       return limit.perMs === undefined
@@ -202,22 +203,22 @@ export class SharedLimits {
     if (refusal.why !== 'used-up') throw tooMany();
     const charge = exact[refusal.claim]!;
     const { limit } = charge;
-    if (limit.perMs === undefined) return usedUp(limit, Number.POSITIVE_INFINITY);
+    if (limit.perMs === undefined) return exhausted(limit, Number.POSITIVE_INFINITY);
     // If the window is not spent, other brokers have leased it under a policy with a larger limit.
-    return this.#orNever(this.#full(charge) ?? usedUp(limit, TEND_MS), exact);
+    return this.#preferBudgetRefusal(this.#windowRefusal(charge) ?? exhausted(limit, MAINTENANCE_MS), exact);
   }
 
   /** Returns a refusal if the spent part of the window leaves no room for the charge. */
-  #full(charge: Charge): LimitRefusal | undefined {
+  #windowRefusal(charge: Charge): LimitRefusal | undefined {
     if (charge.limit.perMs === undefined) return undefined;
     const window = this.#ages.windowOf(charge);
-    const spent = this.#copy.rows(window).filter(({ holder }) => holder === null);
+    const spent = this.#replica.rows(window).filter(({ holder }) => holder === null);
     const waitMs = this.#ages.waitFor(charge.amount, window, spent);
-    return waitMs === undefined ? undefined : usedUp(charge.limit, waitMs);
+    return waitMs === undefined ? undefined : exhausted(charge.limit, waitMs);
   }
 
   /** Prefers an exhausted budget's refusal, because waiting for the window would not help. */
-  async #orNever(refusal: LimitRefusal, charges: readonly Charge[]): Promise<LimitRefusal> {
+  async #preferBudgetRefusal(refusal: LimitRefusal, charges: readonly Charge[]): Promise<LimitRefusal> {
     const { own, now } = this.#options;
     const budgets = charges.filter(({ limit }) => limit.perMs === undefined);
     return (await own.refusal(budgets, now())) ?? refusal;
@@ -232,7 +233,7 @@ export class SharedLimits {
     });
   }
 
-  #tend(): void {
+  #maintain(): void {
     try {
       for (const lease of this.#parts.recalling) lease.look();
     } catch (error) {
@@ -240,7 +241,7 @@ export class SharedLimits {
     }
     const now = this.#options.now();
     if (now < this.#due.tend) return;
-    this.#due.tend = now + TEND_MS;
+    this.#due.tend = now + MAINTENANCE_MS;
     for (const [name, family] of this.#leases) {
       for (const [subject, lease] of family) if (lease.tend()) family.delete(subject);
       if (family.size === 0) this.#leases.delete(name);
@@ -254,7 +255,7 @@ export class SharedLimits {
   #prune(): void {
     const { onFailure } = this.#parts;
     try {
-      const oldest = this.#copy.oldest();
+      const oldest = this.#replica.oldest();
       if (oldest.length === 0) return;
       const due = oldest.flatMap(({ perMs, isHeld, number }) => {
         const runOut = this.#ages.runOut(perMs);
@@ -272,7 +273,7 @@ function familyOf({ id, perMs }: Pick<Limit, 'id' | 'perMs'>): string {
   return `${perMs} ${id}`;
 }
 
-function usedUp(limit: Limit, waitMs: number): LimitRefusal {
+function exhausted(limit: Limit, waitMs: number): LimitRefusal {
   return { ok: false, limit, retryAfterMs: Number.isFinite(waitMs) ? waitMs : undefined };
 }
 
