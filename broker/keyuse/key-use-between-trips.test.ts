@@ -240,12 +240,14 @@ describe('A20: the token of an attempt', () => {
       fixture.token,
       () => undefined,
       () => {
-        throw new Failure('POLICY_DENIED', 'the number has to rise');
+        throw new Failure('POLICY_DENIED', 'the number must increase');
       },
       true,
     );
     token.reserve(() => SECRET);
-    await expect((async () => token.sign(operation, callFor()))()).rejects.toThrow('the number has to rise');
+    await expect((async () => token.sign(operation, callFor()))()).rejects.toThrow(
+      'the number must increase',
+    );
     expect(fixture.token.calls).toEqual([]);
   });
 

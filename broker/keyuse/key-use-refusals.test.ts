@@ -339,17 +339,17 @@ describe('a malformed request', () => {
     [
       'an algorithm that encrypts',
       { algorithm: 'A256GCM' },
-      'algorithm is not one that signs: name it as JOSE does, such as ES256',
+      'algorithm is not a signature algorithm: use its JOSE name, such as ES256',
     ],
     [
       'no algorithm',
       { algorithm: '' },
-      'algorithm is not one that signs: name it as JOSE does, such as ES256',
+      'algorithm is not a signature algorithm: use its JOSE name, such as ES256',
     ],
     [
       'what the broker reserves for its proofs',
       { content: { kind: 'message', bytes: reserved } },
-      'message begins with a prefix that is reserved for proofs of keys',
+      'message begins with a prefix that is reserved for key self-tests',
     ],
   ] as const)('to sign with %s is refused', async (_what, change, text) => {
     const failure = await failureOf(

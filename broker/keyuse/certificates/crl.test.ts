@@ -128,7 +128,7 @@ describe('an issuer', () => {
     await revokeLeaf();
     for (const token of ca.tokens) token.fault = () => undefined;
     await ca.pass(8000);
-    expect(warnings()).toContain('signs no CRL');
+    expect(warnings()).toContain('cannot sign a CRL');
     await ca.pass(2000);
     expect([await ca.crlText(leaf), warnings()]).toEqual([expect.stringContaining(leaf.serialNumber), '']);
   });

@@ -77,7 +77,7 @@ it('says what is missing, and signs with no key that is not an issuer in use or 
   expect((await failureOf(ask(2))).message).toBe('app/ca#2 is compromised');
   expect((await failureOf(ask(3))).message).toBe('app/ca has no version 3');
   expect((await failureOf(ask(1, 'app/other'))).message).toContain('no certificate profile');
-  expect((await failureOf(ask(1, 'lastmile/log'))).message).toContain('no key for an issuer');
+  expect((await failureOf(ask(1, 'lastmile/log'))).message).toContain('cannot be used as an issuer key');
   expect(signatures()).toBe(0);
   expect((await ask(1)).version).toBe(1);
 });

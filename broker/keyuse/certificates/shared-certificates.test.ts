@@ -103,7 +103,9 @@ it('issues without the database, and tells the others later, also after a restar
   await cutOff(b);
   const leaf = await at(b).issue();
   await b.certificates.close();
-  expect(b.certificates.warnings()).toEqual([expect.stringContaining('not known to the other brokers')]);
+  expect(b.certificates.warnings()).toEqual([
+    expect.stringContaining('could not be replicated to the other brokers'),
+  ]);
   b = await open(b, 5);
   await cutOff(b, false);
   ca.clock.advance(2000);

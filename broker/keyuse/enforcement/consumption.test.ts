@@ -223,7 +223,7 @@ describe('when the answer of the store gets lost', () => {
     open({ isAway: (method) => method === 'write' });
     const id = randomBytes(16);
     await uses.sign(rule({ limits }), { id, performed: 'no' });
-    expect(uses.errors).toEqual(['what a use took could not be given back and stays used']);
+    expect(uses.errors).toEqual(['a reservation could not be released and stays used']);
     await uses.sign(rule({ limits: [HOURLY] }), { content: 'b' });
     expect(await failureOf(uses.sign(rule({ limits }), { id }))).toMatchObject({ reason: 'RATE_LIMITED' });
     expect(uses.signed).toEqual(['b']);

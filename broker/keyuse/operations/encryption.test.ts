@@ -134,8 +134,8 @@ describe('before a ciphertext is released', () => {
   });
 
   it.each([
-    ['wrong bytes from the encryption', 'encrypt', 'wrong-bytes', 'does not open to what was encrypted'],
-    ['wrong bytes from the opening', 'decrypt', 'wrong-bytes', 'does not open to what was encrypted'],
+    ['wrong bytes from the encryption', 'encrypt', 'wrong-bytes', 'does not decrypt to its plaintext'],
+    ['wrong bytes from the opening', 'decrypt', 'wrong-bytes', 'does not decrypt to its plaintext'],
     ['an IV of zeros', 'encrypt', 'zero-iv', 'an IV of app/box#1'],
     ['an IV of another length', 'encrypt', 'short-iv', 'an IV of app/box#1'],
   ] as const)(

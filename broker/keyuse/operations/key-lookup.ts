@@ -85,7 +85,7 @@ export class KeyLookup {
       }
       const [first, ...rest] = publishedKeysOf(version);
       if (first === undefined)
-        throw new Refused(use, new Failure('REQUEST_INVALID', 'the key is symmetric and has no public key'));
+        throw new Refused(use, new Failure('REQUEST_INVALID', 'this key has no public key'));
       const newest = this.#catalog.versions(version.name).at(-1);
       const next =
         request.version === 0 && newest?.state === 'pre-activation'

@@ -178,7 +178,7 @@ describe('F17: `nbf`', () => {
       expect(request.forPeople).not.toHaveProperty('notBefore');
       for (const claims of [{ nbf: IAT }, { nbf: null }, { nbf: 'now' }]) {
         expect(refusal(() => jwtRequest(input(claims, { notBefore }), NOW))).toBe(
-          'claims must not have `nbf`: ask for it with not_before, and it is the moment of signing',
+          'claims must not have `nbf`: request it with not_before, and the broker sets it to the signing time',
         );
       }
     },
@@ -197,8 +197,8 @@ describe('F17: `nbf`', () => {
 
   test('the others are refused with where they come from', () => {
     const told = (name: string): string => refusal(() => jwtRequest(input({ [name]: 1 }), NOW));
-    expect(told('iat')).toBe('claims must not have `iat`: the broker writes it, the moment of signing');
-    expect(told('exp')).toBe('claims must not have `exp`: the broker writes it, from lifetime_seconds');
-    expect(told('jti')).toBe('claims must not have `jti`: the broker writes it, at random');
+    expect(told('iat')).toBe('claims must not have `iat`: the broker sets it to the signing time');
+    expect(told('exp')).toBe('claims must not have `exp`: the broker sets it from lifetime_seconds');
+    expect(told('jti')).toBe('claims must not have `jti`: the broker sets it to a random value');
   });
 });

@@ -99,7 +99,9 @@ describe('F8: names that are asked for', () => {
       [attribute(CERT_EXTENSIONS, der(0x30, NAME), der(0x30, NAME))],
       [attribute(EXTENSION_REQUEST)],
     ]) {
-      expect(await refusal(...both)).toBe('CSR requests extensions more than once, or none where it says so');
+      expect(await refusal(...both)).toBe(
+        'CSR requests extensions more than once, or has an empty extension request',
+      );
     }
     expect(await refusal(requested(CERT_EXTENSIONS, NAME, NAME))).toBe(
       'CSR requests subjectAltName more than once',
@@ -130,7 +132,7 @@ describe('F8: an attribute', () => {
       fixture.web(),
       byCsr(csr([], requested(EXTENSION_REQUEST, NAME))),
     );
-    expect(message).toBe('CSR is not plain DER, or has something that nobody would read');
+    expect(message).toBe('CSR is not canonical DER, or has unrecognised content');
   });
 
   test('and the list of them may be missing, as some tools write it', async () => {
@@ -151,7 +153,7 @@ describe('F8: an extension that is asked for', () => {
   ])('and is %s is refused by its name, in both spellings', async (_, asked, name) => {
     for (const id of [EXTENSION_REQUEST, CERT_EXTENSIONS])
       expect(await refusal(requested(id, NAME, asked))).toBe(
-        `CSR asks for the extension ${name}, which is not given: leave it out`,
+        `CSR asks for the extension ${name}, which is not supported: leave it out`,
       );
   });
 
@@ -205,7 +207,7 @@ describe('F8: an extension that is asked for', () => {
     for (const parts of [[TRUE], [TRUE, length(0)]])
       expect((await issue(fixture.root, profile, asked(...parts))).ca).toBe(true);
     for (const [parts, message] of [
-      [[], 'asks for a certificate that is no CA'],
+      [[], 'asks for a non-CA certificate'],
       [[TRUE, length(1)], 'asks for the path length 1, and the profile gives 0'],
     ] as const) {
       expect((await fixture.refusal(profile, asked(...parts))).message).toContain(message);

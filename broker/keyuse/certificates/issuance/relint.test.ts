@@ -44,7 +44,7 @@ it.each<[Partial<CertificateProfile>, string]>([
 });
 
 it('nor one that is gone, or wants a proof of possession that nobody gave', () => {
-  expect(profileGaps(undefined, facts)).toEqual(['the profile is gone']);
+  expect(profileGaps(undefined, facts)).toEqual(['the profile no longer exists']);
   expect(profileGaps(PROFILE, { ...facts, possession: 'none' })).toEqual([
     expect.stringContaining('possession'),
   ]);

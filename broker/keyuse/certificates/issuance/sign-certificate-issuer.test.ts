@@ -86,7 +86,7 @@ describe('an issuer', () => {
     expect(await fixture.refusal(fixture.web(), applicant(), { signer: typedSigner('ES256') })).toMatchObject(
       {
         reason: 'KEY_UNUSABLE',
-        message: expect.stringContaining('carries the key that signs'),
+        message: expect.stringContaining('matches the signing key'),
       },
     );
   });
@@ -117,12 +117,12 @@ describe('an issuer', () => {
     [
       'that is no CA',
       async () => (await issue(fixture.root, fixture.web(), applicant())).toString(),
-      'not one of a CA',
+      'not a CA certificate',
     ],
     [
       'that says it is no CA',
       async () => byOpenssl('/CN=issuer', 'basicConstraints=critical,CA:FALSE').pem,
-      'not one of a CA',
+      'not a CA certificate',
     ],
     [
       'that may not sign',

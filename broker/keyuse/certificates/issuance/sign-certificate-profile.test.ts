@@ -90,7 +90,7 @@ describe('what a profile does not allow is refused:', () => {
 
   test('a bare key, where possession must be proven', async () => {
     const applicant = { ...SELF, spki: typedSigner('ES256').key.publicKey };
-    expect((await fixture.refusal(fixture.web(), applicant)).message).toContain('wants a CSR');
+    expect((await fixture.refusal(fixture.web(), applicant)).message).toContain('requires a CSR');
     const leaf = await issue(fixture.root, fixture.web({ possession: 'none' }), {
       ...applicant,
       subject: [{ type: 'CN', value: 'x' }],
@@ -186,7 +186,7 @@ describe('keys that are not certified:', () => {
   });
 
   test('the issuer’s own', async () => {
-    expect((await bare(fixture.root.key.publicKey)).message).toContain('the one of the issuer');
+    expect((await bare(fixture.root.key.publicKey)).message).toContain("the issuer's own key");
   });
 
   test('anything behind the key', async () => {

@@ -96,7 +96,7 @@ describe('F2: an issuer', () => {
     const foreign = new X509Certificate(await other.sign(certificateRequest(input(ROOT, SELF), ROOT, NOW)));
     expect(await failureOf(certify(web(foreign.toString()), leaf()))).toMatchObject({
       reason: 'KEY_UNUSABLE',
-      message: expect.stringContaining('carries the key that signs'),
+      message: expect.stringContaining('matches the signing key'),
     });
   });
 });
