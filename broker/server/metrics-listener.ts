@@ -1,6 +1,6 @@
 /**
- * `listen.metrics` through the life of a broker's process: it answers before the broker is put together, while that is handed over,
- * and until it has ended. What its gateway serves is brought on a timer, so that no number of requests costs the broker anything.
+ * Runs the `listen.metrics` gateway for the lifetime of a broker process, including startup, handover and shutdown. The
+ * broker pushes health and metrics to the gateway on a timer, so scrapes and probes put no load on the broker.
  */
 
 import { treeRoot } from '../../hsm-adapters/processes/isolation.ts';
@@ -15,7 +15,9 @@ import type { Core } from './wiring/core.ts';
 
 const STARTING = 'the broker is starting';
 const HEALTH_MS = 250;
-/** Well under any scrape interval: counters that move in step with the scrapes would make their rates jump. */
+/**
+ * Well below any scrape interval. If counters were updated at about the scrape rate, their computed rates would jump.
+ */
 const METRICS_MS = 5_000;
 
 export class MetricsListener {
@@ -25,10 +27,13 @@ export class MetricsListener {
     | { readonly gateway: MetricsGateway; readonly started: Promise<void>; readonly timer: NodeJS.Timeout }
     | undefined;
   #notServing: () => readonly string[] = () => [STARTING];
-  /** Undefined while none is open: its metrics cannot be collected then. */
+  /** Undefined while no core is open, in which case metrics cannot be collected. */
   #core: Core | undefined;
   #collectedAt = 0;
-  /** Readiness and the gateway's process at the last collection: when either changes, the next is due at once. */
+  /**
+   * Readiness and the gateway's process at the last collection. A change in either triggers a new collection
+   * immediately.
+   */
   #collectedFor = '';
   #isCollecting = false;
   #isFailing = false;
@@ -48,21 +53,24 @@ export class MetricsListener {
   }
 
   /**
-   * A broker is being put together: alive, and not ready. Starts the gateway the first time, and does not wait for it.
+   * Reports the broker as live but not ready. The first call starts the gateway without waiting for it.
    *
-   * @param isWaiting the gateway of another broker answers until `watch`
+   * @param isWaiting true if another broker's gateway answers until `watch` is called
    */
   starting({ isWaiting }: { readonly isWaiting: boolean }): void {
     this.#say([STARTING]);
     if (this.#running !== undefined) return;
     const gateway = this.#open(isWaiting);
     const started = gateway.start();
-    // Both while the broker waits for its tokens. `watch` tells what went wrong.
+    // Run both while the broker waits for its tokens. `watch` reports any failure.
     void Promise.allSettled([started, loadMetricsSdk()]);
     this.#running = { gateway, started, timer: setInterval(() => this.#bring(gateway), HEALTH_MS).unref() };
   }
 
-  /** After `starting`. Resolves when the health and the metrics of `core` are served. @throws GatewayError when it cannot listen */
+  /**
+   * Resolves once the gateway serves the health and metrics of `core`. Call `starting` first.
+   * @throws GatewayError if the gateway cannot listen
+   */
   async watch(core: Core): Promise<MetricsGateway> {
     const { gateway, started } = this.#running!;
     await started;
@@ -73,7 +81,7 @@ export class MetricsListener {
     return gateway;
   }
 
-  /** The broker hands over to another. Requests are held and none is refused, so it stays as ready as it is. */
+  /** Keeps reporting the current readiness during a handover, when requests are held but none is refused. */
   hold(): void {
     this.#say(this.#notServing());
   }
@@ -82,7 +90,10 @@ export class MetricsListener {
     this.#say([ENDING]);
   }
 
-  /** Safe to call again. @param lingerMs for probes that have just connected, where another broker goes on */
+  /**
+   * Stops the gateway. Idempotent.
+   * @param lingerMs how long to keep answering probes that have just connected, when another broker takes over
+   */
   async close(lingerMs = 0): Promise<void> {
     clearInterval(this.#running?.timer);
     this.#closed ??= this.#running?.gateway.drain(lingerMs);

@@ -1,4 +1,4 @@
-/** The new broker's side of an upgrade: see ../upgrade/messages.ts. */
+/** Implements the new broker's side of an upgrade. upgrade/messages.ts describes the protocol. */
 
 import { removeStateCopy } from '../state/sqlite/database.ts';
 import type { LastmileConfig } from './config/config.ts';
@@ -11,14 +11,18 @@ import { whyNoWayBack } from './upgrade/way-back.ts';
 import { openCore } from './wiring/broker.ts';
 import { Gateways } from './wiring/listening.ts';
 
-/** Longer than the old publication gateway is given. An old broker that hangs must not keep operators out for good. */
+/**
+ * How long to wait for the old publication gateway to stop. This exceeds that gateway's own time limit, and prevents a
+ * hung old broker from locking operators out.
+ */
 const UNPUBLISH_MS = 5_000;
 
 /**
- * If the old broker dies, this one goes on from wherever it is, and recovers the log as any start does.
+ * Takes over from the old broker. If that broker dies at any step, this one continues and recovers the audit log as on
+ * a normal start.
  *
- * @returns undefined when it was told to stop before it held requests
- * @throws why it cannot take over; it has let go of everything then
+ * @returns undefined if this broker was told to stop before it began holding requests
+ * @throws if it cannot take over, after releasing all its resources
  */
 export async function takeOver(
   config: LastmileConfig,
@@ -31,7 +35,8 @@ export async function takeOver(
   const relay = new Relay(peer, () => reached('logging-in', log));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, around));
-  // Not cut short by a stop, and before anything else can fail: a login that was begun gets its outcome on record.
+  // Wait for the logins before any step that can fail, even when stopping, so that the outcome of every attempt is
+  // recorded.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();
   around.metricsListener?.starting({ isWaiting: true });

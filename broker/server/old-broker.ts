@@ -1,4 +1,4 @@
-/** The old broker's side of an upgrade: see ../upgrade/messages.ts. */
+/** Implements the old broker's side of an upgrade. upgrade/messages.ts describes the protocol. */
 
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
@@ -15,22 +15,28 @@ import { messageOf, reached, type TokenReport, type Upgrade } from './upgrade/me
 import { writeFor } from './upgrade/relay.ts';
 import type { Core } from './wiring/core.ts';
 
-/** While it prepares, the new broker is given up after so long without a login, a proof or another call. */
+/**
+ * The upgrade is aborted if the new broker makes no call, such as a login or a key self-test, for this long while it
+ * prepares.
+ */
 const SILENCE_MS = 60_000;
-/** For a change that is under way, such as the making of a key. */
+/** How long to wait for a change in progress, such as key creation. */
 const CHANGE_MS = 30_000;
-/** For each of the new broker's two answers during which requests are held. */
+/** The timeout for each of the two replies that the new broker sends while requests are held. */
 const TAKE_OVER_MS = 20_000;
-/** For a new broker that is given up to finish its logins. */
+/** How long the new broker gets to finish its logins after the upgrade is aborted. */
 const LEAVE_MS = 15_000;
-/** Requests that have come still leave for a token for so long: clients without retries would fail on a BUSY. */
+/** How long accepted requests may still be dispatched to a token. Clients that do not retry would fail on `BUSY`. */
 const GRACE_MS = 25;
-/** What closing and opening state and log may write. */
+/** Enough free space to close and reopen the state and the audit log. */
 const LEAST_FREE_BYTES = 16 << 20;
 
 /**
- * @returns what serves in this process afterwards: undefined when the new broker has taken over, or the service is stopping
- * @throws when the new broker failed after the hand-over and this one cannot start again
+ * Hands over to a new broker, and resumes serving if the upgrade fails.
+ *
+ * @returns the broker that now serves in this process, or undefined if the new broker took over or the service is
+ * stopping
+ * @throws if the new broker failed after the handover and this one cannot restart
  */
 export async function handOver(
   serving: Serving,
@@ -80,7 +86,7 @@ export async function handOver(
   around.metricsListener?.hold();
   await gateways.finish(core, GRACE_MS);
   reached('finished', log);
-  // All is closed even so, and the new broker finds in the log what could not be written beside it.
+  // Everything is closed even if this fails. The new broker recovers any unwritten state from the audit log.
   await core
     .release()
     .catch((error: unknown) =>
@@ -91,19 +97,21 @@ export async function handOver(
   const problem = await answerOf(peer, 'serving').then(() => undefined, messageOf);
   const looks = core.consumers.handOver();
   peer.send('consumers', { looks });
-  // Not before: ending them takes time from the new broker, and verifiers are served until it publishes.
+  // Stop the child processes only now. Doing so earlier would slow the new broker, and verifiers need the old
+  // publication gateway until the new one serves.
   const unpublished = Promise.resolve(serving.publication?.stop({ lingerMs: 1_000 })).then(() =>
     peer.send('unpublished', {}),
   );
   const ended = Promise.all([unpublished, gateways.stop(), core.close()]);
   try {
     if (problem === undefined) {
-      // At once: a scraper that reached both in turn would see its counters begin again and again.
+      // Close immediately. A scraper that alternated between the two brokers would see repeated counter resets.
       await around.metricsListener?.close(1_000);
       return undefined;
     }
     around.metricsListener?.starting({ isWaiting: false });
-    // A start would fail, and the service would end with it. Connections wait meanwhile.
+    // Restarting on a full disk would fail and terminate the service, so wait for free space. Connections queue
+    // meanwhile.
     for (
       let full = await fullDisk(core);
       full !== undefined && !link.isStopped;
@@ -113,7 +121,7 @@ export async function handOver(
       await within(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
-    // Its credentials are not taken back: the new broker may have revoked some. Workloads attest again.
+    // Do not restore the handed-over credentials, because the new broker may have revoked some. Workloads attest again.
     const again = await startServing(core.config, around, true, unpublished);
     again.core.consumers.takeOver(looks);
     return await fail(again, problem);
@@ -122,10 +130,14 @@ export async function handOver(
   }
 }
 
-/** @throws Error why the upgrade is given up: this broker has not stopped serving */
+/**
+ * Waits until the new broker is ready and holds requests. This broker keeps serving throughout.
+ * @throws Error with the reason to abort the upgrade
+ */
 async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Promise<void> {
   const { config } = core;
-  // Now as well: on an idle broker, only the entries of the new one's logins would begin the next segment.
+  // End the segment early too. On an idle broker, the next segment begins only with the entries for the new broker's
+  // logins.
   core.audit.endSegment();
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
@@ -147,7 +159,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
       throw new Error(
         `keys or tokens were being changed for ${CHANGE_MS / 1000} s without a pause: ${lastmile`audit query`} shows by whom`,
       );
-  // The new broker may have read the file before that change, and would bring back what it has taken away.
+  // The new broker may have read the file before the reload, and would restore access that the reload removed.
   if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');
   checkPins();
   peer.send('accept', {});
@@ -155,14 +167,17 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   await answered();
 }
 
-/** Leaves little for this broker to publish and for the next to read while requests are held. */
+/** Publishes the audit log's tail, so that little remains to be published or read while requests are held. */
 async function shortenTail(audit: Core['audit']): Promise<void> {
   audit.endSegment();
-  // The second round takes what came during the first. A log key that is away is no reason not to go on.
+  // The second round covers entries written during the first. An unavailable log key must not block the upgrade.
   for (let round = 0; round < 2; round++) await Promise.allSettled([audit.publish()]);
 }
 
-/** @throws Error when it does not come; the new broker is gone then */
+/**
+ * Waits for a reply from the new broker.
+ * @throws Error if none arrives in time; the new broker has exited by then
+ */
 async function answerOf(peer: Peer, name: 'holding' | 'serving'): Promise<void> {
   const [answer] = (await within(TAKE_OVER_MS, Promise.all([peer.expect(name)]))) ?? ['late'];
   if (typeof answer === 'object') return;
@@ -172,7 +187,10 @@ async function answerOf(peer: Peer, name: 'holding' | 'serving'): Promise<void> 
   );
 }
 
-/** A broker that serves gets over a full disk by itself; one that has to open state and log may not. */
+/**
+ * Refuses to upgrade on a full disk. A running broker recovers from one, but a starting broker may fail to open the
+ * state and the log.
+ */
 async function requireRoom(core: Core): Promise<void> {
   const full = await fullDisk(core);
   if (full !== undefined) throw new Error(`the disk of ${full} is full: make room`);
@@ -185,7 +203,10 @@ async function fullDisk({ config }: Core): Promise<string | undefined> {
   return undefined;
 }
 
-/** Tokens and keys that work here and not in the new broker. What works in neither keeps nobody from upgrading. */
+/**
+ * Lists the tokens and keys that work in this broker but not in the new one. Those that fail in both do not block the
+ * upgrade.
+ */
 function lossesWith(reports: readonly TokenReport[], keys: TokenKeys): readonly string[] {
   return keys.tokens.filter(isLoggedIn).flatMap((token) => {
     const { problem, unusable } = reports.find(({ name }) => name === token.name) ?? {

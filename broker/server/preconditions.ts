@@ -1,6 +1,6 @@
 /**
- * What a broker needs of the machine or container that it is started in. Asked before anything is opened: found out later,
- * each is a bare errno of whichever process meets it first.
+ * Checks the privileges and directories that the broker needs, before it opens anything. Otherwise each problem would
+ * appear as a bare errno in the first process that hit it.
  */
 
 import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
@@ -10,11 +10,11 @@ import type { LastmileConfig } from './config/config.ts';
 
 interface Privileges {
   readonly uid: number | undefined;
-  /** The effective set, a bit for each capability (capabilities(7)). Undefined where the system does not tell. */
+  /** The effective capability set as a bit mask (capabilities(7)). Undefined if the system does not report it. */
   readonly capabilities: bigint | undefined;
 }
 
-/** What it takes to give a child a user of its own, and to end that child. By their numbers in linux/capability.h. */
+/** The capabilities needed to run a child as another user and to kill it, numbered as in linux/capability.h. */
 const CAPABILITIES = { KILL: 5n, SETGID: 6n, SETUID: 7n } as const;
 const STATUS = '/proc/self/status';
 
@@ -23,7 +23,7 @@ export function ownPrivileges(): Privileges {
   return { uid: process.getuid?.(), capabilities: hex === undefined ? undefined : BigInt(`0x${hex}`) };
 }
 
-/** @throws CliError when processes are to have users of their own, and cannot be given them */
+/** @throws CliError if child processes must run as separate users and the broker lacks the privileges for that */
 export function requirePrivileges(
   { mode }: Pick<LastmileConfig['isolation'], 'mode'>,
   { uid, capabilities }: Privileges,
@@ -53,8 +53,10 @@ export function requirePrivileges(
 }
 
 /**
- * @param key of lastmile.yaml that names the directory, which need not exist yet
- * @throws CliError when it is on a read-only file system, or closed to this user
+ * Checks that `directory` is writable or can be created.
+ *
+ * @param key the key of lastmile.yaml that names the directory
+ * @throws CliError if the file system is read-only or this user lacks permission
  */
 export function requireWritable(key: string, directory: string): void {
   let nearest = directory;

@@ -1,4 +1,4 @@
-/** `lastmile serve`: starts everything, follows the signals, and stops in order. */
+/** Implements `lastmile serve`: starts the broker, handles signals and shuts down gracefully. */
 
 import { realpathSync } from 'node:fs';
 import { formatAddress } from '../common/config/values.ts';
@@ -22,20 +22,20 @@ import { Link } from './upgrade/link.ts';
 import { type FromKeeper, messageOf, START_VARIABLE, type Start } from './upgrade/messages.ts';
 import type { Core } from './wiring/core.ts';
 
-/** The brokers that follow one another behind the same sockets, as their first process sees them. */
+/** The first process's handle on the service, which successive brokers provide on the same sockets across upgrades. */
 export interface Service {
-  /** `address:port` by the keys under `listen`. */
+  /** The bound `address:port` for each key under `listen`. */
   readonly addresses: { readonly workloads: string; readonly control: string };
-  /** At the start. */
+  /** The warnings at startup. */
   readonly warnings: readonly string[];
   /** Resolves when no broker is left. */
   readonly ended: Promise<unknown>;
   hangUp(): void;
-  /** @throws CliError when the last broker did not end in order */
+  /** @throws CliError if the last broker did not exit cleanly */
   stop(): Promise<void>;
 }
 
-/** Starts everything; resolves when requests are taken. */
+/** Starts the service, and resolves once it accepts requests. */
 export async function startService(configPath: string, log: Log): Promise<Service> {
   const installed = process.argv[1]!;
   const program = realpathSync(installed);
@@ -102,7 +102,7 @@ function surroundings(
   };
 }
 
-/** Serves until it is told to stop, or another broker has taken over. */
+/** Serves until this broker is told to stop or another broker takes over. */
 async function run(first: Serving, around: Surroundings): Promise<void> {
   const { link, control, log } = around;
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
@@ -110,16 +110,17 @@ async function run(first: Serving, around: Surroundings): Promise<void> {
     link.onHangUp = () => readFilesAgain(core, log);
     link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
     const upgrade = await Promise.race([link.stopped, control.asked]);
-    // The files are watched all the same.
+    // Ignore SIGHUP while stopping or handing over. The file watchers still detect changes.
     link.onHangUp = () => undefined;
     if (upgrade === undefined) return stopServing(serving, around);
     serving = await handOver(serving, upgrade, around);
   }
 }
 
-/** The life of a broker that the keeper has started. */
+/** Runs a broker that the supervisor process started. */
 async function serveForKeeper(configPath: string, start: Start, log: Log): Promise<void> {
-  // To whoever supervises the keeper the service is dead, and its next start needs the lock and the ports.
+  // If the supervisor dies, the service manager considers the service dead, and its restart needs the lock and the
+  // ports.
   const die = (): void => void process.kill(process.pid, 'SIGKILL');
   if (!process.connected) die();
   const link = new Link((message) => process.send?.(message));
@@ -155,7 +156,7 @@ async function serveForKeeper(configPath: string, start: Start, log: Log): Promi
   }
 }
 
-/** An instance that `init` made keeps its certificates fresh; anybody else's are left alone. */
+/** Renews the certificates of a development instance that `init` created. Does nothing for other instances. */
 async function renew(directory: string, log: Log): Promise<void> {
   try {
     const { renewed, left } = await renewSvids(directory);
@@ -180,7 +181,10 @@ function readFilesAgain(core: Core, log: Log): void {
   );
 }
 
-/** `lastmile serve`: runs until SIGTERM or SIGINT; SIGHUP reads configuration, policy, certificates and trust bundle again, and names what needs a restart. */
+/**
+ * Runs until SIGTERM or SIGINT. SIGHUP reloads the configuration, policy, certificates and trust bundles, and logs any
+ * changes that need a restart.
+ */
 export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];

@@ -1,4 +1,4 @@
-/** A broker with its gateways in front of it: how it begins to serve when no other does, and how it ends. */
+/** Starts and stops a broker together with its gateways. */
 
 import { formatAddress } from '../common/config/values.ts';
 import type { Log, LogLevel } from '../common/telemetry/log.ts';
@@ -13,13 +13,13 @@ import type { Core } from './wiring/core.ts';
 import { Gateways, tokenLimitMs } from './wiring/listening.ts';
 import type { ServingPublication } from './wiring/publication.ts';
 
-/** For requests that have come to leave for a token, when no broker follows. */
+/** How long accepted requests may still be dispatched to a token when the service stops. */
 const STOP_GRACE_MS = 5_000;
 
-/** Milliseconds for an orderly end: the longest call of a token, and 30 s. */
+/** Returns the time allowed for a graceful shutdown in milliseconds: the longest possible token call plus 30 s. */
 export const stopLimitOf = (config: LastmileConfig): number => tokenLimitMs(config) + 30_000;
 
-/** What a broker's process has for all its life. */
+/** The resources that last for the lifetime of a broker process. */
 export interface Surroundings {
   readonly link: Link;
   readonly sockets: Sockets;
@@ -36,10 +36,11 @@ export interface Serving {
 }
 
 /**
- * Resolves when requests are taken.
+ * Starts a broker when no other is serving, and resolves once it accepts requests.
  *
- * @param isListening gateways have listened on the sockets before: connections wait there until these have something to answer
- * @param unpublished resolves when the publication gateway of the broker before has ended
+ * @param isListening true if earlier gateways used the sockets; connections then queue until the new gateways can
+ * answer
+ * @param unpublished resolves when the previous broker's publication gateway has exited
  */
 export async function startServing(
   config: LastmileConfig,
@@ -49,7 +50,8 @@ export async function startServing(
 ): Promise<Serving> {
   const { sockets, control, log } = around;
   await using opened = new AsyncDisposableStack();
-  // First: a long start, such as one that reads the whole log, is not to be taken for a dead broker.
+  // Start this first, so that probes do not mistake a slow start, such as one that reads the entire audit log, for a
+  // dead broker.
   around.metricsListener?.starting({ isWaiting: false });
   const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
   await core.announce();
@@ -66,8 +68,10 @@ export async function startServing(
 }
 
 /**
- * What comes between answering workloads and answering operators. Those have to wait until no other gateway publishes: a key that
- * they withdraw, or a certificate that they revoke, must not be served as good once they have their answer.
+ * Starts the file watchers and the remaining listeners, after workloads are served and before operators are.
+ *
+ * Operators must wait until the previous publication gateway has stopped. Otherwise it could still serve a key or
+ * certificate as valid after the broker had confirmed its withdrawal or revocation.
  */
 export async function beginServing(
   core: Core,
@@ -110,14 +114,14 @@ export async function beginServing(
   return { core, gateways, publication };
 }
 
-/** Stops accepting, lets calls finish, closes the log, and ends every process. */
+/** Stops accepting connections, lets calls finish, closes the audit log and stops all child processes. */
 export async function stopServing(
   { core, gateways, publication }: Serving,
   { sockets, metricsListener }: Surroundings,
 ): Promise<void> {
   metricsListener?.ending();
   const finished = Promise.all([gateways.finish(core, STOP_GRACE_MS), publication?.stop()]);
-  // New connections are refused from here on, and go to another replica, instead of waiting for nobody.
+  // Refuse new connections from now on, so that clients fail over to another broker instead of waiting.
   closeSockets(sockets, 'metrics');
   await finished;
   await gateways.stop();

@@ -1,7 +1,7 @@
 /**
- * Everything slow about a start, done while another broker serves and without changing its state or entries: the formats are checked,
- * the policy is compiled, the log is indexed, the tokens are logged into, the keys proven.
- * `openCore` goes on from here once the lock is free.
+ * Performs the slow parts of startup while the old broker still serves, without modifying its state or audit entries:
+ * checks formats, compiles the policy, indexes the audit log, logs in to tokens and self-tests keys. `openCore`
+ * continues from there once the lock is free.
  */
 
 import { copyFile } from 'node:fs/promises';
@@ -44,24 +44,27 @@ import type { Prepared } from './wiring/parts.ts';
 import { verifierKeysIn } from './wiring/signed-log.ts';
 import { describeProgram } from './wiring/software-generation.ts';
 
-/** The writer removes segments and partial tiles under a reader's hands: only what fails every time is the log's fault. */
+/**
+ * Attempts to read the audit log. The writer deletes segments and partial tiles concurrently, so only a persistent
+ * failure indicates damage.
+ */
 const LOG_READS = 8;
-/** Well within the silence after which the old broker gives this one up. */
+/** Well below the inactivity timeout after which the old broker aborts the upgrade. */
 const HEARTBEAT_MS = 5_000;
-/** So many entries may be left to index while requests are held: about a second. */
+/** The most entries that may remain to be indexed while requests are held, which takes about a second. */
 const MAX_UNINDEXED = 32_768;
 
 interface Standby extends AsyncDisposable {
   readonly tls: TlsInForce;
-  /** Resolves when every token has had its chance, and its keys are proven. */
+  /** Resolves once every token has attempted its login and its keys have been self-tested. */
   report(): Promise<readonly TokenReport[]>;
-  /** Indexes what was logged meanwhile, where the index has a new format. */
+  /** Indexes the entries written in the meantime, if the index format has changed. */
   catchUp(): Promise<void>;
-  /** @throws StateError when another broker has the lock */
+  /** @throws StateError if another broker holds the lock */
   lock(handedOverSize: number | undefined): Promise<Prepared>;
 }
 
-/** @throws when this version cannot go on with the state, the log or the policy; then no token was logged into */
+/** @throws if this version cannot use the state, the audit log or the policy; these checks precede any token login */
 export async function openStandby(
   config: LastmileConfig,
   offer: Offer,
@@ -72,14 +75,14 @@ export async function openStandby(
   if (config.state !== offer.stateDirectory || config.audit.directory !== offer.logDirectory)
     throw new Error('`state` or `audit.directory` has changed in lastmile.yaml: that takes a restart');
   await checkLogFormat(config.audit.directory);
-  // What the old version can be started with again, once this one has changed the schema.
+  // Keep a copy that the old version can start from after this version migrates the schema.
   if (offer.stateSchema < STATE_SCHEMA) await copyFile(offer.stateCopy, earlierStateOf(offer));
-  // Opening it rehearses the migrations.
+  // Opening the copy is a dry run of the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
   if (isOfCluster(store) !== (config.cluster !== undefined))
     throw new Error('`cluster` has come or gone in lastmile.yaml: that takes a restart');
-  // Also loads its code, which would take its time while requests are held.
+  // This also preloads the cluster code, which would otherwise load while requests are held.
   if (config.cluster !== undefined)
     await (await import('./cluster/membership.ts')).requireOwnKey(config.cluster, config.audit.origin);
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
@@ -157,19 +160,22 @@ export async function openStandby(
   };
 }
 
-/** @returns what to call often during long work; it throws when the service is stopping */
+/**
+ * Returns a function to call often during long work. It sends heartbeats to the old broker, and throws if the service
+ * is stopping.
+ */
 function heartbeat(relay: Relay, link: Surroundings['link']): () => void {
   let dueAt = 0;
   return () => {
     if (link.isStopped) throw new Error('the service is stopping');
     if (performance.now() < dueAt) return;
     dueAt = performance.now() + HEARTBEAT_MS;
-    // Earlier versions too take any call as a sign of life. The answer is of no interest.
+    // All versions treat any call as a heartbeat. The result is ignored.
     void Promise.allSettled([relay.audit.reader.query({ limit: 1 })]);
   };
 }
 
-/** @param round indexes what is published, and resolves to how many entries that is in all */
+/** @param round indexes the published entries and resolves to their total number */
 async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
   let size = await round();
   for (let behind = Number.POSITIVE_INFINITY; behind > MAX_UNINDEXED; ) {
@@ -180,7 +186,10 @@ async function untilCaughtUp(round: () => Promise<number>): Promise<void> {
   }
 }
 
-/** What a start checks of the log, to its last entry. @returns the number of published entries */
+/**
+ * Runs the startup checks on the audit log, up to its last entry.
+ * @returns the number of published entries
+ */
 async function readLog(
   config: LastmileConfig,
   store: StateStore,
@@ -210,7 +219,7 @@ async function compilePolicy(
   inForce: Offer,
 ): Promise<CompiledPolicy> {
   const { policy: file, administrators, trustDomain } = config;
-  // In a cluster the file decides nothing.
+  // In a cluster, the replicated policy overrides the file.
   const bytes =
     (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readPolicyFile(file));
   if (policyHash(bytes) !== inForce.policyHash)
@@ -218,7 +227,8 @@ async function compilePolicy(
       `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
     );
   const compiled = compileInForce(bytes, { file, administrators, trustDomain });
-  // As a reload does. Checked on this side: it is this reading of lastmile.yaml that comes into force.
+  // Apply the same restriction as a reload. The new broker checks it, because its reading of lastmile.yaml becomes the
+  // active one.
   const added = administrators.filter((id) => !inForce.administrators.includes(id));
   if (added.length > 0 && compiled.policy.governance !== undefined)
     throw new Error(
@@ -231,7 +241,7 @@ async function compilePolicy(
   return compiled;
 }
 
-/** What workers were started by and do not look up again: every table about tokens and PINs, but that of the keys' objects. */
+/** Serialises the rows that workers read only at startup: all token and PIN tables except `token_object`. */
 function tokenRows(store: StateStore): string {
   const tables = store
     .sql(
@@ -241,7 +251,10 @@ function tokenRows(store: StateStore): string {
   return JSON.stringify(tables.map(({ name }) => store.sql(`SELECT * FROM ${name}`).all()));
 }
 
-/** Key versions that were made, moved or given up since the copy of the state was taken. */
+/**
+ * Self-tests key versions that were created or moved since the state was copied, and forgets those that were taken out
+ * of use.
+ */
 async function proveChanged(
   keys: TokenKeys,
   before: readonly KeyVersion[],

@@ -1,16 +1,16 @@
 /**
- * How the broker's own process keeps its heap. V8's defaults let it grow to twice what it needs before it looks for
- * garbage, which for a process of many short-lived buffers is a hundred MiB of nothing.
+ * Sets V8 and malloc options that reduce the broker process's memory use. By default V8 lets the heap grow to twice its
+ * live size before collecting, which wastes about 100 MiB in a process with many short-lived buffers.
  *
- * - The young generation is half of V8's, and its garbage is collected by the thread that makes it: helpers take
- *   processors from the token workers.
- * - No object literal is made in the old generation. V8 would decide so, for good, by one collection that found many requests
- *   under way; such an object keeps its whole request, and full collections come up to four times as often.
- * - The old generation is collected when it has grown by half.
+ * - The young generation is half its default size and is collected on the allocating thread, because helper threads
+ *   would take CPU time from the token workers.
+ * - Pretenuring is disabled. One collection that finds many requests in flight would make V8 allocate their object
+ *   literals in the old generation permanently. Each such object retains its request, which makes full collections up
+ *   to four times as frequent.
+ * - The old generation is collected when it has grown by 50%.
  *
- * bench/memory.md has what that comes to.
- *
- * Its children are started with flags of their own (hsm-adapters/processes/isolation.ts).
+ * docs/reference/performance.md has the memory figures. Child processes have their own flags
+ * (hsm-adapters/processes/isolation.ts).
  */
 
 import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/modest-memory.ts';
@@ -22,16 +22,22 @@ export const HEAP_FLAGS: readonly string[] = [
   '--heap-growing-percent=50',
 ];
 
-/** For the type stripper, which every thread loads from sources: it is not optimised, and what it leaves is collected. */
+/**
+ * When running from source, every thread loads Node's type stripper. These flags skip optimising it and allow its
+ * garbage to be collected.
+ */
 const SOURCE_FLAGS = import.meta.url.endsWith('.ts') ? ['--liftoff-only', '--expose-gc'] : [];
 
-/** An arena for each thread would keep what the busiest moment of each has freed: compilers, the reader of a policy. */
+/**
+ * Uses a single malloc arena. Per-thread arenas would each retain their peak usage, such as that of a compiler or the
+ * policy parser.
+ */
 export const HEAP_ENVIRONMENT: Readonly<Record<string, string>> = {
   MALLOC_ARENA_MAX: '1',
   ...MALLOC_THRESHOLDS,
 };
 
-/** Set while the program starts itself again: whatever becomes of the flags, it does so once. */
+/** Set across the re-exec, so that it happens at most once even if the flags do not take effect. */
 const MARK = 'LASTMILE_HEAP_FLAGS';
 
 interface Startable {
@@ -39,23 +45,24 @@ interface Startable {
   readonly execArgv: readonly string[];
   readonly argv: readonly string[];
   readonly env: NodeJS.ProcessEnv;
-  /** Absent where the system cannot do that. Does not return. */
+  /** Never returns. Absent on platforms without `execve`. */
   readonly execve?: ((file: string, args: readonly string[], env: NodeJS.ProcessEnv) => void) | undefined;
   emitWarning?(warning: string): void;
 }
 
 /**
- * Replaces the program by itself with `HEAP_FLAGS` and `HEAP_ENVIRONMENT`, which V8 and glibc read when they start. The
- * process stays the same, with its id, its parent and its standard streams. What it was started with of the same names
- * stands. Call it before anything is opened.
+ * Re-executes the program with `HEAP_FLAGS` and `HEAP_ENVIRONMENT`, which V8 and glibc read only at startup. The
+ * process keeps its id, parent and standard streams. Flags and variables that are already set take precedence. Call
+ * this before opening anything.
  *
- * Returns when the flags are in force, or cannot be.
+ * Returns only if the settings are already active or cannot be applied.
  */
 export function keepHeapModest(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
   const isMarked = env[MARK] !== undefined;
   delete env[MARK];
-  // Node has marked the sockets of systemd close-on-exec by now: they would be lost. The unit names all this itself.
+  // Node has already marked systemd's sockets close-on-exec, so a re-exec would lose them. The systemd unit sets these
+  // options itself.
   if (env['LISTEN_FDS'] !== undefined) return;
   const missing = missingHeapFlags(program);
   // Cached code is not covered by the recorded software digest, so the broker restarts without the cache.
@@ -72,7 +79,7 @@ export function keepHeapModest(program: Startable): void {
       [MARK]: '1',
     });
   } catch (error) {
-    // More memory is no reason not to serve.
+    // Higher memory use should not prevent startup.
     program.emitWarning?.(`the heap is not kept modest: ${error instanceof Error ? error.message : error}`);
   }
 }
@@ -82,7 +89,7 @@ export function missingHeapFlags({ execArgv, env }: Pick<Startable, 'execArgv' |
   return [...HEAP_FLAGS, ...SOURCE_FLAGS].filter((flag) => !given.has(flagName(flag)));
 }
 
-/** V8 takes underscores for dashes. */
+/** V8 treats underscores and dashes in flag names as equivalent. */
 function flagName(flag: string): string {
   return flag.replace(/=.*$/s, '').replaceAll('_', '-');
 }

@@ -1,15 +1,18 @@
-/** Waits for the signal that ends a program, once for all its copies. */
+/** Waits for a termination signal, treating duplicates that arrive close together as one. */
 
 import { constants } from 'node:os';
 
-/** How long copies of one signal may take to arrive: a person who asks again is slower. */
+/** Signals within this window count as duplicates. A person who presses Ctrl-C again takes longer. */
 const ONE_WISH_MS = 1_000;
 
 /**
- * Resolves at the first of these signals. From a second later on another one ends the process at once: by `exit`,
- * because the kernel ends no process 1 for a signal, and so that the keeper of an upgrade takes its brokers along.
- * Not before: a terminal and many supervisors signal the whole process group, and npm passes on to its script what it
- * gets itself, so that one Ctrl-C comes twice.
+ * Resolves on the first of `signals`. Another signal at least a second later exits the process immediately.
+ *
+ * Earlier repeats are ignored because one Ctrl-C can arrive twice: terminals and many supervisors signal the whole
+ * process group, and npm also forwards the signal to its script.
+ *
+ * The forced exit calls `exit` instead of relying on the default action, which the kernel does not apply to PID 1. It
+ * also lets the supervisor's exit handler kill its brokers.
  */
 export function signalled(
   signals: readonly NodeJS.Signals[],

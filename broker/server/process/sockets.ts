@@ -1,4 +1,4 @@
-/** One listening socket for each address of lastmile.yaml: inherited where the process was started with it, otherwise bound. */
+/** Opens a listening socket for each address in lastmile.yaml, using an inherited socket if there is one. */
 
 import {
   bindSocket,
@@ -15,14 +15,14 @@ type Listener = (typeof LISTENERS)[number];
 export type Sockets = ReadonlyMap<Listener, ListeningSocket>;
 
 export interface NamedDescriptor {
-  /** A key under `listen`; with any other name the socket is recognised by its address. */
+  /** A key under `listen`. A socket with any other name is matched by its address. */
   readonly name: string;
   readonly descriptor: number;
 }
 
 /**
- * @param others what becomes of an address for which no socket was inherited
- * @throws GatewayError also for a socket that lastmile.yaml does not have: nothing listens where the configuration does not say so
+ * @param others how to handle a configured address that has no inherited socket
+ * @throws GatewayError if a socket cannot be opened, or if an inherited one matches no configured address
  */
 export function openSockets(
   listen: LastmileConfig['listen'],
@@ -56,7 +56,9 @@ export function openSockets(
   return sockets;
 }
 
-/** Only when this process will start no more gateways on them: the numbers of the descriptors go to other files. */
+/**
+ * Call only when this process will start no more gateways on the sockets, because their descriptor numbers get reused.
+ */
 export function closeSockets(sockets: Sockets, except?: Listener): void {
   for (const [listener, socket] of sockets) if (listener !== except) socket.close();
 }

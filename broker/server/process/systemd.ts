@@ -1,4 +1,4 @@
-/** What systemd gives a service and wants to hear from it: sd_listen_fds(3) and sd_notify(3). */
+/** Implements systemd socket activation and status notification: sd_listen_fds(3) and sd_notify(3). */
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -6,7 +6,10 @@ import type { NamedDescriptor } from './sockets.ts';
 
 const SD_LISTEN_FDS_START = 3;
 
-/** The sockets that systemd passed to process `pid`. Takes their variables out of `env`: they are true of no child. */
+/**
+ * Returns the sockets that systemd passed to process `pid`. Removes their variables from `env` so that children do not
+ * inherit them.
+ */
 export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly NamedDescriptor[] {
   const { LISTEN_PID, LISTEN_FDS, LISTEN_FDNAMES = '' } = env;
   for (const name of ['LISTEN_PID', 'LISTEN_FDS', 'LISTEN_FDNAMES']) delete env[name];
@@ -18,7 +21,9 @@ export function activatedSockets(env: NodeJS.ProcessEnv, pid: number): readonly 
   }));
 }
 
-/** Sends assignments such as `READY=1` by running `systemd-notify`: Node has no datagram sockets of the Unix domain. */
+/**
+ * Sends assignments such as `READY=1` by running `systemd-notify`, because Node does not support Unix datagram sockets.
+ */
 export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): (...assignments: string[]) => void {
   const { NOTIFY_SOCKET } = env;
   delete env['NOTIFY_SOCKET'];

@@ -1,6 +1,6 @@
-/** A wait with a limit. */
+/** Waits for a promise with a timeout. */
 
-/** What `work` comes to, or undefined after `limitMs`. The work itself goes on. */
+/** Resolves to the result of `work`, or to undefined after `limitMs`. Does not cancel `work`. */
 export async function within<T>(limitMs: number, work: Promise<T>): Promise<T | undefined> {
   const late = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => late.resolve(undefined), limitMs);

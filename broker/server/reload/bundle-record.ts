@@ -1,4 +1,7 @@
-/** Puts each fetched bundle on record, and holds `bundles/` of the state against that at a start: an older copy must not grant. */
+/**
+ * Audits each fetched trust bundle. At startup, compares the cache in the state's `bundles/` directory with the audit
+ * log, so that a stale copy cannot restore a withdrawn authority.
+ */
 
 import { basename } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -30,7 +33,10 @@ export class BundleRecord {
     this.#log = log;
   }
 
-  /** To be called before anybody is served. @throws what reading the log throws */
+  /**
+   * Checks the cached bundles and starts auditing. Call before serving any request.
+   * @throws if the audit log cannot be read
+   */
   async open(audit: Audit): Promise<void> {
     const { domains } = this.#trust();
     const behind: string[] = [];
@@ -51,7 +57,8 @@ export class BundleRecord {
           trustDomains: behind.join(' '),
         },
       );
-      // Endpoints were asked before the log was open: a withdrawn root may have vouched for any `https_spiffe` server.
+      // Endpoints were fetched before the audit log was open, so a withdrawn root may have authenticated any
+      // `https_spiffe` server.
       const doubtful = domains.filter(
         ({ config }) => behind.includes(config.name) || config.endpoint?.spiffeId,
       );
@@ -62,7 +69,10 @@ export class BundleRecord {
     this.write();
   }
 
-  /** An entry for each bundle that has none yet. Nothing waits for it: a withdrawn authority ends at once. */
+  /**
+   * Writes an audit entry for each bundle that has none. Does not wait for the write, so that a withdrawal takes effect
+   * immediately.
+   */
   write(): void {
     if (this.#audit === undefined) return;
     for (const { config, endpoint } of this.#trust().domains) {
@@ -81,7 +91,10 @@ export class BundleRecord {
   }
 }
 
-/** `credential`, which the log's index knows, is the digest of the endpoint's settings that also names its file. */
+/**
+ * Returns the fields that identify an endpoint's entries. The indexed `credential` field holds the digest of the
+ * endpoint's settings, which also names its cache file.
+ */
 function entriesOf({ file }: BundleEndpoint) {
   return { ...BUNDLE_ENTRY, credential: basename(file, '.json') } as const;
 }

@@ -1,4 +1,4 @@
-/** lastmile.yaml as it is in force, and how a changed file replaces it: whole or not at all, and on record. */
+/** Holds the active configuration and reloads lastmile.yaml. Each reload is atomic and audited. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { AuditLog } from '../../audit/entry/entry.ts';
@@ -22,18 +22,21 @@ import type { ConfigPart, Prepared } from '../config/config-part.ts';
 interface ConfigInForceOptions {
   readonly config: LastmileConfig;
   readonly audit: Pick<AuditLog, 'append'>;
-  /** Writes a software generation with `current`. */
+  /** Writes a runtime manifest for `current` to the audit log. */
   readonly announce: () => Promise<void>;
   readonly log: Log;
 }
 
-/** Characters of a refusal, which travels in gRPC trailers, and of the changes in an entry, which has at most 64 KiB. */
+/**
+ * Length limits in characters. A rejection reason must fit in gRPC trailers, and the list of changes in a 64 KiB audit
+ * entry.
+ */
 const MAX_REFUSAL = 1500;
 const MAX_RECORDED = 8000;
 
 /**
- * One change at a time. A file that was refused is tried again when it changes, or when somebody asks: never by the clock, because
- * a try can start workers and log in.
+ * Applies one reload at a time. A rejected file is retried only when it changes or on request. It is never retried on a
+ * timer, because an attempt can start workers and log in to tokens.
  */
 export class ConfigInForce {
   readonly #options: ConfigInForceOptions;
@@ -53,17 +56,17 @@ export class ConfigInForce {
     return this.#current;
   }
 
-  /** When `current` came into force (RFC 3339), and what it changed. */
+  /** The time at which `current` was applied (RFC 3339), and the changes that it made. */
   get last(): { readonly since: string; readonly changes: readonly ConfigChange[] } {
     return this.#last;
   }
 
-  /** Parts prepare and commit in the order in which they have joined. */
+  /** Registers components. They prepare and commit in registration order. */
   join(...parts: readonly ConfigPart[]): void {
     this.#parts.push(...parts);
   }
 
-  /** For settings that cannot be refused: `apply` is called whenever what `pick` returns has changed. */
+  /** Calls `apply` whenever a reload changes the result of `pick`. Use it for settings that cannot be rejected. */
   follow<T>(pick: (config: LastmileConfig) => T, apply: (value: T) => unknown): void {
     this.join({
       prepare: async (next, before) =>
@@ -71,12 +74,12 @@ export class ConfigInForce {
     });
   }
 
-  /** To be called when all parts have joined: nothing changes before. */
+  /** Call after all components have joined. No reload happens before this. */
   startWatching(): Promise<void> {
     this.#watched = new WatchedFiles({
       paths: [this.#current.file],
       maxBytes: MAX_CONFIG_BYTES,
-      // Where the log cannot be written this rejects, and is called again at the next look.
+      // If the audit log cannot be written, this rejects and the watcher calls it again at its next check.
       changed: async () => void (await this.#look('file change', false)),
       onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
     });
@@ -84,10 +87,10 @@ export class ConfigInForce {
   }
 
   /**
-   * Reads the file now. Resolves when every process goes by it.
+   * Reloads the file now. Resolves when every process uses the new configuration.
    *
-   * @param by for the log: a SPIFFE ID, or a signal
-   * @throws Failure CONFLICT: nothing has changed; BUSY while the broker starts or stops. AuditError: nothing has changed.
+   * @param by the SPIFFE ID or signal name to record in the audit entry
+   * @throws Failure BUSY while the broker starts or stops; Failure CONFLICT or AuditError if nothing was applied
    */
   async reload(by: string): Promise<void> {
     const refusal = await this.#look(by, true);
@@ -95,10 +98,10 @@ export class ConfigInForce {
   }
 
   /**
-   * What a file would change, and why it would be refused, as far as its text tells.
+   * Returns the changes that a file would make and the reasons to reject it, judging only by its text.
    *
-   * @param content undefined: the broker's own file
-   * @throws Failure REQUEST_INVALID with its mistakes
+   * @param content defaults to the content of the broker's own file
+   * @throws Failure REQUEST_INVALID if the file is invalid
    */
   async diff(
     content?: Uint8Array,
@@ -123,7 +126,7 @@ export class ConfigInForce {
     );
   }
 
-  /** Resolves when a change that is under way has ended. */
+  /** Stops watching. Resolves when any reload in progress has finished. */
   close(): Promise<void> {
     this.#watched?.close();
     this.#watched = undefined;
@@ -134,7 +137,7 @@ export class ConfigInForce {
     return this.#parts.flatMap((part) => part.lapses?.(this.#current) ?? []);
   }
 
-  /** @returns why the file is refused */
+  /** @returns the failure if the file is rejected */
   #look(by: string, isAsked: boolean): Promise<Failure | undefined> {
     return this.#turns.inTurn('file', async () => {
       if (this.#watched === undefined) return new Failure('BUSY', 'the broker is starting or stopping');
@@ -199,7 +202,8 @@ export class ConfigInForce {
       const message = `${before.file} is refused, and the configuration of ${this.#last.since} stays in force: ${why}`;
       throw new Failure('CONFLICT', message, { cause });
     }
-    // In one turn of the event loop: no request finds half of it, and the generation is in the log before what is done under it.
+    // Commit in one event-loop turn, so that no request sees a partial change, and the runtime manifest precedes every
+    // entry written under the new configuration.
     const followed = await Promise.allSettled([
       ...prepared.map(async (one) => await one.commit()),
       announce(),

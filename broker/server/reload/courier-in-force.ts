@@ -1,4 +1,4 @@
-/** Keeps the courier in step with lastmile.yaml, and with the secrets and certificates that it calls out with. */
+/** Restarts the egress process when its settings in lastmile.yaml, its secrets or its certificates change. */
 
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
@@ -20,18 +20,19 @@ import type { ConfigPart, Prepared } from '../config/config-part.ts';
 
 type Surroundings = Omit<CourierOptions, 'configuration'>;
 
-/** The keys of lastmile.yaml below which files are the courier's to read. */
+/** Prefixes of the keys in lastmile.yaml that name files for the egress process to read. */
 const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.otlp.'];
 
 /**
- * The courier reads its files before it drops its privileges, so only a new process can read them again. A trial process goes first:
- * where that fails, the old one goes on with what it has. The broker reads no secret, and sees changes by `stampOf`.
+ * The egress process reads its files before it drops privileges, so reloading them takes a new process. A trial process
+ * runs first, and if it fails the old process continues unchanged. The broker never reads the secrets; it detects
+ * changes with `stampOf`.
  */
 export class CourierInForce implements ConfigPart {
   readonly #options: Surroundings;
   #config: LastmileConfig;
   #courier: Courier | undefined;
-  /** Of the files as the courier has them, by path. */
+  /** The `stampOf` value of each file that the running process loaded, by path. */
   #stamps: ReadonlyMap<string, string>;
   #refusal = '';
   #unreachable: readonly string[] = [];
@@ -45,12 +46,12 @@ export class CourierInForce implements ConfigPart {
     this.#courier = isNeeded(config) ? startCourier(this.#optionsOf(config)) : undefined;
   }
 
-  /** The courier, where notices have destinations; undefined: nobody is told. */
+  /** The egress process, or undefined if no notification destinations are configured. */
   get notices(): Pick<Courier, 'tell'> | undefined {
     return this.#config.courier && this.#courier;
   }
 
-  /** Undefined: nothing that is configured needs one. */
+  /** Undefined if no configured feature needs an egress process. */
   get courier(): Courier | undefined {
     return this.#courier;
   }
@@ -69,7 +70,10 @@ export class CourierInForce implements ConfigPart {
     return this.#watched.start();
   }
 
-  /** Looks at the files now. Refused ones are tried again: the cause may have been a directory above them. */
+  /**
+   * Checks the files now. Also retries rejected files, because the cause may have been a parent directory's
+   * permissions.
+   */
   async look(): Promise<void> {
     if (this.#refusal !== '') this.#watched?.forget();
     await this.#watched?.look();
@@ -79,7 +83,10 @@ export class CourierInForce implements ConfigPart {
     if (this.#unreachable === before) this.#unreachable = now;
   }
 
-  /** The peers that were unreachable when the settings changed, and at each `look` since. They may be down, so nothing is refused. */
+  /**
+   * Lists the peers that were unreachable when the settings changed and at every `look` since. This is only a warning,
+   * because the outage may be temporary.
+   */
   warnings(): readonly string[] {
     return this.#unreachable;
   }
@@ -167,7 +174,7 @@ function isNeeded(config: LastmileConfig): boolean {
   );
 }
 
-/** When this changes, the process is replaced. */
+/** Returns the egress process's settings. Any change in them replaces the process. */
 function configurationOf(config: LastmileConfig): CourierConfiguration {
   return {
     ...(config.courier ?? { destinations: [], giveUpAfterMs: 0 }),

@@ -1,4 +1,4 @@
-/** When certificates and roots end, and the warnings that come as that comes nearer. */
+/** Tracks the expiry of certificates and trust roots, and warns as it approaches. */
 
 import { createHash, type X509Certificate } from 'node:crypto';
 import type { Place } from '../../common/config/paths.ts';
@@ -6,13 +6,13 @@ import type { Log } from '../../common/telemetry/log.ts';
 import { fromNow, type Lifetime, lifeStage, lifeUrgency } from '../../identity/x509/lifetime.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
 
-/** When something ends that clients or the broker go by. */
+/** The validity period of a certificate or root that clients or the broker depend on. */
 export interface Ending extends Lifetime {
-  /** In lastmile.yaml. */
+  /** The key in lastmile.yaml that configures it. */
   readonly key: string;
   readonly path: string;
   readonly what: string;
-  /** What its end means, and for whom. */
+  /** The effect of its expiry, for use in warnings. */
   readonly consequence: string;
 }
 
@@ -25,10 +25,10 @@ export function endingCertificate(
 }
 
 /**
- * Of the roots, the one that ends last, and those that open connections rest on: a root that is being replaced may end in
- * peace.
+ * Returns the roots whose expiry matters: the one that expires last, and any that open connections depend on. A root
+ * that has been replaced can expire without a warning.
  *
- * @param connections how many rest on the authority whose DER has this SHA-256, hex
+ * @param connections counts the open connections that depend on a root, given the hex SHA-256 of its DER
  */
 export function endingRoots(
   { key, path }: Pick<Place, 'key' | 'path'>,
@@ -40,7 +40,7 @@ export function endingRoots(
     const count = connections(createHash('sha256').update(root.raw).digest('hex'));
     const isLast = endOf(root) === latest;
     if (!isLast && count === 0) return [];
-    // Node has no `subject` for a certificate whose name is empty.
+    // Node leaves `subject` undefined if the certificate's name is empty.
     return {
       key,
       path,
@@ -52,7 +52,7 @@ export function endingRoots(
   });
 }
 
-/** For `status`; undefined while more than a third of its life is left. */
+/** Returns the warning for `status`, or undefined while more than a third of the lifetime remains. */
 export function endingWarning(ending: Ending, now: number): string | undefined {
   const { key, path, what, consequence, notAfter } = ending;
   const stage = lifeStage(ending, now);
@@ -62,10 +62,10 @@ export function endingWarning(ending: Ending, now: number): string | undefined {
   return `${key}: ${what} ${stage === 'ended' ? 'has ended' : 'ends'} ${when} (${path}): ${consequence}; put the next one in its place, no restart is needed`;
 }
 
-/** Writes a line when an end comes near, again as it comes nearer, and when it has come: not one at each look. */
+/** Logs an expiry once at each level of urgency, instead of at every check. */
 export class EndingsTold {
   readonly #log: Log;
-  /** How urgent each was when it was told of last. */
+  /** The urgency of each expiry at the last check. */
   #told: ReadonlyMap<string, number> = new Map();
 
   constructor(log: Log) {

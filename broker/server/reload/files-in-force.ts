@@ -1,6 +1,6 @@
 /**
- * Files that are read only when something starts, and have changed since: `status` names them until it is started again,
- * so that nobody believes in force what is merely written.
+ * Detects changes to files that a worker reads only at startup. `status` lists them until the worker restarts, so that
+ * operators do not mistake them for applied changes.
  */
 
 import { stat } from 'node:fs/promises';
@@ -14,9 +14,13 @@ interface FilesInForceSources {
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'worker'>[];
 }
 
-/** Who reads a file once, when it starts. Undefined: what is there counts at once, or is ours alone to write. */
+/**
+ * The process that reads each kind of file once, at startup. Undefined if changes apply without a restart, or if only
+ * Lastmile writes the file.
+ */
 const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
-  // ConfigInForce, PolicyHolder, TlsInForce and CourierInForce follow these, and say themselves what they refuse.
+  // ConfigInForce, the policy reloader, TlsInForce and CourierInForce watch these files and report their own
+  // rejections.
   configuration: undefined,
   policy: undefined,
   'witness-policy': undefined,
@@ -27,7 +31,7 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
   jwks: undefined,
   'webhook-secret': undefined,
   'webhook-credential': undefined,
-  // A worker that serves stays logged in, and the next login reads the PIN again.
+  // A running worker stays logged in, and its next login reads the PIN again.
   pin: undefined,
   'pin-credential': undefined,
   'pin-command': undefined,
@@ -52,11 +56,12 @@ export class FilesInForce {
     this.#sources = sources;
   }
 
-  /** One line for each file that is not what is in force, with what takes it up. */
+  /** Returns a warning for each changed file, with the command that applies the change. */
   async warnings(): Promise<readonly string[]> {
     const { places } = this.#sources.config();
     const found: (string | undefined)[] = [];
-    // One after the other: on a file system that hangs each question holds a thread, of the four that also write the log.
+    // Check sequentially. On a hung file system each `stat` blocks one of the four pool threads that also write the
+    // audit log.
     for (const place of places) found.push(await this.#warning(place));
     return [...new Set(found.filter((warning) => warning !== undefined))];
   }
@@ -64,7 +69,7 @@ export class FilesInForce {
   async #warning(place: Place): Promise<string | undefined> {
     if (READ_ONCE_BY[place.kind] === undefined) return undefined;
     const [startedAt, name] = this.#worker(place);
-    // What does not run reads everything when it starts.
+    // A stopped worker will read the current files when it starts.
     if (startedAt === undefined || !(await hasChangedSince(place.path, startedAt))) return undefined;
     return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} takes it up`;
   }
@@ -77,14 +82,15 @@ export class FilesInForce {
 }
 
 /**
- * By the time at which it, or a name for it, last changed. Its content is for whoever reads it: a module is large.
+ * Compares the ctime, which also changes on a rename or a new link. Does not read the content, because a module is
+ * large.
  */
 async function hasChangedSince(path: string, time: number): Promise<boolean> {
   try {
     return (await stat(path)).ctimeMs > time;
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    // A variable need not be a path, and what has gone is told of by whoever misses it.
+    // An environment variable need not be a path, and the process that needs a missing file reports it.
     if (code === 'ENOENT' || code === 'ENOTDIR' || code === 'ENAMETOOLONG') return false;
     throw error;
   }

@@ -1,4 +1,6 @@
-/** Keeps the verifier in step with `attestation` of lastmile.yaml, the issuers' JWK Sets and the JWT keys of the bundles. */
+/**
+ * Updates the JWT verifier when the `attestation` settings, an issuer's JWK Set or a trust bundle's JWT keys change.
+ */
 
 import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
@@ -39,11 +41,11 @@ export class IssuersInForce implements ConfigPart {
   readonly verifier: Pick<VerifierProcess, 'trust' | 'ask' | 'status'>;
   readonly #options: IssuersOptions;
   #attestation: LastmileConfig['attestation'];
-  /** By source, as JSON: an issuer whose other settings change keeps its keys. */
+  /** Keyed by the JSON of the JWKS source, so that an issuer keeps its cached keys when its other settings change. */
   #caches: ReadonlyMap<string, JwksCache> = new Map();
   #watched: WatchedFiles | undefined;
   #audit: Pick<AuditLog, 'append'> | undefined;
-  /** By issuer: the digest of its keys in the last entry. */
+  /** The digest of each issuer's keys in its latest audit entry. */
   readonly #recorded = new Map<string, string>();
   #told: readonly string[] = [];
 
@@ -56,7 +58,10 @@ export class IssuersInForce implements ConfigPart {
     this.appraiser = new JwtAppraiser(this.verifier);
   }
 
-  /** Resolves when each JWK Set was tried once. One that cannot be had is a warning: all other workloads are served. */
+  /**
+   * Resolves after one attempt to load each JWK Set. A failure is only a warning, so that other workloads are still
+   * served.
+   */
   static async open(options: IssuersOptions, held: IssuersInForce['held'] = {}): Promise<IssuersInForce> {
     const opened = new IssuersInForce(options);
     options.tls.follow(() => opened.#changed());
@@ -64,7 +69,10 @@ export class IssuersInForce implements ConfigPart {
     return opened;
   }
 
-  /** Writes an entry with the keys of each issuer, now and whenever they change. @returns what ends that */
+  /**
+   * Audits each issuer's keys now and whenever they change.
+   * @returns a function that stops the auditing
+   */
   recordTo(audit: Pick<AuditLog, 'append'>): () => void {
     this.#audit = audit;
     this.#record();
@@ -73,7 +81,9 @@ export class IssuersInForce implements ConfigPart {
     };
   }
 
-  /** For `open` in the new broker of an upgrade, which may find a JWK Set away. */
+  /**
+   * The cached keys. An upgrade passes them to the new broker's `open`, in case a JWK Set is unreachable at that time.
+   */
   get held(): Readonly<Record<string, HeldKeys>> {
     return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
   }
@@ -104,7 +114,7 @@ export class IssuersInForce implements ConfigPart {
     return found;
   }
 
-  /** @throws Error when a JWK Set that is new in `next` cannot be had */
+  /** @throws Error if a JWK Set that `next` adds cannot be loaded */
   async prepare(next: LastmileConfig): Promise<Prepared> {
     const caches = await this.#cachesFor(next);
     const undo = () => closeAllBut(caches, this.#caches);
@@ -158,7 +168,7 @@ export class IssuersInForce implements ConfigPart {
       this.#options.tls.fetcher
         .fetch(from, { ca, bearerToken, egress, maxBytes: MAX_JWKS_BYTES, timeoutMs: FETCH_LIMIT_MS })
         .catch((cause: Error) => {
-          // Node advises an option of its own, which nobody can give the fetcher.
+          // Node's message suggests a command-line option that users cannot pass to the fetcher.
           throw new Error(
             cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
             { cause },
@@ -170,7 +180,8 @@ export class IssuersInForce implements ConfigPart {
       .catch((cause: Error) => {
         throw new Error(`OpenID discovery: ${cause.message}`, { cause });
       });
-    // A Kubernetes API server names itself by another address. Only `jwks_ca` shows that it is the same party.
+    // A Kubernetes API server advertises a different address for itself. Send the bearer token to another origin only
+    // if `jwks_ca` authenticates it as the same party.
     return await get(uri.href, ca !== undefined || uri.origin === new URL(url).origin ? token : undefined);
   }
 
@@ -228,7 +239,10 @@ export class IssuersInForce implements ConfigPart {
     });
   }
 
-  /** Nothing waits for the entry: a withdrawn key ends at once, and entries that rest on a new key come after it. */
+  /**
+   * Does not wait for the audit write, so that a withdrawal takes effect immediately. Entries that depend on a new key
+   * still follow this one.
+   */
   #record(): void {
     for (const { issuer, cache } of this.#issuers()) {
       const sha256 = hash('sha256', JSON.stringify(cache.keys));

@@ -1,4 +1,4 @@
-/** The broker's own X.509-SVID where it comes from the Workload API: held to the same checks as a replaced file. */
+/** Tracks the broker's X.509-SVID from the Workload API, and validates each update like a replaced certificate file. */
 
 import type { AgentAnswers } from '../../identity/bundles/workload-api/parent/agent-answers.ts';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
@@ -7,11 +7,14 @@ import { NotTaken } from './taken-files.ts';
 
 export class OwnSvid {
   value: ServerCertificate;
-  /** Why the agent's latest is not `value`; empty when it is. */
+  /** The reason why the agent's latest SVID was rejected, or empty if it is `value`. */
   refusal = '';
   readonly #answers: Pick<AgentAnswers, 'svid'>;
 
-  /** @param before what the broker has shown so far @throws NotTaken */
+  /**
+   * @param before the certificate that the broker currently presents
+   * @throws NotTaken
+   */
   constructor(
     answers: Pick<AgentAnswers, 'svid'>,
     trustDomain: string,
@@ -26,7 +29,10 @@ export class OwnSvid {
       );
   }
 
-  /** Takes the agent's latest if it is another and good. One that was not valid yet may be so now. @returns whether it did */
+  /**
+   * Switches to the agent's latest SVID if it is new and valid, and returns true if it did. Rechecks a rejected SVID,
+   * which may have become valid since.
+   */
   look(now: number): boolean {
     this.refusal = '';
     if (this.#answers.svid?.certificate === this.value.certificate) return false;

@@ -1,4 +1,4 @@
-/** Whether a certificate may take the place of the one that a listener shows. */
+/** Validates a replacement for a listener's certificate. */
 
 import { IdentityError } from '../../identity/identity.ts';
 import { lifeStage } from '../../identity/x509/lifetime.ts';
@@ -9,7 +9,11 @@ import {
 } from '../../identity/x509/server-certificate.ts';
 import { NotTaken } from './taken-files.ts';
 
-/** @throws NotTaken for what is wrong, and for what would serve worse than what is in force */
+/**
+ * Parses a certificate and its key.
+ * @throws NotTaken if they are invalid, or if they replace `before` and are outside their validity period or change the
+ * SPIFFE ID
+ */
 export function successor(
   certificate: string,
   key: string,

@@ -1,4 +1,4 @@
-/** Files that come into force together, once they are good, and stay in force while newer ones are not. */
+/** Reloads related files atomically, and keeps the last valid set if the new one is invalid. */
 
 import { type Judging, objectionTo } from '../../common/config/file-checks.ts';
 import type { Place } from '../../common/config/paths.ts';
@@ -6,35 +6,38 @@ import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
 import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
 
-/** Files that are not to be used: what is wrong with them, for the operator. */
+/** Rejects a set of files. The message tells the operator why. */
 export class NotTaken extends Error {
   override readonly name = 'NotTaken';
 }
 
 export const MAX_FILE_BYTES: number = 1 << 20;
 
-/** By path, as `TakenFiles` takes them. */
+/** Reads the files into the map by path that `TakenFiles` expects. */
 export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<string, FileContent>> {
   const contents = await Promise.all(places.map(({ path }) => readContent(path, MAX_FILE_BYTES)));
   return new Map(contents.map((content) => [content.path, content]));
 }
 
-/** Files that stand for one thing, such as a certificate and its key: they come into force together or not at all. */
+/** Describes files that must be applied together, such as a certificate and its key. */
 interface TakenFilesOptions<T> {
   readonly places: readonly [Place, ...Place[]];
   readonly judging: Judging;
-  /** Of the certificates in the first file. Default: `serverAuth`. */
+  /** The purpose of the certificates in the first file. Defaults to `serverAuth`. */
   readonly purpose?: PemPurpose;
   /**
-   * What the texts of the files say.
+   * Parses and validates the files' text.
    *
-   * @param before what is in force; undefined at the start, when nothing else is to be had
+   * @param before the active value, or undefined at startup
    * @throws NotTaken
    */
   readonly read: (texts: readonly string[], before: T | undefined) => T;
 }
 
-/** What became of files that were looked at. `refused` comes once for each content and reason, and is then `kept`. */
+/**
+ * The result of `offer`: no change (`kept`), applied (`taken`), rejected (`refused`), or restored to the active content
+ * after a rejection (`put-back`). A repeated rejection with the same content and reason is `kept`.
+ */
 export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
 
 interface Contents<T> {
@@ -43,14 +46,14 @@ interface Contents<T> {
   readonly warnings: readonly string[];
 }
 
-/** What certain files say, as it was when they were last good. Files that cannot be used change nothing but `refusal`. */
+/** Holds the value parsed from the last valid version of the files. Invalid files change only `refusal`. */
 export class TakenFiles<T> {
   readonly #options: TakenFilesOptions<T>;
   #inForce: Contents<T>;
   #refusal = '';
   #lastRefused = '';
 
-  /** @throws NotTaken: without anything in force there is nothing to go on with */
+  /** @throws NotTaken if the files are invalid, since there is no previous value to fall back on */
   constructor(options: TakenFilesOptions<T>, files: ReadonlyMap<string, FileContent>) {
     this.#options = options;
     this.#inForce = this.#read(files, undefined);
@@ -60,12 +63,12 @@ export class TakenFiles<T> {
     return this.#inForce.value;
   }
 
-  /** Why the files are not what is in force, with a path in it; empty when they are. */
+  /** The reason why the files on disk were rejected, including a path. Empty if they are active. */
   get refusal(): string {
     return this.#refusal;
   }
 
-  /** One for each PEM block of the first file that is not used. */
+  /** A warning for each unused PEM block in the first file. */
   get warnings(): readonly string[] {
     return this.#inForce.warnings;
   }
@@ -74,12 +77,15 @@ export class TakenFiles<T> {
     return this.#options.places;
   }
 
-  /** SHA-256, hex, of what is in force of each place. */
+  /** The hex SHA-256 of each file's active content. */
   get sha256(): readonly string[] {
     return this.#inForce.sha256;
   }
 
-  /** Takes them if they are others and good. What was wrong may have been the time or a file's mode: offer them again. */
+  /**
+   * Applies the files if they have changed and are valid. Offer rejected files again later, because the cause may have
+   * been the time or a file mode.
+   */
   offer(files: ReadonlyMap<string, FileContent>): Outcome {
     if (this.#digests(files).every((digest, i) => digest === this.#inForce.sha256[i])) {
       const wasRefused = this.#refusal !== '';

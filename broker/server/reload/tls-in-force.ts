@@ -1,4 +1,4 @@
-/** The certificates, keys and trust bundles that the listeners go by, followed as their sources change. */
+/** Holds the listeners' certificates, keys and trust bundles, and reloads them when their sources change. */
 
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
@@ -22,54 +22,56 @@ import { MAX_FILE_BYTES, NotTaken, type Outcome, type TakenFiles } from './taken
 import { openTlsSources, type TlsSources } from './tls-sources.ts';
 import type { TrustContext, TrustSources } from './trust-sources.ts';
 
-/** The broker cannot start with these files. */
+/** The TLS files are unusable, so the broker cannot start. */
 export class TlsError extends Error {
   override readonly name = 'TlsError';
 }
 
 interface TlsInForceOptions {
   readonly config: LastmileConfig;
-  /** Files alone are read: no endpoint and no agent is asked. */
+  /** Reads only files, without contacting bundle endpoints or the Workload API. */
   readonly isOffline?: boolean;
   readonly log: Log;
-  /** Milliseconds since the epoch. The machine's own clock: it is what clients go by. */
+  /** Returns milliseconds since the epoch. Uses the system clock, because TLS clients do too. */
   readonly now?: () => number;
 }
 
-/** What is in force now is another one than at the last call. */
+/** Describes how the active TLS material changed since followers were last called. */
 export interface TlsChange {
   readonly isBundleNew: boolean;
 }
 
-/** A file and what is in force of it. */
+/** The reload status of one file. */
 interface TlsFile {
   readonly place: Place;
-  /** SHA-256, hex. */
+  /** The hex SHA-256 of the active content. */
   readonly inForce: string;
-  /** Why the file is not in force; empty when it is. */
+  /** The reason why the file on disk was rejected, or empty if it is active. */
   readonly refusal: string;
 }
 
-/** Called in the turn in which something new came into force. What it returns settles when new connections get it. */
+/** Called in the same event-loop turn as a change. The result settles when new connections use the new material. */
 type TlsFollower = (change: TlsChange) => unknown;
 
 /**
- * What the listeners show and whom they believe: certificate and key of the broker, those of the pages and of what is
- * published, and the trust bundles. Watched, and taken up whole or not at all: a file that cannot be used is refused and
- * told of, and what was in force stays. A bad certificate keeps no root in force that was taken away: each stands for itself.
+ * Watches the trust bundles, and the certificates and keys of the broker, the approval pages and the publication
+ * listener.
+ *
+ * Each source reloads atomically. An invalid file is rejected and reported, and its previous version stays active.
+ * Sources reload independently, so an invalid certificate cannot delay the removal of a root.
  */
 export class TlsInForce {
-  /** For bundle endpoints, and for the JWKS of issuers. */
+  /** Fetches from bundle endpoints and issuers' JWKS URLs. */
   readonly fetcher: Fetcher;
   readonly record: BundleRecord;
   readonly #log: Log;
   readonly #now: () => number;
   readonly #context: TrustContext;
-  /** Both are set by `open`. */
+  /** `open` sets this field and the next. */
   #sources!: TlsSources;
   #watched!: WatchedFiles;
   #isOpen = false;
-  /** What followers were told of last. */
+  /** The bundles as of the last notification to followers. */
   #inForce: ReturnType<TrustSources['current']> = [];
   #bundles: readonly SpiffeBundle[] = [];
   #problemsTold: readonly string[] = [];
@@ -91,7 +93,8 @@ export class TlsInForce {
     return new WatchedFiles({
       paths: this.#all().flatMap(({ places }) => places.map(({ path }) => path)),
       maxBytes: MAX_FILE_BYTES,
-      // Every time: what was refused for the time, or for a file's mode, becomes good without a change of content.
+      // Runs at every check, because a file rejected for its validity period or mode can become valid without its
+      // content changing.
       looked: (contents) => {
         this.#offer(contents);
         this.#told.tell(this.endings(), this.#now());
@@ -100,7 +103,10 @@ export class TlsInForce {
     });
   }
 
-  /** @throws TlsError when there is nothing to start with. What has ended or is not valid yet is taken, and told of. */
+  /**
+   * Loads all sources. A certificate outside its validity period is accepted with a warning.
+   * @throws TlsError if a required source is unusable
+   */
   static async open(options: TlsInForceOptions): Promise<TlsInForce> {
     const opened = new TlsInForce(options);
     try {
@@ -116,33 +122,39 @@ export class TlsInForce {
     return opened;
   }
 
-  /** Of the broker's own trust domain. */
+  /** The bundle of the broker's own trust domain. */
   get bundle(): SpiffeBundle {
     return this.#bundles[0]!;
   }
 
-  /** Of every trust domain that is served. When one changes, followers are told `isBundleNew`. */
+  /** The bundles of all accepted trust domains. A change notifies followers with `isBundleNew`. */
   get bundles(): readonly SpiffeBundle[] {
     return this.#bundles;
   }
 
-  /** Operators, auditors and approvers are of the broker's own trust domain: no other reaches their listener. */
+  /**
+   * The control listener accepts only the broker's own trust domain, to which all operators, auditors and approvers
+   * belong.
+   */
   bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
     return role === 'workload' ? this.#bundles : [this.bundle];
   }
 
-  /** The keys that sign the JWT-SVIDs of a trust domain; none when it is not served. */
+  /** Returns the keys that sign a trust domain's JWT-SVIDs, or none if the trust domain is not accepted. */
   jwtAuthorities(trustDomain: string): readonly JwtAuthority[] {
     return this.bundles.find((bundle) => bundle.trustDomain === trustDomain)?.jwtAuthorities ?? [];
   }
 
-  /** SHA-256, hex: of the only bundle, as `trustDomains` has it, or else of one line `NAME DIGEST` for each. */
+  /**
+   * A hex SHA-256 over all bundles. For a single bundle, this is its digest in `trustDomains`. Otherwise it is the hash
+   * of one sorted `NAME DIGEST` line per bundle.
+   */
   get bundleSha256(): string {
     const lines = this.#inForce.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
     return lines.length === 1 ? this.#inForce[0]!.sha256 : hash('sha256', lines.sort().join(''));
   }
 
-  /** TrustDomainStatus of admin.proto. */
+  /** Returns `TrustDomainStatus` messages (admin.proto). */
   trustDomains(): readonly object[] {
     return this.#inForce.map(({ bundle, source, sha256 }) => ({
       name: bundle.trustDomain,
@@ -162,7 +174,9 @@ export class TlsInForce {
     );
   }
 
-  /** For gateways of this role. A key goes to the process that shows its certificate, and to no other. */
+  /**
+   * Returns the TLS material for a gateway role. A private key goes only to the processes that present its certificate.
+   */
   material(role: GatewayConfiguration['role'] | 'publication'): TlsMaterial {
     if (role === 'publication') {
       if (this.#sources.publication === undefined) throw new Error('lastmile.yaml has no listen.publication');
@@ -193,18 +207,18 @@ export class TlsInForce {
     return own.value;
   }
 
-  /** The broker's own certificate has ended: nobody who checks it connects any more. */
+  /** True if the broker's own certificate has expired, so clients that verify it cannot connect. */
   get hasEnded(): boolean {
     return lifeStage(this.#own, this.#now()) === 'ended';
   }
 
-  /** @returns what ends it */
+  /** Subscribes to changes, and returns a function that unsubscribes. */
   follow(follower: TlsFollower): () => void {
     this.#followers.add(follower);
     return () => this.#followers.delete(follower);
   }
 
-  /** Asked how many connections rest on an authority, by the SHA-256 of its DER. */
+  /** Registers a function that counts the connections that depend on an authority, given the SHA-256 of its DER. */
   countConnectionsBy(counter: (authority: string) => number): void {
     this.#counters.add(counter);
   }
@@ -216,12 +230,15 @@ export class TlsInForce {
       .catch((error) => this.#log('warn', 'old bundles cannot be removed', { error: String(error) }));
   }
 
-  /** Asks every bundle endpoint now. */
+  /** Fetches from every bundle endpoint now. */
   fetchBundles(): Promise<unknown> {
     return Promise.all(this.#sources.trust.domains.map(({ endpoint }) => endpoint?.refresh()));
   }
 
-  /** No known key of this trust domain has signed a JWT-SVID: refreshes its bundle if that comes from an endpoint. */
+  /**
+   * Called when a JWT-SVID is signed by an unknown key. Refreshes the trust domain's bundle if it comes from an
+   * endpoint.
+   */
   async missedJwtKey(trustDomain: string): Promise<void> {
     await this.#sources.trust.domains.find(({ config }) => config.name === trustDomain)?.endpoint?.missed();
   }
@@ -231,12 +248,15 @@ export class TlsInForce {
     return this.#watched.look();
   }
 
-  /** Settles when new connections get what came into force last. */
+  /** Settles when new connections use the most recently applied material. */
   followed(): Promise<unknown> {
     return this.#followed;
   }
 
-  /** Other sources have to pass the same checks as a replaced file. @throws NotTaken */
+  /**
+   * Opens the sources that a reload changes. They must pass the same checks as a replaced file.
+   * @throws NotTaken
+   */
   async prepare(config: LastmileConfig): Promise<Prepared | undefined> {
     const before = this.#sources;
     const keysOf = ({ trustDomains, workloadApi, broker, listen }: LastmileConfig) => [
@@ -260,7 +280,7 @@ export class TlsInForce {
     };
   }
 
-  /** Child processes end soon after. Safe to call again. */
+  /** Idempotent. Does not wait for the child processes to exit. */
   close(): void {
     this.#isOpen = false;
     this.#watched.close();
@@ -286,7 +306,7 @@ export class TlsInForce {
     return this.#all().flatMap(({ warnings }) => warnings);
   }
 
-  /** What endpoints and the Workload API fail to deliver. What they gave before stays in force. */
+  /** Lists the failures of bundle endpoints and the Workload API. Their last valid responses stay active. */
   problems(): readonly string[] {
     const { trust, svid } = this.#sources;
     return [...trust.problems(), ...(svid?.refusal ? [svid.refusal] : [])];
@@ -312,7 +332,7 @@ export class TlsInForce {
     ];
   }
 
-  /** Everything whose end somebody would notice. */
+  /** Lists the certificates and roots whose expiry would affect clients. */
   endings(): readonly Ending[] {
     const { broker, svid, pages, publication, trust } = this.#sources;
     const shown = [
@@ -355,7 +375,10 @@ export class TlsInForce {
     this.#settle(lines);
   }
 
-  /** Puts what the sources say now into force, and tells followers in the same turn. `lines` are logged when they have followed. */
+  /**
+   * Applies the sources' current values, and notifies followers in the same event-loop turn. Logs `lines` once the
+   * followers have applied them.
+   */
   #settle(lines: (() => void)[], areSourcesNew = false): void {
     if (!this.#isOpen) return;
     this.record.write();
@@ -382,7 +405,8 @@ export class TlsInForce {
     this.#problemsTold = problems;
     if (lines.length === 0 && !areSourcesNew) return;
     this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
-    // Whoever reads such a line may connect by what is new at once.
+    // Log only after the followers have finished, because a reader of the log may connect with the new material
+    // immediately.
     void this.#followed.then(() => {
       for (const line of lines) line();
     });

@@ -1,4 +1,4 @@
-/** Opens what the listeners' certificates and the trust bundles come from, under one version of lastmile.yaml. */
+/** Opens the sources of the listeners' certificates and the trust bundles for one version of lastmile.yaml. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
@@ -12,14 +12,17 @@ export interface TlsSources {
   readonly config: LastmileConfig;
   readonly isOffline: boolean;
   readonly trust: TrustSources;
-  /** This or `svid`. */
+  /** The broker's certificate files. Undefined if the Workload API supplies `svid` instead. */
   readonly broker: TakenFiles<ServerCertificate> | undefined;
   readonly svid: OwnSvid | undefined;
   readonly pages: TakenFiles<ServerCertificate> | undefined;
   readonly publication: TakenFiles<ServerCertificate> | undefined;
 }
 
-/** What is configured as in `before` is shared with it. @throws NotTaken; nothing new is left running then */
+/**
+ * Reuses the sources in `before` whose settings are unchanged.
+ * @throws NotTaken, after closing any sources that it opened
+ */
 export async function openTlsSources(
   config: LastmileConfig,
   context: TrustContext,
@@ -33,7 +36,7 @@ export async function openTlsSources(
     if (certificate === undefined || key === undefined) return undefined;
     const places = [certificate, key] as const;
     if (isDeepStrictEqual(places, known?.places)) return known;
-    // Browsers and verifiers go by a DNS name: only the broker's own has to keep its SPIFFE ID.
+    // Only the broker's own certificate must keep its SPIFFE ID. Browsers and verifiers check a DNS name.
     const read = ([chain = '', pkcs8 = '']: readonly string[], old = first) =>
       successor(chain, pkcs8, group === 'broker' ? old : old && { ...old, uri: undefined }, context.now());
     return new TakenFiles<ServerCertificate>({ places, judging: config, read }, await readFiles(places));

@@ -1,4 +1,4 @@
-/** Brings a changed `tokens` of lastmile.yaml into force: tokens are added, given other settings, or drained and removed. */
+/** Applies changes to `tokens` in lastmile.yaml by adding, reconfiguring, or draining and removing tokens. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
@@ -31,7 +31,7 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
     if (busy !== undefined) return [`tokens[${busy.name}] cannot be removed while its PIN is being changed`];
     return (
       [...strandedWithout(leaving(next), sources)]
-        // A device that is lost must be able to go: it does not answer, and an operator has taken it out of service.
+        // A lost device must be removable, so exempt a token that is both unreachable and drained by an operator.
         .filter(([token]) => isLoggedIn(token) || !token.isDrained)
         .map(([{ name }, ids]) => {
           const listed = `${ids.slice(0, NAMED).join(', ')}${ids.length > NAMED ? ` and ${ids.length - NAMED} more` : ''}`;
@@ -49,7 +49,7 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
     prepare: async (next, before) => {
       const was = (name: string) => before.tokens.find((one) => one.name === name);
       const added = next.tokens.filter(({ name }) => was(name) === undefined);
-      // Settings that a token has gone back from are tried again by a reload of the same file, not by a change of another key.
+      // Retry a token's rolled-back settings when the same file is reloaded, but not when an unrelated key changes.
       const isWanted = (one: TokenConfig) =>
         next.sha256 === before.sha256 || !isDeepStrictEqual(one, was(one.name));
       const changed = next.tokens.filter((one) => !added.includes(one) && differs(one) && isWanted(one));
@@ -84,10 +84,12 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
 }
 
 /**
- * One after the other: a wrong PIN that several share costs one attempt. Where one fails, those before it go back.
+ * Reconfigures the logged-in tokens one at a time, so that a wrong PIN shared by several tokens costs only one attempt.
+ * If one fails, rolls back the earlier ones.
  *
- * @returns `undo` takes all of them back. `unproven`: the settings of tokens that do not serve, which wait until the file is in
- *   force: such a token might log in by them, and then could not go back to settings that keep it out.
+ * @returns `undo`, which rolls them all back, and `unproven`, the settings of tokens that are not logged in. Those are
+ * applied only at commit: such a token might log in with the new settings, and could not then roll back to settings
+ * under which login fails.
  */
 async function reconfigureServing(
   tokens: ConfiguredTokens,
@@ -100,7 +102,7 @@ async function reconfigureServing(
       await tokens
         .reconfigure(config.name, tokens.workers.withAcceptedPin(config))
         .catch((error: unknown) => {
-          // The token has put that on record, and `lapses` names it.
+          // The token has already audited the failure, and `lapses` reports it.
           if (!(error instanceof Failure)) throw error;
         });
   };

@@ -1,4 +1,4 @@
-/** One trust domain with the file and the endpoint that its bundle comes from. */
+/** Tracks one trust domain's bundle, from a file, a bundle endpoint or both. */
 
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
@@ -22,7 +22,7 @@ import { NotTaken, TakenFiles } from './taken-files.ts';
 
 interface Context {
   readonly judging: Judging;
-  /** Where fetched bundles are kept. */
+  /** The directory that caches fetched bundles. */
   readonly directory: string;
   readonly fetch: Fetch;
   readonly now: () => number;
@@ -34,11 +34,17 @@ export class TrustDomain {
   readonly file: TakenFiles<SpiffeBundle> | undefined;
   readonly ca: TakenFiles<SpiffeBundle> | undefined;
   endpoint: BundleEndpoint | undefined;
-  /** The current bundle of any trust domain: an `https_spiffe` server may be of another. Set by `TrustSources`. */
+  /**
+   * Looks up any trust domain's current bundle, because an `https_spiffe` server may belong to another one.
+   * `TrustSources` sets it.
+   */
   bundleOf: (trustDomain: string) => SpiffeBundle = emptyBundle;
   readonly #context: Context;
 
-  /** @param replaced the bundle in force under the configuration before @throws NotTaken */
+  /**
+   * @param replaced the bundle that was active under the previous configuration
+   * @throws NotTaken
+   */
   constructor(
     config: TrustDomainConfig,
     context: Context,
@@ -63,12 +69,14 @@ export class TrustDomain {
     this.startOver();
   }
 
-  /** Undefined: it comes from the Workload API. */
+  /** Undefined if the bundle comes from the Workload API. */
   get bundle(): SpiffeBundle | undefined {
     return this.endpoint?.bundle ?? this.file?.value;
   }
 
-  /** Forgets what was fetched, and goes on from the file: an operator's way out when an endpoint has gone wrong. */
+  /**
+   * Discards the fetched bundle and starts again from the file. This lets an operator recover from a faulty endpoint.
+   */
   startOver(): void {
     const { name, endpoint } = this.config;
     if (endpoint === undefined) return;
@@ -98,7 +106,7 @@ export class TrustDomain {
     const ends = bundle.roots.map((root) => root.validToDate.getTime());
     if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))
       throw new NotTaken('every root of it has ended');
-    // A file without a number, such as PEM, is the operator's own word.
+    // A file without a sequence number, such as PEM, is accepted as the operator's explicit choice.
     if (bundle.sequence !== undefined) checkSequence(summaryOf(before), bundle);
     return bundle;
   }

@@ -1,4 +1,4 @@
-/** Everything that bundles come from under one version of lastmile.yaml: files, bundle endpoints and the Workload API. */
+/** Manages the trust bundle sources for one version of lastmile.yaml: files, bundle endpoints and the Workload API. */
 
 import { hash } from 'node:crypto';
 import { existsSync } from 'node:fs';
@@ -19,15 +19,15 @@ export interface TrustContext {
   readonly fetch: Fetch;
   readonly now: () => number;
   readonly log: Log;
-  /** An endpoint or the Workload API may have said something new. */
+  /** Called when an endpoint or the Workload API may have delivered an update. */
   readonly changed: () => void;
 }
 
-/** How long the Workload API may take for its first answer. At a start, its agent may be starting too. */
+/** Timeouts for the Workload API's first response. At broker startup, the agent may still be starting too. */
 const AGENT_MS = { start: 30_000, reload: 8_000 };
 
 export class TrustSources {
-  /** The broker's own first. */
+  /** The broker's own trust domain comes first. */
   readonly domains: readonly TrustDomain[];
   readonly agent: Agent | undefined;
   readonly #directory: string;
@@ -36,7 +36,10 @@ export class TrustSources {
     [this.domains, this.agent, this.#directory] = [domains, agent, directory];
   }
 
-  /** Reads the files, and asks nobody yet. Sources that are configured as in `before` are shared with it. @throws NotTaken */
+  /**
+   * Reads the files without contacting any source. Reuses the sources in `before` whose settings are unchanged.
+   * @throws NotTaken
+   */
   static async read(
     config: LastmileConfig,
     context: TrustContext,
@@ -72,8 +75,8 @@ export class TrustSources {
   }
 
   /**
-   * Waits for a first answer of each source that is new. At a start an endpoint may be away; a reload is refused then, so
-   * that a mistyped URL ends no connection.
+   * Waits for the first response from each new source. An unreachable endpoint is tolerated at startup but fails a
+   * reload, so that a mistyped URL cannot close existing connections.
    *
    * @throws NotTaken
    */
@@ -110,12 +113,15 @@ export class TrustSources {
     this.agent?.answers.bundle(name) ??
     emptyBundle(name);
 
-  /** Each bundle as it is now, with its source and a digest: of the file, or else of its authorities. */
+  /**
+   * Returns each current bundle with its source and digest. The digest covers the file for a file source, and the
+   * authorities otherwise.
+   */
   current() {
     return this.domains.map(({ config: { name, endpoint, file: place }, file }) => {
       const bundle = this.bundleOf(name);
       const isFile = place !== undefined && endpoint === undefined;
-      // The rest of a URL may hold a secret.
+      // Report only the origin, because the rest of the URL may contain a secret.
       const source = endpoint && {
         key: `trust_domains[${name}].endpoint`,
         path: new URL(endpoint.url).origin,
@@ -137,7 +143,7 @@ export class TrustSources {
     ];
   }
 
-  /** Removes the kept bundles of endpoints that are no longer configured. */
+  /** Removes the cached bundles of endpoints that are no longer configured. */
   async prune(): Promise<void> {
     if (!existsSync(this.#directory)) return;
     for (const name of await readdir(this.#directory)) {
@@ -147,7 +153,7 @@ export class TrustSources {
     }
   }
 
-  /** Ends the sources, but for those that `heir` shares. */
+  /** Closes the sources, except those that `successor` reuses. */
   async close(heir?: TrustSources): Promise<void> {
     for (const domain of this.domains) {
       if (heir?.domains.includes(domain) === true) domain.bundleOf = heir.bundleOf;
@@ -157,7 +163,11 @@ export class TrustSources {
   }
 }
 
-/** Again while some succeed: the server of one may be verified with the bundle of another. @returns those that have failed */
+/**
+ * Fetches from every endpoint, and retries failures as long as a round makes progress, because verifying one server may
+ * need the bundle from another.
+ * @returns the trust domains whose fetch failed
+ */
 export async function fetchAll(domains: readonly TrustDomain[]): Promise<readonly TrustDomain[]> {
   let waiting = domains.filter(({ endpoint }) => endpoint !== undefined);
   for (let count = 0; count !== waiting.length; ) {

@@ -1,4 +1,4 @@
-/** Judges the chain of every open connection again when the trust bundle changes. */
+/** Revalidates the certificate chains of open connections when a trust bundle changes. */
 
 import type { Caller } from '../../identity/caller.ts';
 import { IdentityError } from '../../identity/identity.ts';
@@ -6,8 +6,9 @@ import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundl
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
 
 /**
- * The open connections of one listener, and on which authority each rests. The broker judges every chain itself, when it
- * opens and whenever the trust bundle is another: a gateway is not believed, not even that it closes what it is told to.
+ * Tracks one listener's open connections and the authority that each depends on. The broker verifies each chain itself,
+ * on connection and after a bundle change. It does not trust the gateway to verify chains, or even to close connections
+ * when told.
  */
 export class TrustedConnections {
   readonly #open = new Map<number, { readonly chain: readonly Uint8Array[]; readonly caller: Caller }>();
@@ -38,21 +39,23 @@ export class TrustedConnections {
   }
 
   /**
-   * Judges all of them by the trust bundle as it is now. Whoever it does not vouch for is distrusted from this turn on: what
-   * it has queued and what it streams is refused like what it asks next.
+   * Revalidates all connections against the current bundles. A caller that fails is distrusted immediately, so its
+   * queued requests and open streams are refused along with its new requests.
    *
-   * @returns the connections that are to be closed
+   * @returns the connections to close
    */
   judgeAgain(): readonly number[] {
     const bundle = this.#bundle();
     const now = this.#now();
     const distrusted: number[] = [];
     for (const [connection, { chain, caller }] of this.#open) {
-      // Thousands rest on what has not changed: their signatures were checked when they opened.
+      // There may be thousands of connections. Skip those whose authority remains, since their signatures were verified
+      // on connection.
       const { spiffeId, credential } = caller.identity;
       if (hasAuthority(bundle, spiffeId.trustDomain, credential.authority ?? '')) continue;
       try {
-        // Another authority may vouch for it now: credentials are issued to rest on that one.
+        // The chain may now verify under another authority. Update the identity, so that new credentials depend on that
+        // one.
         Object.assign(caller, { identity: verifyX509Svid(chain, bundle, now) });
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
@@ -63,7 +66,7 @@ export class TrustedConnections {
     return distrusted;
   }
 
-  /** How many rest on the authority whose DER has this SHA-256, hex. */
+  /** Counts the connections that depend on an authority, given the hex SHA-256 of its DER. */
   restingOn(authority: string): number {
     let count = 0;
     for (const { caller } of this.#open.values())

@@ -1,4 +1,6 @@
-/** What a broker says of itself in its heartbeats, and what `status` and the metrics make of its own word and the others'. */
+/**
+ * Builds this broker's heartbeat report, and derives cluster status, warnings and metrics from all brokers' reports.
+ */
 
 import { z } from 'zod';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -13,7 +15,7 @@ import type { Freshness } from '../../state/cluster/freshness.ts';
 const REPORT = 'status';
 const OLD_VIEW_MS = 2000;
 const SHOWN_RULES = 50;
-/** Well above what a heartbeat's way adds on a busy machine. */
+/** The clock skew that triggers a warning. It is well above a heartbeat's latency on a busy machine. */
 const CLOCK_OFF_MS = 10_000;
 
 const count = z.int().nonnegative();
@@ -27,7 +29,7 @@ const REPORTED = z.object({
   unsent: count,
 });
 
-/** Undefined: it is starting, or has never been heard. */
+/** Returns undefined if the peer is starting or has never sent a heartbeat. */
 function reportOf({ reports }: Peer): z.infer<typeof REPORTED> | undefined {
   return REPORTED.safeParse(reports[REPORT]).data;
 }
@@ -63,12 +65,12 @@ export class ClusterStatus implements Disposable {
     };
   }
 
-  /** As it has said last; this broker's where it has not. */
+  /** Returns the peer's last reported grace period, or this broker's own if the peer has reported none. */
   graceOf(peer: Peer): number {
     return reportOf(peer)?.graceMs ?? this.#options.freshness.graceMs();
   }
 
-  /** The fields of GetStatusResponse. */
+  /** Returns the cluster fields of `GetStatusResponse`. */
   status(): { readonly brokers: readonly object[]; readonly durability: string } {
     const { cluster } = this.#options;
     const own = this.#own();
@@ -93,7 +95,7 @@ export class ClusterStatus implements Disposable {
       );
     if (durability === 'asynchronous' && obstacle === undefined) found.push(ASYNCHRONOUS_STANDBY);
     found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
-    // Who does not hear the database hears nobody: that says nothing of the others.
+    // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
     if (ageMs < OLD_VIEW_MS) found.push(...cluster.peers().flatMap(peerWarnings));
     return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
   }
@@ -118,12 +120,15 @@ export class ClusterStatus implements Disposable {
   }
 }
 
-/** Why no key is used. The same text for as long as it lasts: whoever passes it on does so when it changes. */
+/**
+ * Returns the reason why a stale replica stops key use. The text must not vary during an outage, because callers
+ * forward it whenever it changes.
+ */
 export function beyondGrace(freshness: Pick<Freshness, 'graceMs'>): string {
   return `the view of what the brokers share is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
 
-/** Names the rules that do not last through `cluster.grace` in a database outage. */
+/** Warns about rules that stop working before `cluster.grace` elapses in a database outage. */
 function databaseRuleWarnings(rules: PolicySet['allowRules'], graceMs: number): readonly string[] {
   const ids = [...rules].flatMap(([id, { isStateful, freshnessMs = graceMs }]) =>
     isStateful === true || freshnessMs < graceMs ? id : [],
@@ -167,7 +172,10 @@ function peerWarnings(peer: Peer): readonly string[] {
   return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
 }
 
-/** Of two that differ, nobody here knows which is right; one that differs from all others in the same way is wrong. */
+/**
+ * If this clock differs from several peers that agree with each other, blames this clock. Otherwise reports each
+ * difference, since either side may be wrong.
+ */
 function clockWarnings(peers: readonly Peer[]): readonly string[] {
   const live = peers.filter(({ isLive }) => isLive);
   const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_OFF_MS);

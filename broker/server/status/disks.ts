@@ -1,4 +1,4 @@
-/** What an operator is told of a disk that fills up: callers and checkpoints suffer long before the first entry fails. */
+/** Warns about low disk space, which affects callers and checkpoints long before an audit write fails. */
 
 import { DEFAULT_LIMITS } from '../../audit/options.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
@@ -10,7 +10,7 @@ const CONSEQUENCES = {
   state: 'approvals and new keys fail when it is full, and restrictions are not stored',
 } as const;
 
-/** Measured now, for each directory that has less room than the log keeps for allowed operations. */
+/** Returns a warning for each directory with less free space than the audit log reserves for allowed operations. */
 export async function diskWarnings(
   directories: Readonly<Record<keyof typeof CONSEQUENCES, string>>,
 ): Promise<readonly string[]> {

@@ -1,4 +1,7 @@
-/** What an operator is told of the key that signs the log: nothing else shows that a log is written and not signed. */
+/**
+ * Warns when the log key cannot sign checkpoints. Entries are still written in that case, so nothing else reveals the
+ * problem.
+ */
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
@@ -18,7 +21,7 @@ export function logKeyWarnings(
   },
 ): readonly string[] {
   const create = lastmile`keys create ${name} --purpose sign --algorithm Ed25519`;
-  // Two are active until the older one has signed the hand-over.
+  // During a rotation, two versions are active until the older one has signed the handover.
   const version = catalog.versions(name).find(({ state }) => state === 'active');
   const newest = catalog.versions(name).at(-1);
   if (version === undefined && newest !== undefined)
@@ -29,7 +32,7 @@ export function logKeyWarnings(
     return [
       `the log is not signed: it has no key; ${create} makes it, and it signs everything from the first entry on`,
     ];
-  // A drained token signs the log all the same.
+  // A drained token still signs checkpoints.
   const signs = ({ id }: KeyVersion): boolean =>
     keys
       .bindings(id)

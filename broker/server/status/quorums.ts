@@ -1,4 +1,7 @@
-/** What an operator is told when freezes leave too few approvers: requests would wait, and expire, without a word of why. */
+/**
+ * Warns when freezes leave too few approvers for a quorum. Approval requests would otherwise expire without
+ * explanation.
+ */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';

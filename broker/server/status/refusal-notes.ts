@@ -1,4 +1,4 @@
-/** Writes refused client certificates to the operator's log, within a bound for each address and for all. */
+/** Writes rejected client certificates to the operational log, with rate limits. */
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { RefusedPeer } from '../../api/gateway/protocol.ts';
@@ -10,9 +10,10 @@ const MAX_LINES = 30;
 const MAX_LINES_AN_ADDRESS = 10;
 
 /**
- * Lines of the operator's log about refused certificates: which, whose, from where, and the rule that it broke. Strangers
- * can cause as many as they like, so a client that tries again and again has one a minute, and there is a bound for each
- * address and for all; how many were left out is said.
+ * Logs each rejected certificate's digest, claimed SPIFFE ID, peer address and rejection reason.
+ *
+ * Unauthenticated peers can cause any number of rejections, so repeats are logged once a minute, and lines are limited
+ * per address and in total. A summary line counts the suppressed ones.
  */
 export class RefusalNotes {
   readonly #log: Log;

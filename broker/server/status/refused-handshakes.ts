@@ -1,4 +1,4 @@
-/** Counts connections that were refused before anybody was authenticated, into one entry a window. */
+/** Aggregates connections that were refused before authentication into one audit entry per time window. */
 
 import type { Refusal } from '../../api/gateway/protocol.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
@@ -8,18 +8,18 @@ interface RefusedHandshakesOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: Clock;
   readonly windowMs: number;
-  /** Counts could not be written; they go on with the next window. */
+  /** Called if the entry cannot be written. The counts carry over to the next window. */
   readonly onFailure: (error: unknown) => void;
 }
 
 /**
- * Connections that were refused before anybody was authenticated. Strangers can make as many as they like, so there is
- * one entry a window for all of them together, with a count for each reason; without any, none.
+ * Unauthenticated peers can open any number of connections, so each window gets a single entry with a count per reason.
+ * A window without refusals gets none.
  *
- * A crash loses the open window's counts, which the log's own entry at the next start says of all counts.
+ * A crash loses the current window's counts. The audit log's own entry at the next start notes that counts may be lost.
  */
 export class RefusedHandshakes {
-  /** Of the next window. */
+  /** A change applies from the next window. */
   windowMs: number;
   readonly #options: RefusedHandshakesOptions;
   readonly #sinceStart = new Map<Refusal, number>();
@@ -46,7 +46,7 @@ export class RefusedHandshakes {
     this.#schedule();
   }
 
-  /** Writes what is counted, as at shutdown. Before the log is closed. */
+  /** Flushes the pending counts. Call before closing the audit log. */
   async close(): Promise<void> {
     this.#callOff?.();
     this.#callOff = undefined;

@@ -1,4 +1,4 @@
-/** Status lines for rotations that do not proceed by time alone. */
+/** Builds status warnings for key rotations that are blocked or waiting for clients. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { Rotations } from '../../keys/rotation/rotations.ts';

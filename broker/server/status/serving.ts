@@ -1,6 +1,6 @@
 /**
- * Whether keys can be used now: the one judgement behind `status` and its exit code, the health check, the metrics, and what a
- * supervisor of the process or the container is told.
+ * Decides whether the broker can serve key use. `status` and its exit code, the health check, the metrics and the
+ * readiness reported to service managers all use this one decision.
  */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -9,17 +9,17 @@ export const ENDING = 'the broker is ending';
 
 interface ServingSources {
   readonly isClosing: boolean;
-  /** Undefined while entries can be written. */
+  /** Undefined while the audit log is writable. */
   readonly auditFailure: string | undefined;
-  /** Mandatory sinks that are too far behind, in words. */
+  /** A message for each mandatory sink that is too far behind. */
   readonly overdueSinks?: readonly string[];
-  /** In a cluster: that its view is older than the grace, in words. */
+  /** In a cluster, the message to report if the local replica is older than `cluster.grace`. */
   readonly staleView?: string | undefined;
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'state'>[];
   readonly isTokenFrozen: (name: string) => boolean;
 }
 
-/** Why no key is used, in words for an operator; empty while the broker serves. */
+/** Returns the reasons why keys cannot be used, as messages for operators. Empty while the broker serves. */
 export function obstaclesToServing(sources: ServingSources): readonly string[] {
   const { isClosing, auditFailure, tokens, isTokenFrozen } = sources;
   const found: string[] = [];

@@ -1,6 +1,6 @@
 /**
- * What is missing among tokens and keys, in words: a token that is away and a key that has lost a replica look like
- * health to whoever only counts errors. Owns nothing; asks its sources each time.
+ * Builds warnings about unavailable tokens and missing key replicas. Error counts do not reveal these while another
+ * replica serves. The functions are stateless, and query their sources on every call.
  */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -21,7 +21,7 @@ interface Holding {
   readonly replicas: readonly Replica[];
 }
 
-/** The most serious first. Every token and every key that is concerned is named, as far as there is room. */
+/** Returns warnings in order of severity. Each names the affected tokens and keys, up to `MAX_LISTED` keys. */
 export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly string[] {
   const holdings = catalog
     .all()
@@ -35,7 +35,10 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
   ];
 }
 
-/** Of keys that were pinned after they were made, or restored onto a token elsewhere. */
+/**
+ * Warns about keys on tokens outside their allowed regions. This happens if a key is pinned after its creation, or
+ * restored onto a token elsewhere.
+ */
 export function residencyWarnings(
   catalog: Sources['catalog'],
   keys: Pick<TokenKeys, 'tokens' | 'regions'>,
@@ -54,7 +57,7 @@ export function residencyWarnings(
   });
 }
 
-/** Key versions that cannot be used, and those that have fewer replicas to use than they were made with. */
+/** Counts the key versions with no usable replica, and those with fewer usable replicas than they were created with. */
 export function shortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
   readonly unusable: number;
   readonly short: number;
@@ -122,7 +125,7 @@ function withFewer(holdings: readonly Holding[]): readonly string[] {
   return [`fewer replicas than they were made with have: ${listed(counted)}`];
 }
 
-/** A line that nobody can read warns nobody: the rest is counted. */
+/** The most keys to name in one warning, which keeps it readable. The rest are counted. */
 const NAMED = 16;
 
 function names(holdings: readonly Holding[]): string {

@@ -1,4 +1,4 @@
-/** Tells operators of bearer tokens and credentials that were shown by somebody else than their holder. */
+/** Warns about bearer tokens and credentials that were presented by a party other than their holder. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
@@ -8,7 +8,10 @@ const SIGNS = {
   CREDENTIAL_WRONG_HOLDER: 'a credential was shown with another certificate',
 };
 
-/** By reason, since the start. From the counts of requests, which are whole also where a flood has left the log only a sum. */
+/**
+ * Counts these refusals by reason since startup. Uses the request counters, which stay exact even when the audit log
+ * only summarises a flood.
+ */
 export function wrongHolders(requests: RequestCounter): Readonly<Record<string, number>> {
   const timesOf = (reason: string): number =>
     [...requests.all()].reduce((sum, { outcome, count }) => sum + (outcome === reason ? count : 0), 0);

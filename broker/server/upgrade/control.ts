@@ -1,4 +1,4 @@
-/** What operators ask of the running broker itself, and what they are told of it: upgrade, roll-back, drain. */
+/** Handles operators' upgrade, rollback and drain requests, and reports their status. */
 
 import { randomUUID } from 'node:crypto';
 import { existsSync, realpathSync } from 'node:fs';
@@ -12,12 +12,12 @@ import { messageOf, type Upgrade } from './messages.ts';
 import { checkProgram } from './program.ts';
 
 interface ControlOptions {
-  /** The program as the first process was given it, links unresolved. */
+  /** The program path that the first process was started with, without resolving symbolic links. */
   readonly installed: string;
-  /** Real path of the one that runs. */
+  /** The real path of the running program. */
   readonly program: string;
   readonly isProduction: boolean;
-  /** Ends the whole service in order. */
+  /** Shuts down the entire service gracefully. */
   readonly stop: () => void;
   readonly log: Log;
 }
@@ -40,7 +40,7 @@ export class Control implements BrokerControl {
     return this.#isDraining;
   }
 
-  /** Resolves when an operator wants this broker replaced. */
+  /** Resolves when an operator requests an upgrade or a rollback. */
   get asked(): Promise<Upgrade> {
     return this.#asked.promise;
   }
@@ -61,7 +61,7 @@ export class Control implements BrokerControl {
     );
     this.#requireNoUpgrade();
     if (this.#isDraining) throw this.#conflict('it is being drained: start the new build when it has ended');
-    // A roll-back that is repeated must not return to the build that was given up.
+    // A repeated rollback must not return to the abandoned build.
     const previous = by === 'previous' ? '' : program === own ? this.#previous : own;
     const upgrade = { id: randomUUID(), program, previous };
     this.#last = { upgrade, state: 'running', problem: '' };
@@ -75,14 +75,20 @@ export class Control implements BrokerControl {
     setTimeout(this.#options.stop, afterMs).unref();
   }
 
-  /** This broker is the new one of `upgrade`. @param noWayBack why the one before cannot follow it; empty: it can */
+  /**
+   * Marks this broker as the new broker of `upgrade`.
+   * @param noWayBack the reason why a rollback is impossible, or empty if it is possible
+   */
   cameBy(upgrade: Upgrade, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;
   }
 
-  /** Puts on record how the running upgrade ended, and admits the next. @param problem empty: it went well */
+  /**
+   * Audits the outcome of the running upgrade, and allows the next one to start.
+   * @param problem empty if the upgrade succeeded
+   */
   async conclude(audit: Pick<AuditLog, 'append'>, problem: string): Promise<void> {
     if (this.#last?.state !== 'running') return;
     const { log } = this.#options;

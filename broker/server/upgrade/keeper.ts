@@ -1,7 +1,10 @@
 /**
- * The part of the first process that outlives its broker. A terminal, systemd or a container runtime knows that process alone, so it
- * stays: it keeps the listening sockets, starts every later broker as its child, passes signals on, and ends when the last broker
- * has. A broker whose keeper dies kills itself. The keeper is never upgraded, so it reads nothing of what brokers tell each other.
+ * Implements the supervisor, the part of the first process that outlives its own broker.
+ *
+ * A terminal, systemd or a container runtime tracks only the first process, so that process stays alive across
+ * upgrades. It holds the listening sockets, starts later brokers as its children, forwards signals, and exits after the
+ * last broker. A broker kills itself if its supervisor dies. The supervisor is never upgraded, so it relays messages
+ * between brokers without interpreting them.
  */
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
@@ -11,7 +14,7 @@ import { closeSockets, type Sockets } from '../process/sockets.ts';
 import { Link } from './link.ts';
 import { type FromKeeper, messageOf, START_VARIABLE, type Start, type ToKeeper } from './messages.ts';
 
-/** Behind the standard streams and the IPC channel. */
+/** The first descriptor after the standard streams and the IPC channel. */
 const FIRST_SOCKET = 4;
 
 interface Broker {
@@ -25,21 +28,21 @@ interface KeeperOptions {
   readonly configPath: string;
   readonly sockets: Sockets;
   readonly installed: string;
-  /** Of this process. */
+  /** The real path of this process's program. */
   readonly program: string;
   readonly notify: (...assignments: string[]) => void;
   readonly log: Log;
 }
 
 export class Keeper {
-  /** For the broker in this process. */
+  /** The link for the broker that runs in this process. */
   readonly link: Link;
   readonly #options: KeeperOptions;
   readonly #first: Broker;
   /** Two during an upgrade, otherwise one. */
   readonly #brokers = new Set<Broker>();
   readonly #ended = Promise.withResolvers<string | undefined>();
-  /** Programs to start, one after the other, should an upgrade leave no broker at all. */
+  /** The programs to try in turn if an upgrade leaves no broker running. */
   #fallbacks: string[] = [];
   #isStopping = false;
   #stopLimitMs = 0;
@@ -49,15 +52,17 @@ export class Keeper {
     this.link = new Link((message) => this.#receive(this.#first, message));
     this.#first = { program: options.program, send: (message) => this.link.receive(message) };
     this.#brokers.add(this.#first);
-    // One that hangs would not notice that its keeper is gone.
+    // A hung broker would not notice that its supervisor has exited.
     process.once('exit', () => {
       for (const broker of this.#brokers) broker.kill?.();
     });
   }
 
   /**
-   * @param first the life of the broker in this process
-   * @returns when no broker is left: how the last one failed, or undefined when it ended in order
+   * Supervises brokers until none is left.
+   *
+   * @param first settles when the broker in this process has stopped
+   * @returns the last broker's failure, or undefined after a clean shutdown
    */
   keep(first: Promise<void>): Promise<string | undefined> {
     first.then(
@@ -94,7 +99,7 @@ export class Keeper {
         other?.send(message);
         return;
       case 'start-peer':
-        // The new one first: it may have changed the schema of the state.
+        // Try the new program first, because it may already have migrated the state's schema.
         this.#fallbacks = [message.program, from.program];
         if (this.#isStopping) from.send({ type: 'peer-gone', how: 'the whole service' });
         else this.#start(message.program);
@@ -134,9 +139,9 @@ export class Keeper {
           'ipc',
           ...[...sockets.values()].map(({ descriptor }) => descriptor),
         ],
-        // This process may stand in the directory of a build that has been removed.
+        // This process's working directory may belong to a build that has been removed.
         cwd: '/',
-        // Ctrl-C reaches the keeper alone.
+        // Ctrl-C must reach only the supervisor.
         detached: true,
       });
       const broker: Broker = {
@@ -149,7 +154,7 @@ export class Keeper {
       child.on('error', (error) =>
         log('warn', 'a broker cannot be reached', { program, error: error.message }),
       );
-      // After its last message, and also when it could not be started.
+      // `close` fires after the child's last message, and also if the child failed to start.
       child.once('close', (code, signal) =>
         this.#left(broker, code === 0 ? undefined : (signal ?? `exit code ${code}`)),
       );

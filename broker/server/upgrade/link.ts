@@ -1,10 +1,10 @@
-/** A broker's connection to the keeper, and through the keeper to the other broker of an upgrade. */
+/** Connects a broker to the supervisor, and through it to the other broker in an upgrade. */
 
 import type { FromKeeper, PeerMessages, ToKeeper } from './messages.ts';
 
 type Post = (message: ToKeeper) => void;
 
-/** The other broker. */
+/** The other broker in an upgrade. */
 export class Peer {
   readonly #post: Post;
   readonly #gone = Promise.withResolvers<string>();
@@ -20,17 +20,20 @@ export class Peer {
     });
   }
 
-  /** Resolves to why it ended, once it has let go of every lock. */
+  /** Resolves to the reason why the peer exited, once it has released all its locks. */
   get gone(): Promise<string> {
     return this.#gone.promise;
   }
 
   send<Name extends keyof PeerMessages>(name: Name, body: PeerMessages[Name]): void {
-    // The keeper would bring it to the broker of the next upgrade.
+    // If the peer is gone, the supervisor would deliver the message to the next upgrade's broker.
     if (!this.#isGone) this.#post({ type: 'peer', name, body });
   }
 
-  /** The message of that name, whether it has come or will; undefined: the peer is gone without it. */
+  /**
+   * Resolves to the named message, even if it has already arrived, or to undefined if the peer exits without sending
+   * it.
+   */
   expect<Name extends keyof PeerMessages>(name: Name): Promise<PeerMessages[Name] | undefined> {
     return Promise.race([
       this.#slot(name).promise as Promise<PeerMessages[Name]>,
@@ -42,7 +45,7 @@ export class Peer {
     this.#listeners.set(name, listener);
   }
 
-  /** Has it stopped, and killed after `graceMs`. */
+  /** Asks the peer to stop, and kills it after `graceMs`. */
   end(graceMs: number): Promise<string> {
     if (!this.#isGone) this.#post({ type: 'end-peer', graceMs });
     return this.gone;
@@ -68,7 +71,7 @@ export class Peer {
 
 export class Link {
   readonly post: Post;
-  /** At first the broker before this one, if there is one. */
+  /** Initially the previous broker, if there is one. */
   peer: Peer;
   onHangUp: () => void = () => undefined;
   isStopped = false;
@@ -79,7 +82,7 @@ export class Link {
     this.peer = new Peer(post);
   }
 
-  /** Resolves when this broker is to end. */
+  /** Resolves when this broker is told to stop. */
   get stopped(): Promise<undefined> {
     return this.#stopped.promise;
   }

@@ -1,6 +1,7 @@
 /**
- * The file `format` of the log's directory: which forms of entries the log may hold, and which version of Lastmile began to write
- * them. Without it an older version would take entries that it does not know for damage.
+ * Maintains the `format` file in the audit log's directory. It lists the entry version and kinds that the log may
+ * contain, and the Lastmile version that began writing them. Without it, an older version would mistake unknown entries
+ * for corruption.
  */
 
 import { join } from 'node:path';
@@ -13,12 +14,15 @@ import { VERSION } from '../../common/telemetry/version.ts';
 import { FREEZE_KINDS } from '../../state/freezes.ts';
 
 const FILE = 'format';
-/** With the kinds of freezes: a version that lacks one would list it as in force, and allow what it forbids. */
+/**
+ * Includes the freeze kinds, because a version that does not know one would list the freeze as active without enforcing
+ * it.
+ */
 const KINDS: ReadonlySet<string> = new Set([...ENTRY_KINDS, ...FREEZE_KINDS.map((kind) => `freeze:${kind}`)]);
 
 /**
- * @returns whether the file already names all that this version writes
- * @throws AuditError when the log may hold what this version cannot read
+ * @returns true if the file already lists everything that this version writes
+ * @throws AuditError if the log may contain entries that this version cannot read
  */
 export async function checkLogFormat(directory: string): Promise<boolean> {
   const bytes = await readIfPresent(new FileStorage(directory), FILE);
@@ -43,7 +47,10 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
   return Number(version) === ENTRY_VERSION && kinds.length === KINDS.size;
 }
 
-/** For whoever holds the lock of the state, before its first entry. @throws as `checkLogFormat` does, and when it cannot write */
+/**
+ * Records this version's format. Call it with the state lock held, before writing the first entry.
+ * @throws if `checkLogFormat` throws, or if the file cannot be written
+ */
 export async function claimLogFormat(directory: string): Promise<void> {
   if (await checkLogFormat(directory)) return;
   await replaceFile(

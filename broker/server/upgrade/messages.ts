@@ -1,19 +1,20 @@
 /**
- * What the processes of an upgrade say to each other, as JSON over Node's IPC channel. They are of different versions, and the
- * keeper may be years older than both brokers: fields may be added here, none may be changed or removed.
+ * Defines the upgrade protocol, which is JSON over Node's IPC channel. The processes run different versions, and the
+ * supervisor may be years older than both brokers, so fields may be added but never changed or removed.
  *
  *     old broker                            new broker
- *     offer     ───────────────────────▶   logs in, proves keys, reads the log, starts gateways
- *               ◀──── call, answer ────▶   whatever of that has to be written, the old one writes
+ *     offer     ───────────────────────▶   logs in, self-tests keys, reads the log, starts gateways
+ *               ◀──── call, answer ────▶   the old broker performs the writes that those steps need
  *               ◀───────────────────────   ready
- *     accept    ───────────────────────▶   its gateways accept; requests are held
+ *     accept    ───────────────────────▶   its gateways accept connections and hold requests
  *               ◀───────────────────────   holding
- *     GOAWAY, finishes, closes the log
- *     released  ───────────────────────▶   takes the lock, opens the log, answers workloads, publishes
+ *     sends GOAWAY, drains, closes the log
+ *     released  ───────────────────────▶   takes the lock, opens the log, serves workloads, publishes
  *               ◀───────────────────────   serving
- *     unpublished ─────────────────────▶   answers operators too
+ *     unpublished ─────────────────────▶   serves operators too
  *
- * None of this decides who writes. That is the exclusive lock on state.db, which the kernel takes from a process that dies.
+ * The protocol does not guarantee a single writer. The exclusive lock on state.db does, and the kernel releases it if a
+ * process dies.
  */
 
 import { channel } from 'node:diagnostics_channel';
@@ -26,48 +27,50 @@ import type { IssuersInForce } from '../reload/issuers-in-force.ts';
 
 export interface Upgrade {
   readonly id: string;
-  /** Real path of the `main.js` that is to serve. */
+  /** The real path of the `main.js` to run. */
   readonly program: string;
-  /** What a roll-back will go to afterwards; empty: nothing. */
+  /** The target of a later rollback, or empty if there is none. */
   readonly previous: string;
 }
 
 export interface Offer extends Upgrade {
-  /** A copy of state.db, for the new broker to read while the old one has the lock. */
+  /** A copy of state.db for the new broker to read while the old one holds the lock. */
   readonly stateCopy: string;
   readonly stateSchema: number;
   readonly stateDirectory: string;
   readonly logDirectory: string;
   readonly policyHash: string;
-  /** Those in force, which need not be those of lastmile.yaml. */
+  /** The active administrators, which may differ from those in lastmile.yaml on disk. */
   readonly administrators: readonly string[];
-  /** Absent from an earlier version, which lets a reload change these settings anyway. */
+  /** Not sent by earlier versions, which allow a reload to change these settings anyway. */
   readonly authentication?: AuthenticationSettings;
-  /** Absent from an earlier version. */
+  /** Not sent by earlier versions. */
   readonly issuerKeys?: IssuersInForce['held'];
-  /** Of the log's index. Absent from an earlier version, which wrote no snapshots of heads either. */
+  /**
+   * The format of the audit log's index. Not sent by earlier versions, which also wrote no snapshots of chain heads.
+   */
   readonly indexFormat?: number;
 }
 
 export interface TokenReport {
   readonly name: string;
-  /** Why it is not logged into; empty: it is. */
+  /** The reason why the token is not logged in, or empty if it is. */
   readonly problem: string;
-  /** `name#version` of keys that are not proven there, each with why. */
+  /** The `name#version` of each key that failed its self-test on the token, with the reason. */
   readonly unusable: readonly (readonly [string, string])[];
 }
 
-/** Between the brokers, by type. All but `call` and `answer` are sent once. */
+/** The messages between the two brokers, by name. All except `call` and `answer` are sent once. */
 export interface PeerMessages {
   readonly offer: Offer;
   readonly ready: { readonly tokens: readonly TokenReport[] };
   readonly accept: object;
   readonly holding: object;
-  /** Without `credentials`, as from an earlier version, workloads attest again. */
+  /** Earlier versions omit `credentials`, in which case workloads attest again. */
   readonly released: { readonly logSize: number; readonly credentials?: HandedCredentials };
   readonly serving: object;
   readonly unpublished: object;
-  /** What clients know of keys. After `serving`: it can be long. */
+  /** Records which key versions each client has fetched. Sent after `serving` because it can be large. */
   readonly consumers: { readonly looks: readonly HandedLooks[] };
   readonly failed: { readonly why: string };
   readonly call: { readonly id: number; readonly method: string; readonly parameters: readonly unknown[] };
@@ -83,11 +86,14 @@ interface ForPeer {
 export type ToKeeper =
   | ForPeer
   | { readonly type: 'start-peer'; readonly program: string }
-  /** Told to stop, and killed after `graceMs`. */
+  /** Asks the peer to stop, and kills it after `graceMs`. */
   | { readonly type: 'end-peer'; readonly graceMs: number }
-  /** This broker serves, and is the only one. It needs at most `stopLimitMs` to end in order. */
+  /** The sender is now the only broker and is serving. It needs at most `stopLimitMs` to shut down gracefully. */
   | { readonly type: 'settled'; readonly stopLimitMs: number }
-  /** A `hang_limit` has changed. A lower one does not count: calls may still run under the one before. */
+  /**
+   * A `hang_limit` has changed. The supervisor ignores a decrease, because calls may still be running under the old
+   * limit.
+   */
   | { readonly type: 'stop-limit'; readonly stopLimitMs: number }
   | { readonly type: 'stop' };
 
@@ -97,18 +103,21 @@ export type FromKeeper =
   | { readonly type: 'stop' }
   | { readonly type: 'hang-up' };
 
-/** The environment variable in which a broker that the keeper starts finds its `Start`, as JSON. */
+/** The environment variable that passes `Start`, as JSON, to a broker that the supervisor starts. */
 export const START_VARIABLE = 'LASTMILE_STARTED_BY_KEEPER';
 
 export interface Start {
   readonly sockets: readonly NamedDescriptor[];
-  /** The program as the first process was given it, links unresolved. */
+  /** The program path that the first process was started with, without resolving symbolic links. */
   readonly installed: string;
-  /** Another broker serves, and will make an offer. */
+  /** True if another broker is serving and will send an `offer`. */
   readonly hasPeer: boolean;
 }
 
-/** In their order, each with the broker that reaches it. test/with-tools/upgrade kills either broker at every one. */
+/**
+ * The upgrade steps in order, each with the broker that reaches it. test/with-tools/upgrade kills each broker at every
+ * step.
+ */
 export const STEPS = {
   offered: 'old',
   'logging-in': 'new',

@@ -1,6 +1,6 @@
 /**
- * The log's index in this version's format, built while a broker with another format still serves. The start would otherwise read
- * the whole log for it while requests are held.
+ * Builds the audit log's index in this version's format while a broker with another format still serves. Otherwise the
+ * new broker would have to index the entire log while requests are held.
  */
 
 import { rename, rm } from 'node:fs/promises';
@@ -16,14 +16,14 @@ import type { Offer } from './messages.ts';
 type Offered = Pick<Offer, 'stateDirectory' | 'logDirectory' | 'indexFormat'>;
 
 export class NextIndex implements AsyncDisposable {
-  /** False: the old broker's index will do, and no method does anything. */
+  /** False if the old broker's index is compatible. There is then nothing to build or install. */
   readonly isNeeded: boolean;
   readonly #offer: Offered;
   readonly #path: string;
   readonly #storage: FileStorage;
   #isBegun = false;
 
-  /** @param onProgress called before each file that it reads; what it throws ends the work */
+  /** @param onProgress called before each file is read; it can throw to abort the work */
   constructor(offer: Offered, onProgress: () => void) {
     this.isNeeded = offer.indexFormat !== INDEX_FORMAT;
     this.#offer = offer;
@@ -36,10 +36,13 @@ export class NextIndex implements AsyncDisposable {
     })(offer.logDirectory);
   }
 
-  /** Goes on to the end of what is published. @throws when the log cannot be read, or something cannot be written */
+  /**
+   * Extends the index to the last published entry.
+   * @throws if the audit log cannot be read or a write fails
+   */
   async extend(recovered: Recovered): Promise<void> {
     if (!this.isNeeded) return;
-    // What a killed upgrade has left may be of another log.
+    // An index left by an interrupted upgrade may belong to another log.
     if (!this.#isBegun) await removeDatabase(this.#path);
     this.#isBegun = true;
     const index = new LogIndex(this.#path, fail);
@@ -48,13 +51,13 @@ export class NextIndex implements AsyncDisposable {
     } finally {
       index.close();
     }
-    // A broker that names its format writes the snapshots of heads itself, and they can have only one writer.
+    // An old broker that sends `indexFormat` writes the chain-head snapshots itself, and they allow only one writer.
     if (this.#offer.indexFormat !== undefined) return;
     await this.#storage.makeDirectory(SNAPSHOTS);
     await new HeadsHistory(this.#storage, fail).headsAt(recovered.published.edge.size);
   }
 
-  /** Puts it in the place of the old broker's index. For whoever holds the lock of the state. */
+  /** Replaces the old broker's index with this one. The caller must hold the state lock. */
   async install(): Promise<void> {
     if (!this.#isBegun) return;
     const path = join(this.#offer.stateDirectory, 'audit-index.db');
@@ -67,12 +70,15 @@ export class NextIndex implements AsyncDisposable {
   }
 }
 
-/** A serving broker only warns of these. Here the work would be left for the time in which requests are held. */
+/**
+ * A serving broker only warns about these errors. Here they are fatal, because the work would otherwise be done while
+ * requests are held.
+ */
 function fail(message: string, cause: unknown): never {
   throw new Error(`${message}: ${String(cause)}`, { cause });
 }
 
-/** The main file first: without its write-ahead log it could be half written. */
+/** Removes the main file first, because it could be inconsistent without its write-ahead log. */
 async function removeDatabase(path: string): Promise<void> {
   for (const suffix of ['', '-wal', '-shm']) await rm(path + suffix, { force: true });
 }

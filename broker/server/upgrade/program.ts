@@ -1,6 +1,7 @@
 /**
- * Which program an upgrade runs. That is code execution as the broker's user, so no caller names it: it is what the path that the
- * service was started by leads to now, which the next restart would run anyway.
+ * Resolves and checks the program that an upgrade runs. Choosing it amounts to code execution as the broker's user, so
+ * callers cannot supply a path. An upgrade uses the current target of the service's startup path, which the next
+ * restart would run anyway.
  */
 
 import { existsSync } from 'node:fs';
@@ -9,10 +10,10 @@ import { dirname, join } from 'node:path';
 import { findChangeable, findUnsafeWay } from '../../common/config/file-checks.ts';
 
 /**
- * @param path of a `broker/main.js`, perhaps through links
- * @param isProduction then nobody but root and the broker's user may be able to change the build, or the way to it
- * @returns its real path
- * @throws Error that says why it is not to be run
+ * @param path the path of a `broker/main.js`, which may contain symbolic links
+ * @param isProduction requires that only root and the broker's user can modify the build or the path to it
+ * @returns the real path
+ * @throws Error with the reason why the program must not be run
  */
 export async function checkProgram(path: string, isProduction: boolean): Promise<string> {
   const program = await realpath(path);

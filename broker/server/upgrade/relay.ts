@@ -1,6 +1,6 @@
 /**
- * A new broker logs in and proves keys before it may write, and both have to be on record first. So whichever broker has the lock
- * writes for it: the old one, and after the hand-over the new one itself.
+ * Relays the new broker's writes during an upgrade. Its token logins and key self-tests must be recorded before it
+ * holds the lock, so the old broker writes for it until the handover.
  */
 
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
@@ -28,7 +28,10 @@ async function perform(writer: Writer, { method, parameters }: Call): Promise<un
   return await Reflect.apply(run, target, parameters);
 }
 
-/** The old broker's side. @returns waits until all calls so far are answered */
+/**
+ * Performs the new broker's calls in the old broker.
+ * @returns a function that waits until all calls received so far are answered
+ */
 export function writeFor(peer: Peer, writer: Writer, onCall: () => void): () => Promise<void> {
   let answered: Promise<void> = Promise.resolve();
   peer.on('call', (call) => {
@@ -42,7 +45,7 @@ export function writeFor(peer: Peer, writer: Writer, onCall: () => void): () => 
   return () => answered;
 }
 
-/** The new broker's side. */
+/** The new broker's proxy for the audit log, the encryption counters and the login ledgers. */
 export class Relay {
   readonly audit: Writer['audit'];
   readonly encryptions: EncryptionStore;
@@ -51,7 +54,9 @@ export class Relay {
   #own: Writer | undefined;
   #lastId = 0;
 
-  /** @param onAttempt the old broker has recorded a login attempt, and the PIN is about to leave */
+  /**
+   * @param onAttempt called after the old broker has recorded a login attempt, just before the PIN is sent to the token
+   */
   constructor(peer: Peer, onAttempt: () => void) {
     this.#peer = peer;
     peer.on('answer', ({ id, value, error }) => {
@@ -68,10 +73,10 @@ export class Relay {
     };
   }
 
-  /** @param own over this broker's store, which until the hand-over is a copy that refuses writes */
+  /** @param own the ledger on this broker's store, which is a read-only copy until the handover */
   ledger(token: string, own: LoginLedger): LoginLedger {
     const relayed = <T>(name: keyof LoginLedger) => this.#method<T>(`ledger.${name}.${token}`);
-    // Their callers cannot wait. The attempt that follows them does, and fails if they did.
+    // These methods are synchronous. The next `recordAttempt` awaits their writes, and fails if any of them failed.
     const remembered: Promise<unknown>[] = [];
     const remember =
       (name: 'rememberSerial' | 'rememberDevice') =>
@@ -92,7 +97,8 @@ export class Relay {
       recordNoOutcome: relayed('recordNoOutcome'),
       lookup: async (serial, pin) => {
         const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
-        // An earlier version knows a PIN command by another name (`withoutArguments`); the copy has its rows renamed.
+        // Earlier versions identify a PIN command differently (`withoutArguments`). The local copy has the migrated
+        // rows, so check it too.
         return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
       },
       recordFinding: relayed('recordFinding'),
@@ -100,12 +106,15 @@ export class Relay {
     };
   }
 
-  /** The old broker is about to let go: calls wait from now on. */
+  /** Queues further calls, because the old broker is about to release the lock. */
   pause(): void {
     this.#peer = undefined;
   }
 
-  /** This broker has the lock. It performs what has waited, and what the old one did not answer before it died. */
+  /**
+   * Switches to local writes once this broker holds the lock. Performs the queued calls, and any that the old broker
+   * left unanswered when it died.
+   */
   writeWith(own: Writer): void {
     this.#own = own;
     for (const call of this.#unanswered.values()) call.resolve(perform(own, call));

@@ -1,4 +1,7 @@
-/** Whether the build that is being replaced can still read the state and the log once this one has written them. */
+/**
+ * Determines whether the previous build can still read the state and the audit log after this build has written to
+ * them.
+ */
 
 import { stateCopyPath } from '../../state/open-state.ts';
 import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
@@ -7,16 +10,16 @@ import type { Offer } from './messages.ts';
 
 type Offered = Pick<Offer, 'stateSchema' | 'stateDirectory' | 'logDirectory'>;
 
-/** Where an upgrade that changes the schema leaves the state as it was. */
+/** Returns the path at which a schema-changing upgrade saves the unmigrated state. */
 export function earlierStateOf({ stateDirectory, stateSchema }: Offered): string {
   return stateCopyPath(stateDirectory, stateSchema);
 }
 
 /**
- * To be asked before this build has the lock, while the log's format is still that of the other.
+ * Call this before taking the lock, while the log's `format` file is still the previous build's.
  *
- * @returns for an operator, with what is left to do; empty: a roll-back works
- * @throws AuditError when this build cannot read the log
+ * @returns the reason why a rollback is impossible and the operator's options, or an empty string if it is possible
+ * @throws AuditError if this build cannot read the audit log
  */
 export async function whyNoWayBack(offer: Offered): Promise<string> {
   if (!(await checkLogFormat(offer.logDirectory)))
