@@ -58,13 +58,13 @@ export class MetricsListener {
    * @param isWaiting true if another broker's gateway answers until `watch` is called
    */
   starting({ isWaiting }: { readonly isWaiting: boolean }): void {
-    this.#say([STARTING]);
+    this.#setNotServing([STARTING]);
     if (this.#running !== undefined) return;
     const gateway = this.#open(isWaiting);
     const started = gateway.start();
     // Run both while the broker waits for its tokens. `watch` reports any failure.
     void Promise.allSettled([started, loadMetricsSdk()]);
-    this.#running = { gateway, started, timer: setInterval(() => this.#bring(gateway), HEALTH_MS).unref() };
+    this.#running = { gateway, started, timer: setInterval(() => this.#push(gateway), HEALTH_MS).unref() };
   }
 
   /**
@@ -83,11 +83,11 @@ export class MetricsListener {
 
   /** Keeps reporting the current readiness during a handover, when requests are held but none is refused. */
   hold(): void {
-    this.#say(this.#notServing());
+    this.#setNotServing(this.#notServing());
   }
 
   ending(): void {
-    this.#say([ENDING]);
+    this.#setNotServing([ENDING]);
   }
 
   /**
@@ -100,29 +100,29 @@ export class MetricsListener {
     await this.#closed;
   }
 
-  #say(notServing: readonly string[]): void {
+  #setNotServing(notServing: readonly string[]): void {
     this.#core = undefined;
     this.#notServing = () => notServing;
     void this.#running?.gateway.bringHealth();
   }
 
-  #bring(gateway: MetricsGateway): void {
+  #push(gateway: MetricsGateway): void {
     void gateway.bringHealth();
     const core = this.#core;
     if (core === undefined || this.#isCollecting) return;
     const dueAt = this.#collectedAt + Math.min(core.config.telemetry.intervalMs, METRICS_MS);
-    if (performance.now() >= dueAt || this.#situation(gateway) !== this.#collectedFor)
+    if (performance.now() >= dueAt || this.#collectionKey(gateway) !== this.#collectedFor)
       void this.#collect(gateway, core);
   }
 
-  #situation(gateway: MetricsGateway): string {
+  #collectionKey(gateway: MetricsGateway): string {
     return JSON.stringify([this.#notServing().length === 0, gateway.processes()]);
   }
 
   async #collect(gateway: MetricsGateway, { metrics }: Core): Promise<void> {
     this.#isCollecting = true;
     this.#collectedAt = performance.now();
-    this.#collectedFor = this.#situation(gateway);
+    this.#collectedFor = this.#collectionKey(gateway);
     try {
       await gateway.bringMetrics(await metrics.text());
       this.#isFailing = false;

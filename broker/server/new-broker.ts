@@ -27,19 +27,19 @@ const UNPUBLISH_MS = 5_000;
 export async function takeOver(
   config: LastmileConfig,
   offer: Offer,
-  around: Surroundings,
+  context: Surroundings,
 ): Promise<Serving | undefined> {
-  const { link, sockets, control, log } = around;
+  const { link, sockets, control, log } = context;
   const { peer } = link;
   control.cameBy(offer, await whyNoWayBack(offer));
   const relay = new Relay(peer, () => reached('logging-in', log));
   await using opened = new AsyncDisposableStack();
-  const standby = opened.use(await openStandby(config, offer, relay, around));
+  const standby = opened.use(await openStandby(config, offer, relay, context));
   // Wait for the logins before any step that can fail, even when stopping, so that the outcome of every attempt is
   // recorded.
   const proving = () => Promise.race([standby.report(), peer.gone.then(() => [])]);
   await proving();
-  around.metricsListener?.starting({ isWaiting: true });
+  context.metricsListener?.starting({ isWaiting: true });
   const gateways = opened.adopt(
     await Gateways.start({ config, tls: standby.tls, sockets, isWaiting: true, log }),
     (open) => open.stop(),
@@ -64,7 +64,7 @@ export async function takeOver(
   gateways.answer('workload', core);
   reached('answering', log);
   await removeStateCopy(offer.stateCopy);
-  const serving = await beginServing(core, gateways, around);
+  const serving = await beginServing(core, gateways, context);
   opened.move();
   peer.on('consumers', ({ looks }) => core.consumers.takeOver(looks));
   peer.send('serving', {});

@@ -19,17 +19,17 @@ import type { Core } from './wiring/core.ts';
  * The upgrade is aborted if the new broker makes no call, such as a login or a key self-test, for this long while it
  * prepares.
  */
-const SILENCE_MS = 60_000;
+const INACTIVITY_TIMEOUT_MS = 60_000;
 /** How long to wait for a change in progress, such as key creation. */
 const CHANGE_MS = 30_000;
 /** The timeout for each of the two replies that the new broker sends while requests are held. */
 const TAKE_OVER_MS = 20_000;
 /** How long the new broker gets to finish its logins after the upgrade is aborted. */
-const LEAVE_MS = 15_000;
+const ABORT_GRACE_MS = 15_000;
 /** How long accepted requests may still be dispatched to a token. Clients that do not retry would fail on `BUSY`. */
 const GRACE_MS = 25;
 /** Enough free space to close and reopen the state and the audit log. */
-const LEAST_FREE_BYTES = 16 << 20;
+const MIN_FREE_BYTES = 16 << 20;
 
 /**
  * Hands over to a new broker, and resumes serving if the upgrade fails.
@@ -41,14 +41,14 @@ const LEAST_FREE_BYTES = 16 << 20;
 export async function handOver(
   serving: Serving,
   upgrade: Upgrade,
-  around: Surroundings,
+  context: Surroundings,
 ): Promise<Serving | undefined> {
   const { core, gateways } = serving;
-  const { link, control, log } = around;
+  const { link, control, log } = context;
   const stateCopy = join(core.config.state, 'state.upgrade.db');
   const fail = async (going: Serving, why: string): Promise<Serving> => {
     await removeStateCopy(stateCopy).catch((error: unknown) =>
-      log('warn', 'the copy of the state is left', { error: String(error) }),
+      log('warn', 'the copy of the state could not be removed', { error: String(error) }),
     );
     await control.conclude(going.core.audit, why);
     return going;
@@ -56,7 +56,7 @@ export async function handOver(
   let peer: Peer | undefined;
   let takeTokensBack: (() => void) | undefined;
   try {
-    await requireRoom(core);
+    await requireDiskSpace(core);
     const checkPins = core.tokens.workers.pins.checkForUpgrade();
     await core.store.copyTo(stateCopy).catch((cause: unknown) => {
       throw new Error(`the state cannot be copied to ${stateCopy}: ${messageOf(cause)}`, { cause });
@@ -78,23 +78,23 @@ export async function handOver(
     reached('offered', log);
     await untilHolding(peer, core, checkPins);
   } catch (error) {
-    await peer?.end(LEAVE_MS);
+    await peer?.end(ABORT_GRACE_MS);
     takeTokensBack?.();
     return fail(serving, messageOf(error));
   }
 
-  around.metricsListener?.hold();
+  context.metricsListener?.hold();
   await gateways.finish(core, GRACE_MS);
   reached('finished', log);
   // Everything is closed even if this fails. The new broker recovers any unwritten state from the audit log.
   await core
     .release()
     .catch((error: unknown) =>
-      log('error', 'state and log were not closed in order', { error: String(error) }),
+      log('error', 'the state and the audit log were not closed cleanly', { error: String(error) }),
     );
   peer.send('released', { logSize: core.audit.size, credentials: core.attesting.credentials.handOver() });
   reached('released', log);
-  const problem = await answerOf(peer, 'serving').then(() => undefined, messageOf);
+  const problem = await awaitReply(peer, 'serving').then(() => undefined, messageOf);
   const looks = core.consumers.handOver();
   peer.send('consumers', { looks });
   // Stop the child processes only now. Doing so earlier would slow the new broker, and verifiers need the old
@@ -106,10 +106,10 @@ export async function handOver(
   try {
     if (problem === undefined) {
       // Close immediately. A scraper that alternated between the two brokers would see repeated counter resets.
-      await around.metricsListener?.close(1_000);
+      await context.metricsListener?.close(1_000);
       return undefined;
     }
-    around.metricsListener?.starting({ isWaiting: false });
+    context.metricsListener?.starting({ isWaiting: false });
     // Restarting on a full disk would fail and terminate the service, so wait for free space. Connections queue
     // meanwhile.
     for (
@@ -117,12 +117,12 @@ export async function handOver(
       full !== undefined && !link.isStopped;
       full = await fullDisk(core)
     ) {
-      log('error', 'upgrade: no broker can start until there is room', { directory: full });
+      log('error', 'upgrade: no broker can start until disk space is freed', { directory: full });
       await within(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
     // Do not restore the handed-over credentials, because the new broker may have revoked some. Workloads attest again.
-    const again = await startServing(core.config, around, true, unpublished);
+    const again = await startServing(core.config, context, true, unpublished);
     again.core.consumers.takeOver(looks);
     return await fail(again, problem);
   } finally {
@@ -141,18 +141,18 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   core.audit.endSegment();
   const silent = Promise.withResolvers<never>();
   const timer = setTimeout(
-    () => silent.reject(new Error(`it has done nothing for ${SILENCE_MS / 1000} s`)),
-    SILENCE_MS,
+    () => silent.reject(new Error(`it made no progress for ${INACTIVITY_TIMEOUT_MS / 1000} s`)),
+    INACTIVITY_TIMEOUT_MS,
   );
   const answered = writeFor(peer, core.writer, () => timer.refresh());
   const ready = await Promise.race([peer.expect('ready'), silent.promise]).finally(() => clearTimeout(timer));
   if (ready === undefined) throw new Error(await peer.gone);
-  const losses = lossesWith(ready.tokens, core.keys);
+  const losses = findRegressions(ready.tokens, core.keys);
   if (losses.length > 0)
     throw new Error(
-      `it could not serve all that is served now: ${losses.slice(0, 5).join('; ')}${losses.length > 5 ? `; and ${losses.length - 5} more` : ''}`,
+      `it cannot use all the tokens and keys that work now: ${losses.slice(0, 5).join('; ')}${losses.length > 5 ? `; and ${losses.length - 5} more` : ''}`,
     );
-  await requireRoom(core);
+  await requireDiskSpace(core);
   await shortenTail(core.audit);
   for (const until = performance.now() + CHANGE_MS; core.audit.settledSize === undefined; await pause(5))
     if (performance.now() > until)
@@ -163,7 +163,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
   if (core.config !== config) throw new Error('lastmile.yaml was reloaded meanwhile: upgrade again');
   checkPins();
   peer.send('accept', {});
-  await answerOf(peer, 'holding');
+  await awaitReply(peer, 'holding');
   await answered();
 }
 
@@ -178,7 +178,7 @@ async function shortenTail(audit: Core['audit']): Promise<void> {
  * Waits for a reply from the new broker.
  * @throws Error if none arrives in time; the new broker has exited by then
  */
-async function answerOf(peer: Peer, name: 'holding' | 'serving'): Promise<void> {
+async function awaitReply(peer: Peer, name: 'holding' | 'serving'): Promise<void> {
   const [answer] = (await within(TAKE_OVER_MS, Promise.all([peer.expect(name)]))) ?? ['late'];
   if (typeof answer === 'object') return;
   const why = await peer.end(0);
@@ -191,15 +191,15 @@ async function answerOf(peer: Peer, name: 'holding' | 'serving'): Promise<void> 
  * Refuses to upgrade on a full disk. A running broker recovers from one, but a starting broker may fail to open the
  * state and the log.
  */
-async function requireRoom(core: Core): Promise<void> {
+async function requireDiskSpace(core: Core): Promise<void> {
   const full = await fullDisk(core);
-  if (full !== undefined) throw new Error(`the disk of ${full} is full: make room`);
+  if (full !== undefined) throw new Error(`the disk of ${full} is full: free some space`);
   if (core.audit.failure !== undefined) throw core.audit.failure;
 }
 
 async function fullDisk({ config }: Core): Promise<string | undefined> {
   for (const directory of [config.state, config.audit.directory])
-    if ((await new FileStorage(directory).freeBytes()) < LEAST_FREE_BYTES) return directory;
+    if ((await new FileStorage(directory).freeBytes()) < MIN_FREE_BYTES) return directory;
   return undefined;
 }
 
@@ -207,7 +207,7 @@ async function fullDisk({ config }: Core): Promise<string | undefined> {
  * Lists the tokens and keys that work in this broker but not in the new one. Those that fail in both do not block the
  * upgrade.
  */
-function lossesWith(reports: readonly TokenReport[], keys: TokenKeys): readonly string[] {
+function findRegressions(reports: readonly TokenReport[], keys: TokenKeys): readonly string[] {
   return keys.tokens.filter(isLoggedIn).flatMap((token) => {
     const { problem, unusable } = reports.find(({ name }) => name === token.name) ?? {
       problem: 'it is not in lastmile.yaml',

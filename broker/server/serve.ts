@@ -44,7 +44,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const addresses = Object.fromEntries(
     [...sockets].map(([name, at]) => [name, formatAddress(at)]),
   ) as Service['addresses'];
-  const keeper = new Keeper({
+  const supervisor = new Keeper({
     configPath,
     sockets,
     installed,
@@ -52,25 +52,25 @@ export async function startService(configPath: string, log: Log): Promise<Servic
     notify: systemdNotifier(process.env, log),
     log,
   });
-  const around = surroundings(config, { link: keeper.link, sockets, installed, program, log });
+  const context = createProcessContext(config, { link: supervisor.link, sockets, installed, program, log });
   await using opened = new AsyncDisposableStack();
   opened.defer(() => closeSockets(sockets));
-  opened.defer(() => around.metricsListener?.close());
-  const serving = opened.adopt(await startServing(config, around, false), (open) =>
-    stopServing(open, around),
+  opened.defer(() => context.metricsListener?.close());
+  const serving = opened.adopt(await startServing(config, context, false), (open) =>
+    stopServing(open, context),
   );
   if (config.profile === 'development') await keepProfilesCurrent(config, addresses, log);
   opened.move();
-  const ended = keeper.keep(run(serving, around).finally(() => around.metricsListener?.close()));
+  const ended = supervisor.keep(run(serving, context).finally(() => context.metricsListener?.close()));
   return {
     addresses,
     warnings: serving.core.warnings(),
     ended,
-    hangUp: () => keeper.hangUp(),
+    hangUp: () => supervisor.hangUp(),
     stop: async () => {
-      keeper.stop();
+      supervisor.stop();
       const failure = await ended;
-      if (failure !== undefined) throw new CliError(EXIT.failed, `the broker has ended: ${failure}`);
+      if (failure !== undefined) throw new CliError(EXIT.failed, `the broker has exited: ${failure}`);
     },
   };
 }
@@ -87,7 +87,7 @@ async function configure(configPath: string, log: Log): Promise<LastmileConfig> 
   return config;
 }
 
-function surroundings(
+function createProcessContext(
   config: LastmileConfig,
   own: { link: Link; sockets: Sockets; installed: string; program: string; log: Log },
 ): Surroundings {
@@ -103,22 +103,22 @@ function surroundings(
 }
 
 /** Serves until this broker is told to stop or another broker takes over. */
-async function run(first: Serving, around: Surroundings): Promise<void> {
-  const { link, control, log } = around;
+async function run(first: Serving, context: Surroundings): Promise<void> {
+  const { link, control, log } = context;
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
     const { core } = serving;
-    link.onHangUp = () => readFilesAgain(core, log);
+    link.onHangUp = () => reloadFiles(core, log);
     link.post({ type: 'settled', stopLimitMs: stopLimitOf(core.config) });
     const upgrade = await Promise.race([link.stopped, control.asked]);
     // Ignore SIGHUP while stopping or handing over. The file watchers still detect changes.
     link.onHangUp = () => undefined;
-    if (upgrade === undefined) return stopServing(serving, around);
-    serving = await handOver(serving, upgrade, around);
+    if (upgrade === undefined) return stopServing(serving, context);
+    serving = await handOver(serving, upgrade, context);
   }
 }
 
 /** Runs a broker that the supervisor process started. */
-async function serveForKeeper(configPath: string, start: Start, log: Log): Promise<void> {
+async function serveUnderSupervisor(configPath: string, start: Start, log: Log): Promise<void> {
   // If the supervisor dies, the service manager considers the service dead, and its restart needs the lock and the
   // ports.
   const die = (): void => void process.kill(process.pid, 'SIGKILL');
@@ -131,7 +131,7 @@ async function serveForKeeper(configPath: string, start: Start, log: Log): Promi
   try {
     const config = await configure(configPath, log);
     const sockets = openSockets(config.listen, start.sockets, 'refuse');
-    const around = surroundings(config, {
+    const context = createProcessContext(config, {
       link,
       sockets,
       installed: start.installed,
@@ -139,15 +139,17 @@ async function serveForKeeper(configPath: string, start: Start, log: Log): Promi
       log,
     });
     await using opened = new AsyncDisposableStack();
-    opened.defer(() => around.metricsListener?.close());
+    opened.defer(() => context.metricsListener?.close());
     const offer = start.hasPeer ? await peer.expect('offer') : undefined;
     const serving =
-      offer === undefined ? await startServing(config, around, true) : await takeOver(config, offer, around);
+      offer === undefined
+        ? await startServing(config, context, true)
+        : await takeOver(config, offer, context);
     if (serving === undefined) return;
     for (const warning of serving.core.warnings()) log('warn', warning);
     if (offer !== undefined) await Promise.race([peer.gone, link.stopped]);
-    await around.control.conclude(serving.core.audit, '');
-    await run(serving, around);
+    await context.control.conclude(serving.core.audit, '');
+    await run(serving, context);
   } catch (error) {
     peer.send('failed', { why: messageOf(error) });
     throw error;
@@ -168,7 +170,7 @@ async function renew(directory: string, log: Log): Promise<void> {
   }
 }
 
-function readFilesAgain(core: Core, log: Log): void {
+function reloadFiles(core: Core, log: Log): void {
   core.policy
     .reload()
     .catch((error: unknown) => log('error', 'policy not reloaded', { error: String(error) }));
@@ -188,7 +190,7 @@ function readFilesAgain(core: Core, log: Log): void {
 export async function serve(configPath: string, stdout: { write(text: string): unknown }): Promise<void> {
   const start = process.env[START_VARIABLE];
   delete process.env[START_VARIABLE];
-  if (start !== undefined) return serveForKeeper(configPath, JSON.parse(start) as Start, createLog());
+  if (start !== undefined) return serveUnderSupervisor(configPath, JSON.parse(start) as Start, createLog());
   const log = createLog();
   const stopped = signalled(['SIGTERM', 'SIGINT']);
   const service = await startService(configPath, log);

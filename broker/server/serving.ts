@@ -44,15 +44,15 @@ export interface Serving {
  */
 export async function startServing(
   config: LastmileConfig,
-  around: Surroundings,
+  context: Surroundings,
   isListening: boolean,
   unpublished?: Promise<void>,
 ): Promise<Serving> {
-  const { sockets, control, log } = around;
+  const { sockets, control, log } = context;
   await using opened = new AsyncDisposableStack();
   // Start this first, so that probes do not mistake a slow start, such as one that reads the entire audit log, for a
   // dead broker.
-  around.metricsListener?.starting({ isWaiting: false });
+  context.metricsListener?.starting({ isWaiting: false });
   const core = opened.adopt(await openCore(config, log, { control }), (open) => open.close());
   await core.announce();
   const gateways = opened.adopt(
@@ -60,7 +60,7 @@ export async function startServing(
     (open) => open.stop(),
   );
   gateways.answer('workload', core);
-  const serving = await beginServing(core, gateways, around, isListening);
+  const serving = await beginServing(core, gateways, context, isListening);
   await unpublished;
   gateways.answer('control', core);
   opened.move();

@@ -48,7 +48,7 @@ import { describeProgram } from './wiring/software-generation.ts';
  * Attempts to read the audit log. The writer deletes segments and partial tiles concurrently, so only a persistent
  * failure indicates damage.
  */
-const LOG_READS = 8;
+const MAX_LOG_READS = 8;
 /** Well below the inactivity timeout after which the old broker aborts the upgrade. */
 const HEARTBEAT_MS = 5_000;
 /** The most entries that may remain to be indexed while requests are held, which takes about a second. */
@@ -81,7 +81,7 @@ export async function openStandby(
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
   if (isOfCluster(store) !== (config.cluster !== undefined))
-    throw new Error('`cluster` has come or gone in lastmile.yaml: that takes a restart');
+    throw new Error('`cluster` was added to or removed from lastmile.yaml: that takes a restart');
   // This also preloads the cluster code, which would otherwise load while requests are held.
   if (config.cluster !== undefined)
     await (await import('./cluster/membership.ts')).requireOwnKey(config.cluster, config.audit.origin);
@@ -129,7 +129,7 @@ export async function openStandby(
       ledgerOf: (name) => tokens.ledgerOf(name),
     });
     if (isCurrent) {
-      await proveChanged(proven.keys, before.versions, catalog.all());
+      await selfTestChanged(proven.keys, before.versions, catalog.all());
       return proven;
     }
     log('warn', 'a token was drained, blocked or changed during the upgrade: the workers are started again');
@@ -208,7 +208,7 @@ async function readLog(
       await readMore?.(found);
       return found.published.edge.size;
     } catch (error) {
-      if (read === LOG_READS) throw error;
+      if (read === MAX_LOG_READS) throw error;
     }
   }
 }
@@ -224,7 +224,7 @@ async function compilePolicy(
     (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readPolicyFile(file));
   if (policyHash(bytes) !== inForce.policyHash)
     throw new Error(
-      `${file} is not the policy in force: mend it, or put back what ${lastmile`policy show`} prints`,
+      `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,
     );
   const compiled = compileInForce(bytes, { file, administrators, trustDomain });
   // Apply the same restriction as a reload. The new broker checks it, because its reading of lastmile.yaml becomes the
@@ -232,7 +232,7 @@ async function compilePolicy(
   const added = administrators.filter((id) => !inForce.administrators.includes(id));
   if (added.length > 0 && compiled.policy.governance !== undefined)
     throw new Error(
-      `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added by an upgrade: take them out of lastmile.yaml, and give them a role by ${commandName('policy propose')}`,
+      `administrators: the policy has \`governance\`, so ${added.join(', ')} cannot be added by an upgrade: remove them from lastmile.yaml, and give them a role with ${commandName('policy propose')}`,
     );
   if (compiled.policy.governance !== undefined && inForce.authentication !== undefined) {
     const reasons = checkGovernedSettings(inForce.authentication, config);
@@ -255,7 +255,7 @@ function tokenRows(store: StateStore): string {
  * Self-tests key versions that were created or moved since the state was copied, and forgets those that were taken out
  * of use.
  */
-async function proveChanged(
+async function selfTestChanged(
   keys: TokenKeys,
   before: readonly KeyVersion[],
   now: readonly KeyVersion[],

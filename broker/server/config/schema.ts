@@ -411,7 +411,9 @@ export const configSchema = z.strictObject({
         ),
     })
     .prefault({})
-    .describe('Metrics, traces and the operational log. Metrics contain no workload or key names.'),
+    .describe(
+      'Metrics, traces and the operational log. Metrics and traces contain no workload or key names.',
+    ),
 });
 
 export type ConfigDocument = z.output<typeof configSchema>;

@@ -38,7 +38,7 @@ export const HEAP_ENVIRONMENT: Readonly<Record<string, string>> = {
 };
 
 /** Set across the re-exec, so that it happens at most once even if the flags do not take effect. */
-const MARK = 'LASTMILE_HEAP_FLAGS';
+const REEXEC_MARKER = 'LASTMILE_HEAP_FLAGS';
 
 interface Startable {
   readonly execPath: string;
@@ -59,28 +59,30 @@ interface Startable {
  */
 export function keepHeapModest(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
-  const isMarked = env[MARK] !== undefined;
-  delete env[MARK];
+  const isMarked = env[REEXEC_MARKER] !== undefined;
+  delete env[REEXEC_MARKER];
   // Node has already marked systemd's sockets close-on-exec, so a re-exec would lose them. The systemd unit sets these
   // options itself.
   if (env['LISTEN_FDS'] !== undefined) return;
   const missing = missingHeapFlags(program);
   // Cached code is not covered by the recorded software digest, so the broker restarts without the cache.
   const { NODE_COMPILE_CACHE: compileCache, ...inherited } = env;
-  const isInForce =
+  const isActive =
     missing.length === 0 &&
     compileCache === undefined &&
     Object.keys(HEAP_ENVIRONMENT).every((name) => name in env);
-  if (isInForce || isMarked || execve === undefined) return;
+  if (isActive || isMarked || execve === undefined) return;
   try {
     execve(execPath, [execPath, ...execArgv, ...missing, ...argv.slice(1)], {
       ...HEAP_ENVIRONMENT,
       ...inherited,
-      [MARK]: '1',
+      [REEXEC_MARKER]: '1',
     });
   } catch (error) {
     // Higher memory use should not prevent startup.
-    program.emitWarning?.(`the heap is not kept modest: ${error instanceof Error ? error.message : error}`);
+    program.emitWarning?.(
+      `the memory-saving heap flags could not be applied: ${error instanceof Error ? error.message : error}`,
+    );
   }
 }
 

@@ -3,7 +3,7 @@
 import { constants } from 'node:os';
 
 /** Signals within this window count as duplicates. A person who presses Ctrl-C again takes longer. */
-const ONE_WISH_MS = 1_000;
+const DUPLICATE_WINDOW_MS = 1_000;
 
 /**
  * Resolves on the first of `signals`. Another signal at least a second later exits the process immediately.
@@ -27,7 +27,7 @@ export function signalled(
       setTimeout(() => {
         for (const name of signals)
           process.once(name, () => exit(128 + constants.signals[name])).off(name, handler);
-      }, ONE_WISH_MS).unref();
+      }, DUPLICATE_WINDOW_MS).unref();
     };
     for (const name of signals) process.on(name, handler);
   });

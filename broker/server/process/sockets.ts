@@ -41,7 +41,7 @@ export function openSockets(
     const address = listener && addresses[listener];
     if (listener === undefined || address === undefined || !isAt(socket, address) || sockets.has(listener))
       throw new GatewayError(
-        `the broker was given a socket at ${formatAddress(socket)}, which is not what \`listen${listener === undefined ? '' : `.${listener}`}\` of lastmile.yaml says: make the two agree; an address changes only with a restart`,
+        `the broker was given a socket at ${formatAddress(socket)}, which does not match \`listen${listener === undefined ? '' : `.${listener}`}\` in lastmile.yaml: make the two agree; an address changes only with a restart`,
       );
     sockets.set(listener, socket);
   }

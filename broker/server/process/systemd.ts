@@ -28,7 +28,7 @@ export function systemdNotifier(env: NodeJS.ProcessEnv, log: Log): (...assignmen
   const { NOTIFY_SOCKET } = env;
   delete env['NOTIFY_SOCKET'];
   const warn = (why: string): void =>
-    log('warn', 'systemd-notify has failed: systemd may not know how the broker is', { why });
+    log('warn', 'systemd-notify has failed: systemd may not know the state of the broker', { why });
   return (...assignments) => {
     if (NOTIFY_SOCKET === undefined) return;
     startProcess('systemd-notify', assignments, {

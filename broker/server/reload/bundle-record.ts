@@ -52,7 +52,7 @@ export class BundleRecord {
     if (behind.length > 0) {
       this.#log(
         'error',
-        'kept bundles are not those of the log: only authorities that both have count until a fetch',
+        'cached trust bundles differ from the audit log: until the next fetch, only authorities in both are trusted',
         {
           trustDomains: behind.join(' '),
         },
@@ -85,7 +85,10 @@ export class BundleRecord {
         .append({ ...entriesOf(endpoint), subject: 'lastmile', performed: 'yes', detail })
         .catch((error: unknown) => {
           this.#recorded.delete(endpoint);
-          this.#log('error', 'a bundle is not on record', { trustDomain: config.name, error: String(error) });
+          this.#log('error', 'a trust bundle could not be written to the audit log', {
+            trustDomain: config.name,
+            error: String(error),
+          });
         });
     }
   }

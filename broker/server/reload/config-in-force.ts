@@ -19,7 +19,7 @@ import {
 } from '../config/config.ts';
 import type { ConfigPart, Prepared } from '../config/config-part.ts';
 
-interface ConfigInForceOptions {
+interface ConfigReloaderOptions {
   readonly config: LastmileConfig;
   readonly audit: Pick<AuditLog, 'append'>;
   /** Writes a runtime manifest for `current` to the audit log. */
@@ -39,15 +39,15 @@ const MAX_RECORDED = 8000;
  * timer, because an attempt can start workers and log in to tokens.
  */
 export class ConfigInForce {
-  readonly #options: ConfigInForceOptions;
+  readonly #options: ConfigReloaderOptions;
   readonly #parts: ConfigPart[] = [];
-  readonly #turns = new SerialWork();
+  readonly #queue = new SerialWork();
   #current: LastmileConfig;
   #last = { since: new Date().toISOString(), changes: [] as readonly ConfigChange[] };
   #refused: { readonly sha256: string; readonly why: string } | undefined;
   #watched: WatchedFiles | undefined;
 
-  constructor(options: ConfigInForceOptions) {
+  constructor(options: ConfigReloaderOptions) {
     this.#options = options;
     this.#current = options.config;
   }
@@ -80,7 +80,7 @@ export class ConfigInForce {
       paths: [this.#current.file],
       maxBytes: MAX_CONFIG_BYTES,
       // If the audit log cannot be written, this rejects and the watcher calls it again at its next check.
-      changed: async () => void (await this.#look('file change', false)),
+      changed: async () => void (await this.#reloadIfChanged('file change', false)),
       onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
     });
     return this.#watched.start();
@@ -93,7 +93,7 @@ export class ConfigInForce {
    * @throws Failure BUSY while the broker starts or stops; Failure CONFLICT or AuditError if nothing was applied
    */
   async reload(by: string): Promise<void> {
-    const refusal = await this.#look(by, true);
+    const refusal = await this.#reloadIfChanged(by, true);
     if (refusal !== undefined) throw refusal;
   }
 
@@ -122,7 +122,7 @@ export class ConfigInForce {
   warnings(): readonly string[] {
     return [...(this.#refused === undefined ? [] : [this.#refused.why]), ...this.#lapses()].map(
       (why) =>
-        `${this.#current.file} is not what is in force: ${why}; ${lastmile`config reload`} tries again`,
+        `${this.#current.file} differs from the active configuration: ${why}; ${lastmile`config reload`} tries again`,
     );
   }
 
@@ -130,7 +130,7 @@ export class ConfigInForce {
   close(): Promise<void> {
     this.#watched?.close();
     this.#watched = undefined;
-    return this.#turns.settled();
+    return this.#queue.settled();
   }
 
   #lapses(): readonly string[] {
@@ -138,16 +138,16 @@ export class ConfigInForce {
   }
 
   /** @returns the failure if the file is rejected */
-  #look(by: string, isAsked: boolean): Promise<Failure | undefined> {
-    return this.#turns.inTurn('file', async () => {
+  #reloadIfChanged(by: string, isRequested: boolean): Promise<Failure | undefined> {
+    return this.#queue.inTurn('file', async () => {
       if (this.#watched === undefined) return new Failure('BUSY', 'the broker is starting or stopping');
       const content = await readContent(this.#current.file, MAX_CONFIG_BYTES);
       const { sha256 } = content;
       if (sha256 === this.#current.sha256) {
         this.#refused = undefined;
-        if (!isAsked || this.#lapses().length === 0) return undefined;
+        if (!isRequested || this.#lapses().length === 0) return undefined;
       }
-      if (!isAsked && sha256 === this.#refused?.sha256) return undefined;
+      if (!isRequested && sha256 === this.#refused?.sha256) return undefined;
       const detail = { by, before: this.#current.sha256, configuration: sha256 };
       try {
         await recordedChange(
@@ -169,7 +169,7 @@ export class ConfigInForce {
       .filter(({ needsRestart }) => needsRestart !== '')
       .map(
         ({ key, needsRestart }) =>
-          `${key} needs a restart (${needsRestart}): put it back, or restart the broker`,
+          `${key} needs a restart (${needsRestart}): undo the change, or restart the broker`,
       );
     for (const part of this.#parts) objections.push(...((await part.objections?.(next)) ?? []));
     return { changes, objections };
@@ -183,7 +183,9 @@ export class ConfigInForce {
       if (bytes === undefined) throw new Error(problem);
       const next = loadConfig(before.file, bytes);
       const { changes, objections } = await this.#compare(next);
-      note({ changes: cut(changes.map(({ key, change }) => `${key}: ${change}`).join('; '), MAX_RECORDED) });
+      note({
+        changes: truncate(changes.map(({ key, change }) => `${key}: ${change}`).join('; '), MAX_RECORDED),
+      });
       if (objections.length > 0) throw new Error(objections.join('; '));
       for (const part of this.#parts) {
         const one = await part.prepare(next, before);
@@ -198,8 +200,8 @@ export class ConfigInForce {
       const why = reasonOf(cause);
       this.#refused = { sha256, why };
       note({ why });
-      log('error', 'changed configuration refused: the old one stays in force', { why });
-      const message = `${before.file} is refused, and the configuration of ${this.#last.since} stays in force: ${why}`;
+      log('error', 'changed configuration rejected: the previous one stays active', { why });
+      const message = `${before.file} was rejected, and the configuration of ${this.#last.since} stays active: ${why}`;
       throw new Failure('CONFLICT', message, { cause });
     }
     // Commit in one event-loop turn, so that no request sees a partial change, and the runtime manifest precedes every
@@ -209,7 +211,7 @@ export class ConfigInForce {
       announce(),
     ]);
     for (const outcome of followed) if (outcome.status === 'rejected') throw outcome.reason;
-    log('info', 'configuration in force', {
+    log('info', 'configuration applied', {
       sha256,
       keys: this.#last.changes.map(({ key }) => key).join(' '),
     });
@@ -217,10 +219,13 @@ export class ConfigInForce {
 }
 
 function reasonOf(error: unknown): string {
-  return cut((error instanceof Error ? error.message : String(error)).replaceAll('\n', '; '), MAX_REFUSAL);
+  return truncate(
+    (error instanceof Error ? error.message : String(error)).replaceAll('\n', '; '),
+    MAX_REFUSAL,
+  );
 }
 
-function cut(text: string, most: number): string {
+function truncate(text: string, most: number): string {
   return (
     text.length <= most ? text : `${text.slice(0, most)}… (${text.length - most} more characters)`
   ).toWellFormed();

@@ -18,7 +18,7 @@ import { VERSION } from '../../common/telemetry/version.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigPart, Prepared } from '../config/config-part.ts';
 
-type Surroundings = Omit<CourierOptions, 'configuration'>;
+type ProcessOptions = Omit<CourierOptions, 'configuration'>;
 
 /** Prefixes of the keys in lastmile.yaml that name files for the egress process to read. */
 const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.otlp.'];
@@ -29,7 +29,7 @@ const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.
  * changes with `stampOf`.
  */
 export class CourierInForce implements ConfigPart {
-  readonly #options: Surroundings;
+  readonly #options: ProcessOptions;
   #config: LastmileConfig;
   #courier: Courier | undefined;
   /** The `stampOf` value of each file that the running process loaded, by path. */
@@ -39,7 +39,7 @@ export class CourierInForce implements ConfigPart {
   #audit: Pick<AuditLog, 'append'> | undefined;
   #watched: WatchedFiles | undefined;
 
-  constructor(config: LastmileConfig, options: Surroundings) {
+  constructor(config: LastmileConfig, options: ProcessOptions) {
     this.#options = options;
     this.#config = config;
     this.#stamps = stampsOf(config);
@@ -94,7 +94,7 @@ export class CourierInForce implements ConfigPart {
   refusals(): readonly string[] {
     return this.#refusal === ''
       ? []
-      : [`courier: its files are not in force, those before them are: ${this.#refusal}`];
+      : [`courier: its changed files were not applied, and the previous ones stay active: ${this.#refusal}`];
   }
 
   async prepare(next: LastmileConfig): Promise<Prepared | undefined> {
@@ -137,7 +137,7 @@ export class CourierInForce implements ConfigPart {
     if (!isCurrent()) return;
     this.#refusal = refusal;
     if (refusal !== '')
-      return options.log('error', 'a file was refused: the one before it stays in force', {
+      return options.log('error', 'a file was rejected: the previous version stays active', {
         key: 'courier',
         why: refusal,
       });
@@ -157,7 +157,7 @@ export class CourierInForce implements ConfigPart {
     if (!isCurrent()) return;
     this.#stamps = stamps;
     await this.#courier?.replace(options.configuration);
-    for (const file of files) options.log('info', 'a file came into force', { key: 'courier', file });
+    for (const file of files) options.log('info', 'a file was reloaded', { key: 'courier', file });
   }
 
   #optionsOf(config: LastmileConfig): CourierOptions {

@@ -35,19 +35,19 @@ export function endingRoots(
   { roots }: TrustBundle,
   connections: (authority: string) => number,
 ): readonly Ending[] {
-  const latest = Math.max(...roots.map(endOf));
+  const latest = Math.max(...roots.map(expiryOf));
   return roots.flatMap((root) => {
     const count = connections(createHash('sha256').update(root.raw).digest('hex'));
-    const isLast = endOf(root) === latest;
+    const isLast = expiryOf(root) === latest;
     if (!isLast && count === 0) return [];
     // Node leaves `subject` undefined if the certificate's name is empty.
     return {
       key,
       path,
       what: `the root ${(root.subject ?? '').replaceAll('\n', ', ').slice(0, 200)}`,
-      consequence: `${count === 1 ? '1 open connection rests' : `${count} open connections rest`} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
+      consequence: `${count === 1 ? '1 open connection depends' : `${count} open connections depend`} on it${isLast ? ', and no other root of the bundle lasts longer' : ''}`,
       notBefore: root.validFromDate.getTime(),
-      notAfter: endOf(root),
+      notAfter: expiryOf(root),
     };
   });
 }
@@ -56,45 +56,45 @@ export function endingRoots(
 export function endingWarning(ending: Ending, now: number): string | undefined {
   const { key, path, what, consequence, notAfter } = ending;
   const stage = lifeStage(ending, now);
-  const when = `${endText(notAfter)}, ${fromNow(notAfter, now)}`;
+  const when = `${formatExpiry(notAfter)}, ${fromNow(notAfter, now)}`;
   if (stage === 'good') return undefined;
   if (stage === 'not-yet') return `${key}: ${what} is not valid yet (${path}): compare the clocks`;
-  return `${key}: ${what} ${stage === 'ended' ? 'has ended' : 'ends'} ${when} (${path}): ${consequence}; put the next one in its place, no restart is needed`;
+  return `${key}: ${what} ${stage === 'ended' ? 'expired' : 'expires'} ${when} (${path}): ${consequence}; replace it, no restart is needed`;
 }
 
 /** Logs an expiry once at each level of urgency, instead of at every check. */
 export class EndingsTold {
   readonly #log: Log;
   /** The urgency of each expiry at the last check. */
-  #told: ReadonlyMap<string, number> = new Map();
+  #lastUrgency: ReadonlyMap<string, number> = new Map();
 
   constructor(log: Log) {
     this.#log = log;
   }
 
   tell(endings: readonly Ending[], now: number): void {
-    const told = new Map<string, number>();
+    const urgencies = new Map<string, number>();
     for (const ending of endings) {
       const { key, path, what, consequence, notAfter } = ending;
       const name = `${key} ${what} ${notAfter}`;
       const urgency = lifeUrgency(ending, now);
-      told.set(name, urgency);
-      if (urgency === 0 || urgency === this.#told.get(name)) continue;
+      urgencies.set(name, urgency);
+      if (urgency === 0 || urgency === this.#lastUrgency.get(name)) continue;
       const hasEnded = lifeStage(ending, now) === 'ended';
       this.#log(
         hasEnded ? 'error' : 'warn',
-        hasEnded ? 'a certificate has ended' : 'a certificate is near its end, or not valid yet',
-        { key, file: path, what, ends: endText(notAfter), left: fromNow(notAfter, now), consequence },
+        hasEnded ? 'a certificate has expired' : 'a certificate expires soon, or is not valid yet',
+        { key, file: path, what, ends: formatExpiry(notAfter), left: fromNow(notAfter, now), consequence },
       );
     }
-    this.#told = told;
+    this.#lastUrgency = urgencies;
   }
 }
 
-function endText(notAfter: number): string {
-  return Number.isNaN(notAfter) ? 'at no time that can be read' : new Date(notAfter).toISOString();
+function formatExpiry(notAfter: number): string {
+  return Number.isNaN(notAfter) ? 'at an unreadable time' : new Date(notAfter).toISOString();
 }
 
-function endOf(root: X509Certificate): number {
+function expiryOf(root: X509Certificate): number {
   return root.validToDate.getTime();
 }

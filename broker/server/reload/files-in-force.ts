@@ -9,7 +9,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import type { Place, PlaceKind } from '../../common/config/paths.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
-interface FilesInForceSources {
+interface StaleFileSources {
   readonly config: () => Pick<LastmileConfig, 'places' | 'tokens'>;
   readonly tokens: readonly Pick<TokenAdapter, 'name' | 'worker'>[];
 }
@@ -50,9 +50,9 @@ const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
 };
 
 export class FilesInForce {
-  readonly #sources: FilesInForceSources;
+  readonly #sources: StaleFileSources;
 
-  constructor(sources: FilesInForceSources) {
+  constructor(sources: StaleFileSources) {
     this.#sources = sources;
   }
 
@@ -71,7 +71,7 @@ export class FilesInForce {
     const [startedAt, name] = this.#worker(place);
     // A stopped worker will read the current files when it starts.
     if (startedAt === undefined || !(await hasChangedSince(place.path, startedAt))) return undefined;
-    return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} takes it up`;
+    return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} loads it`;
   }
 
   #worker({ yaml }: Place): [number | undefined, string] {

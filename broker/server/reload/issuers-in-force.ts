@@ -47,7 +47,7 @@ export class IssuersInForce implements ConfigPart {
   #audit: Pick<AuditLog, 'append'> | undefined;
   /** The digest of each issuer's keys in its latest audit entry. */
   readonly #recorded = new Map<string, string>();
-  #told: readonly string[] = [];
+  #logged: readonly string[] = [];
 
   private constructor(options: IssuersOptions) {
     const { config, log, timers = systemTimers } = options;
@@ -65,7 +65,7 @@ export class IssuersInForce implements ConfigPart {
   static async open(options: IssuersOptions, held: IssuersInForce['held'] = {}): Promise<IssuersInForce> {
     const opened = new IssuersInForce(options);
     options.tls.follow(() => opened.#changed());
-    await opened.#take(options.config.attestation, await opened.#cachesFor(options.config, held));
+    await opened.#apply(options.config.attestation, await opened.#cachesFor(options.config, held));
     return opened;
   }
 
@@ -101,7 +101,7 @@ export class IssuersInForce implements ConfigPart {
         return [`${at}: its JWTs are refused: ${problem || unusable.join('; ')}`];
       }
       const lines = skipped.flatMap(({ message, isExpected }) => (isExpected ? [] : `${at}: ${message}`));
-      if (problem !== '') lines.push(`${at}: its last keys stay in force for \`jwks_max_age\`: ${problem}`);
+      if (problem !== '') lines.push(`${at}: its cached keys stay valid for \`jwks_max_age\`: ${problem}`);
       return lines;
     });
     if (
@@ -124,11 +124,11 @@ export class IssuersInForce implements ConfigPart {
       undo();
       throw new Error(`attestation.issuers[${name}]: ${problem}`);
     }
-    return { undo, commit: () => this.#take(next.attestation, caches) };
+    return { undo, commit: () => this.#apply(next.attestation, caches) };
   }
 
   close(): Promise<void> {
-    return this.#take({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
+    return this.#apply({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
   }
 
   async #cachesFor(
@@ -193,7 +193,7 @@ export class IssuersInForce implements ConfigPart {
     return bytes;
   }
 
-  async #take(
+  async #apply(
     attestation: LastmileConfig['attestation'],
     caches: ReadonlyMap<string, JwksCache>,
   ): Promise<void> {
@@ -222,14 +222,14 @@ export class IssuersInForce implements ConfigPart {
     const { tls, log } = this.#options;
     const { audience, jwtSvid } = this.#attestation;
     const warnings = this.warnings();
-    for (const warning of warnings) if (!this.#told.includes(warning)) log('warn', warning);
+    for (const warning of warnings) if (!this.#logged.includes(warning)) log('warn', warning);
     const notes = this.#issuers().flatMap(({ issuer, cache }) =>
       cache.skipped.flatMap(({ message, isExpected }) =>
         isExpected ? `attestation.issuers[${issuer.name}]: ${message}` : [],
       ),
     );
-    for (const note of notes) if (!this.#told.includes(note)) log('info', note);
-    this.#told = [...warnings, ...notes];
+    for (const note of notes) if (!this.#logged.includes(note)) log('info', note);
+    this.#logged = [...warnings, ...notes];
     this.#record();
     return this.appraiser.trust({
       audience,
@@ -261,7 +261,7 @@ export class IssuersInForce implements ConfigPart {
         })
         .catch((error: unknown) => {
           this.#recorded.delete(issuer.name);
-          this.#options.log('error', 'the keys of an issuer are not on record', {
+          this.#options.log('error', 'the keys of an issuer could not be written to the audit log', {
             issuer: issuer.name,
             error: String(error),
           });

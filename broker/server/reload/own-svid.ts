@@ -25,7 +25,7 @@ export class OwnSvid {
     this.value = this.#read(before, now);
     if (this.value.uri?.startsWith(`spiffe://${trustDomain}/`) !== true)
       throw new NotTaken(
-        `workload_api: the X.509-SVID is for ${this.value.uri}, which is not of ${trustDomain}`,
+        `workload_api: the X.509-SVID is for ${this.value.uri}, which is not in ${trustDomain}`,
       );
   }
 

@@ -23,12 +23,12 @@ export function successor(
   const next = asNotTaken(() => readServerCertificate(certificate, key));
   if (before === undefined) return next;
   const stage = lifeStage(next, now);
-  if (stage === 'ended') throw new NotTaken(`the certificate has ended at ${moment(next.notAfter)}`);
+  if (stage === 'ended') throw new NotTaken(`the certificate expired at ${moment(next.notAfter)}`);
   if (stage === 'not-yet')
     throw new NotTaken(`the certificate is not valid before ${moment(next.notBefore)}: compare the clocks`);
   if (before.uri !== undefined && next.uri !== before.uri)
     throw new NotTaken(
-      `the certificate is for ${next.uri ?? 'no SPIFFE ID'}, and clients know the broker as ${before.uri}: restart the broker if that is meant`,
+      `the certificate is for ${next.uri ?? 'no SPIFFE ID'}, and clients know the broker as ${before.uri}: restart the broker if this change is intended`,
     );
   return next;
 }

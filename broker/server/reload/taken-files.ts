@@ -20,7 +20,7 @@ export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<s
 }
 
 /** Describes files that must be applied together, such as a certificate and its key. */
-interface TakenFilesOptions<T> {
+interface FileSetOptions<T> {
   readonly places: readonly [Place, ...Place[]];
   readonly judging: Judging;
   /** The purpose of the certificates in the first file. Defaults to `serverAuth`. */
@@ -48,19 +48,19 @@ interface Contents<T> {
 
 /** Holds the value parsed from the last valid version of the files. Invalid files change only `refusal`. */
 export class TakenFiles<T> {
-  readonly #options: TakenFilesOptions<T>;
-  #inForce: Contents<T>;
+  readonly #options: FileSetOptions<T>;
+  #active: Contents<T>;
   #refusal = '';
   #lastRefused = '';
 
   /** @throws NotTaken if the files are invalid, since there is no previous value to fall back on */
-  constructor(options: TakenFilesOptions<T>, files: ReadonlyMap<string, FileContent>) {
+  constructor(options: FileSetOptions<T>, files: ReadonlyMap<string, FileContent>) {
     this.#options = options;
-    this.#inForce = this.#read(files, undefined);
+    this.#active = this.#read(files, undefined);
   }
 
   get value(): T {
-    return this.#inForce.value;
+    return this.#active.value;
   }
 
   /** The reason why the files on disk were rejected, including a path. Empty if they are active. */
@@ -70,7 +70,7 @@ export class TakenFiles<T> {
 
   /** A warning for each unused PEM block in the first file. */
   get warnings(): readonly string[] {
-    return this.#inForce.warnings;
+    return this.#active.warnings;
   }
 
   get places(): readonly [Place, ...Place[]] {
@@ -79,7 +79,7 @@ export class TakenFiles<T> {
 
   /** The hex SHA-256 of each file's active content. */
   get sha256(): readonly string[] {
-    return this.#inForce.sha256;
+    return this.#active.sha256;
   }
 
   /**
@@ -87,14 +87,14 @@ export class TakenFiles<T> {
    * been the time or a file mode.
    */
   offer(files: ReadonlyMap<string, FileContent>): Outcome {
-    if (this.#digests(files).every((digest, i) => digest === this.#inForce.sha256[i])) {
+    if (this.#digests(files).every((digest, i) => digest === this.#active.sha256[i])) {
       const wasRefused = this.#refusal !== '';
       this.#refusal = '';
       this.#lastRefused = '';
       return wasRefused ? 'put-back' : 'kept';
     }
     try {
-      this.#inForce = this.#read(files, this.#inForce.value);
+      this.#active = this.#read(files, this.#active.value);
     } catch (error) {
       if (!(error instanceof NotTaken)) throw error;
       this.#refusal = error.message;

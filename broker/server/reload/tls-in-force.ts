@@ -27,7 +27,7 @@ export class TlsError extends Error {
   override readonly name = 'TlsError';
 }
 
-interface TlsInForceOptions {
+interface TlsReloaderOptions {
   readonly config: LastmileConfig;
   /** Reads only files, without contacting bundle endpoints or the Workload API. */
   readonly isOffline?: boolean;
@@ -72,21 +72,21 @@ export class TlsInForce {
   #watched!: WatchedFiles;
   #isOpen = false;
   /** The bundles as of the last notification to followers. */
-  #inForce: ReturnType<TrustSources['current']> = [];
+  #active: ReturnType<TrustSources['current']> = [];
   #bundles: readonly SpiffeBundle[] = [];
-  #problemsTold: readonly string[] = [];
+  #loggedProblems: readonly string[] = [];
   #followed: Promise<unknown> = Promise.resolve();
   readonly #followers = new Set<TlsFollower>();
   readonly #counters = new Set<(authority: string) => number>();
-  readonly #told: EndingsTold;
+  readonly #expiryLogger: EndingsTold;
 
-  private constructor({ config, log, now = Date.now }: TlsInForceOptions) {
+  private constructor({ config, log, now = Date.now }: TlsReloaderOptions) {
     this.#log = log;
     this.#now = now;
-    this.#told = new EndingsTold(log);
+    this.#expiryLogger = new EndingsTold(log);
     this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
     this.record = new BundleRecord(() => this.#sources.trust, log);
-    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#settle([]) };
+    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#apply([]) };
   }
 
   #watcher(): WatchedFiles {
@@ -97,7 +97,7 @@ export class TlsInForce {
       // content changing.
       looked: (contents) => {
         this.#offer(contents);
-        this.#told.tell(this.endings(), this.#now());
+        this.#expiryLogger.tell(this.endings(), this.#now());
       },
       onTrouble: (message, error) => this.#log('warn', message, { error: String(error) }),
     });
@@ -107,7 +107,7 @@ export class TlsInForce {
    * Loads all sources. A certificate outside its validity period is accepted with a warning.
    * @throws TlsError if a required source is unusable
    */
-  static async open(options: TlsInForceOptions): Promise<TlsInForce> {
+  static async open(options: TlsReloaderOptions): Promise<TlsInForce> {
     const opened = new TlsInForce(options);
     try {
       opened.#sources = await openTlsSources(options.config, opened.#context, options);
@@ -117,8 +117,8 @@ export class TlsInForce {
     }
     opened.#watched = opened.#watcher();
     opened.#isOpen = true;
-    opened.#settle([]);
-    opened.#told.tell(opened.endings(), opened.#now());
+    opened.#apply([]);
+    opened.#expiryLogger.tell(opened.endings(), opened.#now());
     return opened;
   }
 
@@ -150,13 +150,13 @@ export class TlsInForce {
    * of one sorted `NAME DIGEST` line per bundle.
    */
   get bundleSha256(): string {
-    const lines = this.#inForce.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
-    return lines.length === 1 ? this.#inForce[0]!.sha256 : hash('sha256', lines.sort().join(''));
+    const lines = this.#active.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
+    return lines.length === 1 ? this.#active[0]!.sha256 : hash('sha256', lines.sort().join(''));
   }
 
   /** Returns `TrustDomainStatus` messages (admin.proto). */
   trustDomains(): readonly object[] {
-    return this.#inForce.map(({ bundle, source, sha256 }) => ({
+    return this.#active.map(({ bundle, source, sha256 }) => ({
       name: bundle.trustDomain,
       source: source.path,
       x509Authorities: bundle.roots.length,
@@ -274,7 +274,7 @@ export class TlsInForce {
         const closed = before.trust.close(next.trust);
         this.#watched.close();
         this.#watched = this.#watcher();
-        this.#settle([], true);
+        this.#apply([], true);
         return Promise.all([closed, this.#followed, this.startWatching()]);
       },
     };
@@ -297,7 +297,9 @@ export class TlsInForce {
 
   refusals(): readonly string[] {
     return this.#all().flatMap(({ places: [place], refusal }) =>
-      refusal === '' ? [] : [`${place.key}: the file is not in force, the one before it is: ${refusal}`],
+      refusal === ''
+        ? []
+        : [`${place.key}: the file was rejected, and the previous version stays active: ${refusal}`],
     );
   }
 
@@ -314,18 +316,18 @@ export class TlsInForce {
 
   warnings(): readonly string[] {
     const now = this.#now();
-    const empty = this.#inForce.filter(
+    const empty = this.#active.filter(
       ({ bundle, isFile }) => (isFile || !this.#sources.isOffline) && authoritiesOf(bundle).length === 0,
     );
     return [
       ...this.refusals(),
       ...this.unusedBlocks(),
-      ...this.problems().map((problem) => `${problem} (what it gave before stays in force)`),
+      ...this.problems().map((problem) => `${problem} (its last valid response stays active)`),
       ...empty.map(
         ({ bundle, source }) =>
           `${source.key}: no authority of ${bundle.trustDomain} is known: all its SVIDs are refused`,
       ),
-      ...this.#inForce.flatMap(({ bundle: { skippedKeys = [] }, source }) =>
+      ...this.#active.flatMap(({ bundle: { skippedKeys = [] }, source }) =>
         skippedKeys.map((line) => `${source.key}: ${line}`),
       ),
       ...this.endings().flatMap((ending) => endingWarning(ending, now) ?? []),
@@ -336,9 +338,9 @@ export class TlsInForce {
   endings(): readonly Ending[] {
     const { broker, svid, pages, publication, trust } = this.#sources;
     const shown = [
-      [broker ?? svid, 'clients refuse the broker then, operators too'],
-      [pages, 'browsers refuse the pages then'],
-      [publication, 'verifiers get no public keys then'],
+      [broker ?? svid, 'once it has expired, clients and operators cannot connect'],
+      [pages, 'once it has expired, browsers reject the approval pages'],
+      [publication, 'once it has expired, verifiers cannot fetch public keys'],
     ] as const;
     const count = (authority: string): number =>
       [...this.#counters].reduce((sum, counter) => sum + counter(authority), 0);
@@ -348,7 +350,7 @@ export class TlsInForce {
           ? endingCertificate('places' in one ? one.places[0] : trust.agentPlace, one.value, consequence)
           : [],
       ),
-      ...this.#inForce.flatMap(({ source, bundle }) => endingRoots(source, bundle, count)),
+      ...this.#active.flatMap(({ source, bundle }) => endingRoots(source, bundle, count)),
     ];
   }
 
@@ -364,45 +366,44 @@ export class TlsInForce {
     const lines: (() => void)[] = [];
     for (const domain of trust.domains) {
       const [file, ca] = [domain.file, domain.ca].map(
-        (taken) => taken && this.#take(taken, files, lines, ({ roots }) => ({ roots: roots.length })),
+        (taken) =>
+          taken && this.#reloadFileSet(taken, files, lines, ({ roots }) => ({ roots: roots.length })),
       );
       if (file === 'taken') domain.startOver();
       if (file === 'taken' || ca === 'taken') void domain.endpoint?.refresh();
     }
     for (const taken of [broker, pages, publication])
       if (taken !== undefined)
-        this.#take(taken, files, lines, ({ notAfter }) => ({ ends: moment(notAfter) }));
-    this.#settle(lines);
+        this.#reloadFileSet(taken, files, lines, ({ notAfter }) => ({ ends: moment(notAfter) }));
+    this.#apply(lines);
   }
 
   /**
    * Applies the sources' current values, and notifies followers in the same event-loop turn. Logs `lines` once the
    * followers have applied them.
    */
-  #settle(lines: (() => void)[], areSourcesNew = false): void {
+  #apply(lines: (() => void)[], areSourcesNew = false): void {
     if (!this.#isOpen) return;
     this.record.write();
     const { trust, svid } = this.#sources;
-    const [before, sha256Before] = [this.#inForce, this.bundleSha256];
-    this.#inForce = trust.current();
+    const [before, sha256Before] = [this.#active, this.bundleSha256];
+    this.#active = trust.current();
     const isBundleNew = this.bundleSha256 !== sha256Before;
-    if (isBundleNew) this.#bundles = this.#inForce.map(({ bundle }) => bundle);
-    for (const { bundle, source, sha256, isFile } of this.#inForce) {
+    if (isBundleNew) this.#bundles = this.#active.map(({ bundle }) => bundle);
+    for (const { bundle, source, sha256, isFile } of this.#active) {
       const { trustDomain } = bundle;
       if (isFile || before.some((old) => old.sha256 === sha256 && old.bundle.trustDomain === trustDomain))
         continue;
       const fields = { key: source.key, trustDomain, sha256, authorities: authoritiesOf(bundle).join(' ') };
-      lines.push(() => this.#log('info', 'a bundle came into force', fields));
+      lines.push(() => this.#log('info', 'a trust bundle was applied', fields));
     }
     if (svid?.look(this.#now()) === true)
-      lines.push(() =>
-        this.#log('info', 'an X.509-SVID came into force', { ends: moment(svid.value.notAfter) }),
-      );
+      lines.push(() => this.#log('info', 'an X.509-SVID was applied', { ends: moment(svid.value.notAfter) }));
     const problems = this.problems();
     for (const why of problems)
-      if (!this.#problemsTold.includes(why))
+      if (!this.#loggedProblems.includes(why))
         this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
-    this.#problemsTold = problems;
+    this.#loggedProblems = problems;
     if (lines.length === 0 && !areSourcesNew) return;
     this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
     // Log only after the followers have finished, because a reader of the log may connect with the new material
@@ -412,7 +413,7 @@ export class TlsInForce {
     });
   }
 
-  #take<T>(
+  #reloadFileSet<T>(
     taken: TakenFiles<T>,
     files: ReadonlyMap<string, FileContent>,
     lines: (() => void)[],
@@ -423,11 +424,11 @@ export class TlsInForce {
     const fields = { key, file: path };
     if (outcome === 'taken') {
       const all = { ...fields, ...facts(taken.value) };
-      lines.push(() => this.#log('info', 'a file came into force', all));
+      lines.push(() => this.#log('info', 'a file was reloaded', all));
     }
-    if (outcome === 'put-back') this.#log('info', 'a file is what is in force again', fields);
+    if (outcome === 'put-back') this.#log('info', 'a file matches the active version again', fields);
     else if (outcome === 'refused')
-      this.#log('error', 'a file was refused: the one before it stays in force', {
+      this.#log('error', 'a file was rejected: the previous version stays active', {
         ...fields,
         why: taken.refusal,
       });

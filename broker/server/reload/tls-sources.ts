@@ -28,7 +28,7 @@ export async function openTlsSources(
   context: TrustContext,
   { before, isOffline = false }: { readonly before?: TlsSources; readonly isOffline?: boolean },
 ): Promise<TlsSources> {
-  const shown = (before?.broker ?? before?.svid)?.value;
+  const presented = (before?.broker ?? before?.svid)?.value;
   const pair = async (group: string, known: TlsSources['broker'], first = known?.value) => {
     const [certificate, key] = ['certificate', 'key'].map((name) =>
       config.places.find((place) => place.key === `${group}.${name}`),
@@ -42,7 +42,7 @@ export async function openTlsSources(
     return new TakenFiles<ServerCertificate>({ places, judging: config, read }, await readFiles(places));
   };
   const files = {
-    broker: await pair('broker', before?.broker, shown),
+    broker: await pair('broker', before?.broker, presented),
     pages: await pair('listen.pages', before?.pages),
     publication: await pair('listen.publication', before?.publication),
   };
@@ -54,7 +54,7 @@ export async function openTlsSources(
     const { agent } = trust;
     if (files.broker !== undefined || agent === undefined) return sources;
     if (agent === before?.trust.agent) return { ...sources, svid: before.svid };
-    return { ...sources, svid: new OwnSvid(agent.answers, config.trustDomain, shown, context.now()) };
+    return { ...sources, svid: new OwnSvid(agent.answers, config.trustDomain, presented, context.now()) };
   } catch (error) {
     await trust.close(before?.trust);
     throw error;

@@ -18,7 +18,7 @@ export interface TokenSources extends Pick<LossSources, 'catalog' | 'freezes'> {
   readonly pool: TokenPool;
 }
 
-const NAMED = 8;
+const MAX_LISTED = 8;
 
 export function tokenChanges(sources: TokenSources): ConfigPart {
   const { tokens, keys, pool } = sources;
@@ -34,8 +34,8 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
         // A lost device must be removable, so exempt a token that is both unreachable and drained by an operator.
         .filter(([token]) => isLoggedIn(token) || !token.isDrained)
         .map(([{ name }, ids]) => {
-          const listed = `${ids.slice(0, NAMED).join(', ')}${ids.length > NAMED ? ` and ${ids.length - NAMED} more` : ''}`;
-          return `tokens[${name}] cannot be removed, because no token that stays serves ${listed}: move them first, by ${lastmile`keys prepare KEY --token OTHER --reason '…'`} or ${commandName('keys bind')} (deploy/rotation.md, "Add and remove tokens"); a device that no longer answers can go after ${lastmile`tokens drain ${name} --reason '…'`}`;
+          const listed = `${ids.slice(0, MAX_LISTED).join(', ')}${ids.length > MAX_LISTED ? ` and ${ids.length - MAX_LISTED} more` : ''}`;
+          return `tokens[${name}] cannot be removed, because no remaining token serves ${listed}: move them first with ${lastmile`keys prepare KEY --token OTHER --reason '…'`} or ${commandName('keys bind')} (docs/guides/maintain-tokens.md, "Add and remove tokens"); an unreachable device can be removed after ${lastmile`tokens drain ${name} --reason '…'`}`;
         })
     );
   }
@@ -45,7 +45,7 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
     lapses: (current) =>
       current.tokens
         .filter(differs)
-        .map(({ name }) => `token ${name} runs with other settings than the file has`),
+        .map(({ name }) => `token ${name} runs with settings that differ from the file`),
     prepare: async (next, before) => {
       const was = (name: string) => before.tokens.find((one) => one.name === name);
       const added = next.tokens.filter(({ name }) => was(name) === undefined);

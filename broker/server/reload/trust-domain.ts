@@ -105,7 +105,7 @@ export class TrustDomain {
     if (before === undefined) return bundle;
     const ends = bundle.roots.map((root) => root.validToDate.getTime());
     if (ends.length > 0 && !ends.some((end) => this.#context.now() <= end))
-      throw new NotTaken('every root of it has ended');
+      throw new NotTaken('all of its roots have expired');
     // A file without a sequence number, such as PEM, is accepted as the operator's explicit choice.
     if (bundle.sequence !== undefined) checkSequence(summaryOf(before), bundle);
     return bundle;

@@ -154,12 +154,12 @@ export class TrustSources {
   }
 
   /** Closes the sources, except those that `successor` reuses. */
-  async close(heir?: TrustSources): Promise<void> {
+  async close(successor?: TrustSources): Promise<void> {
     for (const domain of this.domains) {
-      if (heir?.domains.includes(domain) === true) domain.bundleOf = heir.bundleOf;
+      if (successor?.domains.includes(domain) === true) domain.bundleOf = successor.bundleOf;
       else domain.endpoint?.close();
     }
-    if (this.agent !== heir?.agent) await this.agent?.process.stop();
+    if (this.agent !== successor?.agent) await this.agent?.process.stop();
   }
 }
 

@@ -13,10 +13,10 @@ import { ASYNCHRONOUS_STANDBY, type Cluster, type Peer } from '../../state/clust
 import type { Freshness } from '../../state/cluster/freshness.ts';
 
 const REPORT = 'status';
-const OLD_VIEW_MS = 2000;
+const STALE_REPLICA_MS = 2000;
 const SHOWN_RULES = 50;
 /** The clock skew that triggers a warning. It is well above a heartbeat's latency on a busy machine. */
-const CLOCK_OFF_MS = 10_000;
+const CLOCK_SKEW_WARNING_MS = 10_000;
 
 const count = z.int().nonnegative();
 const REPORTED = z.object({
@@ -83,20 +83,23 @@ export class ClusterStatus implements Disposable {
     const { obstacle, durability, unsentCount } = cluster;
     const [ageMs, graceMs] = [freshness.ageMs(), freshness.graceMs()];
     const found: string[] = [];
-    if (obstacle !== undefined) found.push(`nothing shared can be spent or changed: ${obstacle}`);
-    if (ageMs > graceMs) found.push(beyondGrace(freshness));
-    else if (ageMs >= OLD_VIEW_MS)
+    if (obstacle !== undefined)
       found.push(
-        `the view is ${roughly(ageMs)} old: what other brokers have taken away since is not in force here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals go on for ${roughly(graceMs - ageMs)}`,
+        `replicated state cannot be changed, and limits, guards and approvals cannot be used: ${obstacle}`,
+      );
+    if (ageMs > graceMs) found.push(beyondGrace(freshness));
+    else if (ageMs >= STALE_REPLICA_MS)
+      found.push(
+        `the local replica is ${roughly(ageMs)} old: restrictions added at other brokers since then are not enforced here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals keep working for ${roughly(graceMs - ageMs)}`,
       );
     if (unsentCount > 0 && obstacle !== undefined)
       found.push(
-        `freezes and other restrictions that hold here alone until they can be sent: ${unsentCount}`,
+        `freezes and other restrictions that apply only on this broker until they can be replicated: ${unsentCount}`,
       );
     if (durability === 'asynchronous' && obstacle === undefined) found.push(ASYNCHRONOUS_STANDBY);
     found.push(...databaseRuleWarnings(this.#options.policy().allowRules, graceMs));
     // Heartbeats travel through the database, so a broker with a stale replica cannot tell whether its peers are down.
-    if (ageMs < OLD_VIEW_MS) found.push(...cluster.peers().flatMap(peerWarnings));
+    if (ageMs < STALE_REPLICA_MS) found.push(...cluster.peers().flatMap(peerWarnings));
     return [...found, ...clockWarnings(cluster.peers())].map((warning) => `cluster: ${warning}`);
   }
 
@@ -125,7 +128,7 @@ export class ClusterStatus implements Disposable {
  * forward it whenever it changes.
  */
 export function beyondGrace(freshness: Pick<Freshness, 'graceMs'>): string {
-  return `the view of what the brokers share is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
+  return `the local replica of the cluster's state is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
 
 /** Warns about rules that stop working before `cluster.grace` elapses in a database outage. */
@@ -162,11 +165,11 @@ function peerStatus(peer: Peer): object {
 
 function peerWarnings(peer: Peer): readonly string[] {
   const { origin, silentMs, isLive, hasStopped } = peer;
-  if (!Number.isFinite(silentMs)) return [`${origin} is listed, and has never been heard`];
-  if (hasStopped) return [`${origin} has stopped, ${roughly(silentMs)} ago`];
+  if (!Number.isFinite(silentMs)) return [`${origin} is listed, but has never sent a heartbeat`];
+  if (hasStopped) return [`${origin} stopped ${roughly(silentMs)} ago`];
   if (!isLive)
     return [
-      `${origin} is silent for ${roughly(silentMs)}: if it runs, it goes on with an old view; ${lastmile`status --all`}`,
+      `${origin} has been silent for ${roughly(silentMs)}: if it is running, it serves from a stale replica; ${lastmile`status --all`}`,
     ];
   const obstacle = reportOf(peer)?.obstacle ?? '';
   return obstacle === '' ? [] : [`${origin} says: ${obstacle}`];
@@ -178,14 +181,14 @@ function peerWarnings(peer: Peer): readonly string[] {
  */
 function clockWarnings(peers: readonly Peer[]): readonly string[] {
   const live = peers.filter(({ isLive }) => isLive);
-  const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_OFF_MS);
-  const says = (whose: string, aheadMs: number, than: string): string =>
-    `${whose} is ${roughly(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${than}: windows, certificates and approvals end at other moments there; set the clock`;
+  const off = live.filter(({ skewMs }) => Math.abs(skewMs) >= CLOCK_SKEW_WARNING_MS);
+  const skewWarning = (whose: string, aheadMs: number, than: string): string =>
+    `${whose} is ${roughly(Math.abs(aheadMs))} ${aheadMs > 0 ? 'ahead of' : 'behind'} ${than}: time windows, certificates and approvals expire at different times there; set the clock`;
   const [first] = off;
   const isAlone =
-    off.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - first!.skewMs) < CLOCK_OFF_MS);
-  if (isAlone) return [says("this broker's clock", -first!.skewMs, 'those of all others')];
-  return off.map(({ origin, skewMs }) => says(`the clock of ${origin}`, skewMs, "this broker's"));
+    off.length > 1 && live.every(({ skewMs }) => Math.abs(skewMs - first!.skewMs) < CLOCK_SKEW_WARNING_MS);
+  if (isAlone) return [skewWarning("this broker's clock", -first!.skewMs, 'those of all others')];
+  return off.map(({ origin, skewMs }) => skewWarning(`the clock of ${origin}`, skewMs, "this broker's"));
 }
 
 function roughly(milliseconds: number): string {

@@ -21,7 +21,7 @@ export async function diskWarnings(
       const free = await new FileStorage(directories[what]).freeBytes();
       if (free < DEFAULT_LIMITS.reservedBytes)
         found.push(
-          `${disk} has ${Math.floor(free / MIB)} MiB free: ${CONSEQUENCES[what]}; make room (deploy/runbooks/disk-full.md)`,
+          `${disk} has ${Math.floor(free / MIB)} MiB free: ${CONSEQUENCES[what]}; free some space (docs/runbooks/disk-full.md)`,
         );
     } catch (error) {
       found.push(`${disk} cannot be measured: ${error instanceof Error ? error.message : String(error)}`);

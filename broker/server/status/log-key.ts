@@ -8,7 +8,7 @@ import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 import { isLost, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 
-const RUNBOOK = 'deploy/runbooks/log-key-lost.md';
+const RUNBOOK = 'docs/runbooks/log-key-lost.md';
 
 export function logKeyWarnings(
   name: string,
@@ -26,11 +26,11 @@ export function logKeyWarnings(
   const newest = catalog.versions(name).at(-1);
   if (version === undefined && newest !== undefined)
     return [
-      `the log is not signed: all versions of its key are retired, as with a state from before its last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} binds the key that signed last, whose label is ${name}#VERSION; where that is gone, ${create} makes another`,
+      `the log is not signed: all versions of its key are retired, which happens if the state predates the last rotation; ${lastmile`keys import ${name} --purpose sign --algorithm Ed25519 --token NAME --label LABEL`} binds the key that signed last, whose label is ${name}#VERSION; if that key is gone, ${create} creates a new one`,
     ];
   if (version === undefined)
     return [
-      `the log is not signed: it has no key; ${create} makes it, and it signs everything from the first entry on`,
+      `the log is not signed: it has no key; ${create} creates one, which then signs all entries from the first`,
     ];
   // A drained token still signs checkpoints.
   const signs = ({ id }: KeyVersion): boolean =>
@@ -41,7 +41,7 @@ export function logKeyWarnings(
   if (signs(version))
     return next === undefined || signs(next)
       ? []
-      : [`${next.id}, the next key of the log, does not sign now: ${version.id} signs alone`];
+      : [`${next.id}, the next key of the log, cannot sign now: only ${version.id} signs`];
   const first =
     next === undefined
       ? ''
@@ -50,7 +50,7 @@ export function logKeyWarnings(
   const why = replicas.map(({ why: text }) => text).join('; ');
   return [
     isLost(version, keys)
-      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} makes another, and whoever verifies the log has to be told (${RUNBOOK})`
-      : `the log is not signed now: ${why}; its entries are written, and are signed when its key is back; if that is gone for good: ${RUNBOOK}`,
+      ? `the log is not signed any more, its key is lost: ${why}; ${first}${create} creates a new one, and you must notify all verifiers of the log (${RUNBOOK})`
+      : `the log is not signed now: ${why}; entries are still written, and will be signed when the key is available again; if it is permanently lost, see ${RUNBOOK}`,
   ];
 }

@@ -6,7 +6,7 @@
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { Approver } from '../../../policy/quorum.ts';
 
-const NAMED = 8;
+const MAX_LISTED = 8;
 
 export function quorumWarnings(
   policy: Pick<PolicySet, 'quorums' | 'approvers' | 'groupMembers'>,
@@ -21,8 +21,8 @@ export function quorumWarnings(
     return left < approvals && left < able.length ? `${rule} (${left} of ${approvals})` : [];
   });
   if (short.length === 0) return [];
-  const rest = short.length > NAMED ? ` and ${short.length - NAMED} more` : '';
+  const rest = short.length > MAX_LISTED ? ` and ${short.length - MAX_LISTED} more` : '';
   return [
-    `so many approvers are frozen that no quorum is left for: ${short.slice(0, NAMED).join(', ')}${rest} (deploy/runbooks/approver-keys-lost.md)`,
+    `so many approvers are frozen that no quorum is left for: ${short.slice(0, MAX_LISTED).join(', ')}${rest} (docs/runbooks/approver-keys-lost.md)`,
   ];
 }

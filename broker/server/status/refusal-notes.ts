@@ -7,7 +7,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 
 const WINDOW_MS = 60_000;
 const MAX_LINES = 30;
-const MAX_LINES_AN_ADDRESS = 10;
+const MAX_LINES_PER_ADDRESS = 10;
 
 /**
  * Logs each rejected certificate's digest, claimed SPIFFE ID, peer address and rejection reason.
@@ -18,11 +18,11 @@ const MAX_LINES_AN_ADDRESS = 10;
 export class RefusalNotes {
   readonly #log: Log;
   readonly #clock: Clock;
-  readonly #told = new Set<string>();
-  readonly #ofAddress = new Map<string, number>();
+  readonly #logged = new Set<string>();
+  readonly #linesByAddress = new Map<string, number>();
   #lines = 0;
-  #leftOut = 0;
-  #callOff: (() => void) | undefined;
+  #suppressed = 0;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(log: Log, clock: Clock) {
     this.#log = log;
@@ -33,15 +33,15 @@ export class RefusalNotes {
     const { reason, why, peer, certificate, claimedSpiffeId } = refused;
     const address = hostOfPeer(peer);
     const what = `${reason} ${certificate} ${address}`;
-    if (this.#told.has(what)) return;
-    this.#callOff ??= this.#clock.after(WINDOW_MS, () => this.#nextWindow());
-    const ofAddress = this.#ofAddress.get(address) ?? 0;
-    if (this.#lines >= MAX_LINES || ofAddress >= MAX_LINES_AN_ADDRESS) {
-      this.#leftOut += 1;
+    if (this.#logged.has(what)) return;
+    this.#cancelTimer ??= this.#clock.after(WINDOW_MS, () => this.#nextWindow());
+    const ofAddress = this.#linesByAddress.get(address) ?? 0;
+    if (this.#lines >= MAX_LINES || ofAddress >= MAX_LINES_PER_ADDRESS) {
+      this.#suppressed += 1;
       return;
     }
-    this.#told.add(what);
-    this.#ofAddress.set(address, ofAddress + 1);
+    this.#logged.add(what);
+    this.#linesByAddress.set(address, ofAddress + 1);
     this.#lines += 1;
     this.#log('warn', 'a client was refused in the TLS handshake', {
       reason,
@@ -53,19 +53,19 @@ export class RefusalNotes {
   }
 
   close(): void {
-    this.#callOff?.();
+    this.#cancelTimer?.();
     this.#nextWindow();
   }
 
   #nextWindow(): void {
-    this.#callOff = undefined;
-    if (this.#leftOut > 0)
+    this.#cancelTimer = undefined;
+    if (this.#suppressed > 0)
       this.#log('warn', 'more clients were refused in the TLS handshake, without a line for each', {
-        count: this.#leftOut,
+        count: this.#suppressed,
       });
-    this.#told.clear();
-    this.#ofAddress.clear();
+    this.#logged.clear();
+    this.#linesByAddress.clear();
     this.#lines = 0;
-    this.#leftOut = 0;
+    this.#suppressed = 0;
   }
 }

@@ -26,7 +26,7 @@ export class RefusedHandshakes {
   readonly #window = new Map<Refusal, number>();
   #from = 0;
   #to = 0;
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(options: RefusedHandshakesOptions) {
     this.#options = options;
@@ -48,14 +48,14 @@ export class RefusedHandshakes {
 
   /** Flushes the pending counts. Call before closing the audit log. */
   async close(): Promise<void> {
-    this.#callOff?.();
-    this.#callOff = undefined;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
     await this.#write();
   }
 
   #schedule(): void {
-    this.#callOff ??= this.#options.clock.after(this.windowMs, () => {
-      this.#callOff = undefined;
+    this.#cancelTimer ??= this.#options.clock.after(this.windowMs, () => {
+      this.#cancelTimer = undefined;
       void this.#write();
     });
   }

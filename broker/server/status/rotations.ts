@@ -3,7 +3,7 @@
 import { lastmile } from '../../common/command-hint.ts';
 import type { Rotations } from '../../keys/rotation/rotations.ts';
 
-const NAMED = 3;
+const MAX_LISTED = 3;
 
 export function rotationWarnings(
   rotations: Pick<Rotations, 'list' | 'consumersAwaitedBy'>,
@@ -14,7 +14,7 @@ export function rotationWarnings(
     const why = rotation.problem || rotations.consumersAwaitedBy(rotation);
     return why === '' ? [] : [`the rotation of ${rotation.key} waits: ${why}`];
   });
-  const more = waiting.length - NAMED;
-  const lines = [...waiting.slice(0, NAMED), ...(more > 0 ? [`${more} more rotations wait`] : [])];
+  const more = waiting.length - MAX_LISTED;
+  const lines = [...waiting.slice(0, MAX_LISTED), ...(more > 0 ? [`${more} more rotations wait`] : [])];
   return lines.map((line) => `${line}; ${lastmile`keys rotation list`}`);
 }

@@ -5,7 +5,7 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
-export const ENDING = 'the broker is ending';
+export const ENDING = 'the broker is shutting down';
 
 interface ServingSources {
   readonly isClosing: boolean;

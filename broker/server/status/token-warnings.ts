@@ -16,7 +16,7 @@ interface Sources {
   readonly keys: Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
 }
 
-interface Holding {
+interface VersionReplicas {
   readonly version: KeyVersion;
   readonly replicas: readonly Replica[];
 }
@@ -26,12 +26,12 @@ export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly stri
   const holdings = catalog
     .all()
     .filter(({ state }) => !isGivenUp(state))
-    .map((version): Holding => ({ version, replicas: replicasOf(version, keys) }));
+    .map((version): VersionReplicas => ({ version, replicas: replicasOf(version, keys) }));
   return [
-    ...withoutReplica(holdings),
-    ...tokens.flatMap((token) => ofToken(token, holdings, keys)),
-    ...onGoneTokens(holdings),
-    ...withFewer(holdings),
+    ...unusableKeyWarnings(holdings),
+    ...tokens.flatMap((token) => warningsForToken(token, holdings, keys)),
+    ...missingTokenWarnings(holdings),
+    ...underReplicatedWarnings(holdings),
   ];
 }
 
@@ -53,7 +53,7 @@ export function residencyWarnings(
         objects.some(({ tokenSerial }) => tokenSerial === token.knownSerial),
     );
     if (first === undefined) return [];
-    return `token ${token.name} is outside the residency of ${first.id}${more.length === 0 ? '' : ` and ${more.length} more`}, which it has and is not used for: ${lastmile`keys prepare ${first.name} --token OTHER --reason '…'`} makes a version at home; destroy this one when it is replaced`;
+    return `token ${token.name} holds ${first.id}${more.length === 0 ? '' : ` and ${more.length} more`} outside the allowed residency, so those replicas are not used: ${lastmile`keys prepare ${first.name} --token OTHER --reason '…'`} creates a version in an allowed region; destroy this one when it is replaced`;
   });
 }
 
@@ -73,14 +73,14 @@ export function shortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
   return { unusable, short };
 }
 
-function withoutReplica(holdings: readonly Holding[]): readonly string[] {
+function unusableKeyWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
   const found = holdings.filter(({ replicas }) => !replicas.some(({ state }) => state === 'live'));
   return found.length === 0 ? [] : [`no token can use: ${names(found)}; ${lastmile`keys list`} says why`];
 }
 
-function ofToken(
+function warningsForToken(
   token: TokenAdapter,
-  holdings: readonly Holding[],
+  holdings: readonly VersionReplicas[],
   keys: Sources['keys'],
 ): readonly string[] {
   const found: string[] = [];
@@ -88,7 +88,8 @@ function ofToken(
   const isServing = state === 'ready' || state === 'degraded';
   const concerned = holdings.filter(({ replicas }) => replicas.some((replica) => replica.token === token));
   if (!isServing || state === 'degraded') {
-    const short = isServing || concerned.length === 0 ? '' : `; a replica less have: ${names(concerned)}`;
+    const short =
+      isServing || concerned.length === 0 ? '' : `; keys that are missing a replica: ${names(concerned)}`;
     found.push(`token ${name} is ${state}${advice === undefined ? '' : `: ${advice}`}${short}`);
   }
   for (const serial of info?.namesakes ?? [])
@@ -103,7 +104,7 @@ function ofToken(
   return found;
 }
 
-function onGoneTokens(holdings: readonly Holding[]): readonly string[] {
+function missingTokenWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
   const bySerial = Map.groupBy(
     holdings.flatMap((holding) =>
       holding.replicas.filter(({ state }) => state === 'gone').map(({ serial }) => ({ serial, holding })),
@@ -112,27 +113,27 @@ function onGoneTokens(holdings: readonly Holding[]): readonly string[] {
   );
   return [...bySerial].map(
     ([serial, found]) =>
-      `no configured token has serial ${serial}; a replica there had: ${names(found.map(({ holding }) => holding))}; if it is gone for good, ${lastmile`keys take-off ${serial} --reason '…'`}`,
+      `no configured token has serial ${serial}, which held replicas of: ${names(found.map(({ holding }) => holding))}; if it is permanently gone, ${lastmile`keys take-off ${serial} --reason '…'`}`,
   );
 }
 
-function withFewer(holdings: readonly Holding[]): readonly string[] {
+function underReplicatedWarnings(holdings: readonly VersionReplicas[]): readonly string[] {
   const found = holdings.filter(({ version }) => version.objects.length < version.madeWith);
   if (found.length === 0) return [];
   const counted = found.map(
     ({ version }) => `${version.id} (${version.objects.length} of ${version.madeWith})`,
   );
-  return [`fewer replicas than they were made with have: ${listed(counted)}`];
+  return [`keys with fewer replicas than they were created with: ${listed(counted)}`];
 }
 
 /** The most keys to name in one warning, which keeps it readable. The rest are counted. */
-const NAMED = 16;
+const MAX_LISTED = 16;
 
-function names(holdings: readonly Holding[]): string {
+function names(holdings: readonly VersionReplicas[]): string {
   return listed(holdings.map(({ version }) => version.id));
 }
 
 function listed(all: readonly string[]): string {
-  const rest = all.length - NAMED;
-  return rest <= 0 ? all.join(', ') : `${all.slice(0, NAMED).join(', ')} and ${rest} more`;
+  const rest = all.length - MAX_LISTED;
+  return rest <= 0 ? all.join(', ') : `${all.slice(0, MAX_LISTED).join(', ')} and ${rest} more`;
 }

@@ -3,9 +3,9 @@
 import { lastmile } from '../../common/command-hint.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 
-const SIGNS = {
-  EVIDENCE_REPLAYED: 'a bearer token was shown with a second key',
-  CREDENTIAL_WRONG_HOLDER: 'a credential was shown with another certificate',
+const DESCRIPTIONS = {
+  EVIDENCE_REPLAYED: 'a bearer token was presented with a second key',
+  CREDENTIAL_WRONG_HOLDER: 'a credential was presented with another certificate',
 };
 
 /**
@@ -15,12 +15,12 @@ const SIGNS = {
 export function wrongHolders(requests: RequestCounter): Readonly<Record<string, number>> {
   const timesOf = (reason: string): number =>
     [...requests.all()].reduce((sum, { outcome, count }) => sum + (outcome === reason ? count : 0), 0);
-  return Object.fromEntries(Object.keys(SIGNS).map((reason) => [reason, timesOf(reason)]));
+  return Object.fromEntries(Object.keys(DESCRIPTIONS).map((reason) => [reason, timesOf(reason)]));
 }
 
 export function wrongHolderWarnings(requests: RequestCounter): readonly string[] {
   const counts = wrongHolders(requests);
-  return Object.entries(SIGNS).flatMap(([reason, what]) => {
+  return Object.entries(DESCRIPTIONS).flatMap(([reason, what]) => {
     const times = counts[reason];
     if (times === 0) return [];
     return `${what} and refused (${reason}, ${times} since the start): it was stolen, or its workload changed keys; see ${lastmile`audit query --decision deny`}`;

@@ -24,7 +24,7 @@ interface ControlOptions {
 
 export class Control implements BrokerControl {
   readonly #options: ControlOptions;
-  #asked = Promise.withResolvers<Upgrade>();
+  #requested = Promise.withResolvers<Upgrade>();
   #last:
     | { readonly upgrade: Upgrade; readonly state: 'running' | 'done' | 'failed'; readonly problem: string }
     | undefined;
@@ -42,7 +42,7 @@ export class Control implements BrokerControl {
 
   /** Resolves when an operator requests an upgrade or a rollback. */
   get asked(): Promise<Upgrade> {
-    return this.#asked.promise;
+    return this.#requested.promise;
   }
 
   async replace(by: 'installed' | 'previous'): Promise<Upgrade> {
@@ -55,17 +55,18 @@ export class Control implements BrokerControl {
     const program = await checkProgram(by === 'installed' ? installed : this.#previous, isProduction).catch(
       (error: unknown) => {
         throw this.#conflict(
-          `the ${by} build is not run: ${messageOf(error)}; mend that, then repeat the command`,
+          `the ${by} build cannot be run: ${messageOf(error)}; fix that, then repeat the command`,
         );
       },
     );
     this.#requireNoUpgrade();
-    if (this.#isDraining) throw this.#conflict('it is being drained: start the new build when it has ended');
+    if (this.#isDraining)
+      throw this.#conflict('it is being drained: start the new build after it has exited');
     // A repeated rollback must not return to the abandoned build.
     const previous = by === 'previous' ? '' : program === own ? this.#previous : own;
     const upgrade = { id: randomUUID(), program, previous };
     this.#last = { upgrade, state: 'running', problem: '' };
-    this.#asked.resolve(upgrade);
+    this.#requested.resolve(upgrade);
     return upgrade;
   }
 
@@ -111,9 +112,11 @@ export class Control implements BrokerControl {
         detail,
       })
       .catch((error: unknown) =>
-        log('error', 'how the upgrade ended is not on record', { error: String(error) }),
+        log('error', 'the outcome of the upgrade could not be written to the audit log', {
+          error: String(error),
+        }),
       );
-    this.#asked = Promise.withResolvers();
+    this.#requested = Promise.withResolvers();
     this.#last = { upgrade, state: isDone ? 'done' : 'failed', problem };
   }
 
@@ -138,18 +141,18 @@ export class Control implements BrokerControl {
     const next = existsSync(installed) ? realpathSync(installed) : 'nothing';
     if (next === program) return [];
     return [
-      `${program} serves, but ${installed} leads to ${next}, which a restart would run: point it back, or ${lastmile`upgrade --reason '…'`}`,
+      `${program} is running, but ${installed} points to ${next}, which a restart would run: point it back, or ${lastmile`upgrade --reason '…'`}`,
     ];
   }
 
   #requireNoUpgrade(): void {
     if (this.#last?.state === 'running')
       throw this.#conflict(
-        `an upgrade to ${this.#last.upgrade.program} is under way: repeat the command when that has ended`,
+        `an upgrade to ${this.#last.upgrade.program} is in progress: repeat the command when it has finished`,
       );
   }
 
   #conflict(why: string): Failure {
-    return new Failure('CONFLICT', `${this.#options.program} (${VERSION}) serves on; ${why}`);
+    return new Failure('CONFLICT', `${this.#options.program} (${VERSION}) is still serving; ${why}`);
   }
 }

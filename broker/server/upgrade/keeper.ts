@@ -24,7 +24,7 @@ interface Broker {
   readonly kill?: () => void;
 }
 
-interface KeeperOptions {
+interface SupervisorOptions {
   readonly configPath: string;
   readonly sockets: Sockets;
   readonly installed: string;
@@ -37,7 +37,7 @@ interface KeeperOptions {
 export class Keeper {
   /** The link for the broker that runs in this process. */
   readonly link: Link;
-  readonly #options: KeeperOptions;
+  readonly #options: SupervisorOptions;
   readonly #first: Broker;
   /** Two during an upgrade, otherwise one. */
   readonly #brokers = new Set<Broker>();
@@ -47,7 +47,7 @@ export class Keeper {
   #isStopping = false;
   #stopLimitMs = 0;
 
-  constructor(options: KeeperOptions) {
+  constructor(options: SupervisorOptions) {
     this.#options = options;
     this.link = new Link((message) => this.#receive(this.#first, message));
     this.#first = { program: options.program, send: (message) => this.link.receive(message) };
@@ -66,8 +66,8 @@ export class Keeper {
    */
   keep(first: Promise<void>): Promise<string | undefined> {
     first.then(
-      () => this.#left(this.#first, undefined),
-      (error: unknown) => this.#left(this.#first, messageOf(error)),
+      () => this.#onBrokerExit(this.#first, undefined),
+      (error: unknown) => this.#onBrokerExit(this.#first, messageOf(error)),
     );
     return this.#ended.promise;
   }
@@ -79,7 +79,7 @@ export class Keeper {
     setTimeout(() => {
       this.#options.log(
         'error',
-        `the broker has not ended within ${this.#stopLimitMs / 1000} s: it is ended now`,
+        `the broker has not stopped within ${this.#stopLimitMs / 1000} s: killing it`,
       );
       process.exit(1);
     }, this.#stopLimitMs).unref();
@@ -156,17 +156,17 @@ export class Keeper {
       );
       // `close` fires after the child's last message, and also if the child failed to start.
       child.once('close', (code, signal) =>
-        this.#left(broker, code === 0 ? undefined : (signal ?? `exit code ${code}`)),
+        this.#onBrokerExit(broker, code === 0 ? undefined : (signal ?? `exit code ${code}`)),
       );
     } catch (error) {
-      this.#left({ program, send: () => undefined }, messageOf(error));
+      this.#onBrokerExit({ program, send: () => undefined }, messageOf(error));
     }
   }
 
-  #left(broker: Broker, failure: string | undefined): void {
+  #onBrokerExit(broker: Broker, failure: string | undefined): void {
     const { sockets, log } = this.#options;
     this.#brokers.delete(broker);
-    if (failure !== undefined) log('error', 'a broker has ended', { program: broker.program, how: failure });
+    if (failure !== undefined) log('error', 'a broker has exited', { program: broker.program, how: failure });
     for (const other of this.#brokers) other.send({ type: 'peer-gone', how: failure ?? 'exit code 0' });
     if (this.#brokers.size > 0) return;
     const next = this.#isStopping ? undefined : this.#fallbacks.shift();
@@ -175,6 +175,6 @@ export class Keeper {
       return;
     }
     closeSockets(sockets);
-    this.#ended.resolve(failure ?? (this.#isStopping ? undefined : 'exit code 0, unasked'));
+    this.#ended.resolve(failure ?? (this.#isStopping ? undefined : 'exit code 0, without a stop request'));
   }
 }

@@ -58,7 +58,7 @@ export class Peer {
     } else if (message.type === 'peer-gone') {
       this.#isGone = true;
       this.#gone.resolve(
-        this.#failure ?? `it ended with ${message.how}; what it printed is in the broker's output`,
+        this.#failure ?? `it ended with ${message.how}; see the broker's output for details`,
       );
     }
   }

@@ -32,7 +32,7 @@ export async function checkLogFormat(directory: string): Promise<boolean> {
   if (names === undefined)
     throw new AuditError(
       'AUDIT_UNAVAILABLE',
-      `${join(directory, FILE)} does not say which format the log has: put it back from a copy, or move it away if no newer version has run here`,
+      `${join(directory, FILE)} does not say which format the log has: restore it from a backup, or move it away if no newer version has run here`,
     );
   const kinds = names.split(' ');
   const unknown = [

@@ -23,8 +23,8 @@ export function earlierStateOf({ stateDirectory, stateSchema }: Offered): string
  */
 export async function whyNoWayBack(offer: Offered): Promise<string> {
   if (!(await checkLogFormat(offer.logDirectory)))
-    return 'the build before cannot read the log any more, which has a newer format: stay on this build or a later one';
+    return 'the previous build cannot read the log, which now has a newer format: stay on this build or a later one';
   if (offer.stateSchema < STATE_SCHEMA)
-    return `the build before cannot read the state any more: it takes a stop, and ${earlierStateOf(offer)} in the place of state.db (deploy/upgrade.md)`;
+    return `the previous build cannot read the state any more: to roll back, stop the broker and replace state.db with ${earlierStateOf(offer)} (docs/guides/upgrade.md)`;
   return '';
 }
