@@ -1,4 +1,4 @@
-/** `lastmile approvals`: what waits for people, and their votes. */
+/** Implements `lastmile approvals`, which lists approval requests and votes on them. */
 
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -94,7 +94,7 @@ function approvalTable(all: readonly Approval__Output[]): string {
   );
 }
 
-/** While it is open, those that count; of what is over, those that were given. */
+/** Counts the votes that are still valid for an open or approved request, and all distinct voters for a closed one. */
 function votesOf({ state, approvals, votes }: Approval__Output): number {
   const isOpen = state === 'open' || state === 'approved';
   return isOpen ? approvals : new Set(votes.map(({ approver }) => approver)).size;
@@ -131,7 +131,7 @@ Example:
   withConnection(command, context);
 }
 
-/** Before a reason: somebody's own words, which a terminal must not wrap. */
+/** Width of the label column. Reasons are untrusted text, so they are folded here and not by the terminal. */
 const WHY_COLUMNS = 15;
 
 function approvalText(approval: Approval__Output): string {
@@ -206,7 +206,10 @@ Example:
   withConnection(command, context);
 }
 
-/** Content above 16 KiB is signed by its digest: it has to be in front of whoever signs. Returns what shows the broker that it was. */
+/**
+ * Checks that the approver has the attached content, and returns a proof of that for the broker. A request contains
+ * only the digest of content above 16 KiB, so the approver could otherwise sign it unseen.
+ */
 async function requireRead(
   context: CliContext,
   id: string,
@@ -356,7 +359,10 @@ async function get(context: CliContext, flags: ConnectionFlags, id: string): Pro
   return checked(id, approval);
 }
 
-/** What is shown and signed is what the id says, whoever sent it. @throws CliError */
+/**
+ * Verifies that the document hashes to `id`, so that a broker cannot substitute another one for signing.
+ * @throws CliError
+ */
 function checked(id: string, approval: Approval__Output | null): Approval__Output {
   if (approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
   if (approvalId(approval.act) !== id)
@@ -374,7 +380,7 @@ async function attached(context: CliContext, flags: ConnectionFlags, id: string)
   return content;
 }
 
-/** @throws CliError: what cannot be shown whole is not to be signed */
+/** @throws CliError if the document cannot be parsed, because an approver must see all of it before signing */
 function actIn(approval: Approval__Output): Act {
   try {
     return parseAct(approval.act);

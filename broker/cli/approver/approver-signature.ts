@@ -1,4 +1,4 @@
-/** An approver's signature of what they agree to: made here with ssh-keygen or a JWS key, or brought along. */
+/** Signs an approval request with ssh-keygen or a JWS key, or reads a signature that was created elsewhere. */
 
 import { spawn } from 'node:child_process';
 import { createPrivateKey, type KeyObject, sign } from 'node:crypto';
@@ -9,7 +9,7 @@ import { readTextFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printableLines } from '../shared/output.ts';
 
-/** As ApproveRequest takes it. */
+/** The signature fields of `ApproveRequest`. */
 type MadeSignature = { readonly sshsig: string } | { readonly jws: string };
 
 export interface SignatureFlags {
@@ -21,7 +21,10 @@ export interface SignatureFlags {
 const MAX_KEY_BYTES = 16 * 1024;
 const MAX_SIGNATURE_BYTES = 48 * 1024;
 
-/** Signs the document here, or takes what was signed elsewhere. @throws CliError */
+/**
+ * Signs `document`, or reads the `--signature` file.
+ * @throws CliError
+ */
 export async function approverSignature(
   context: CliContext,
   flags: SignatureFlags,
@@ -38,7 +41,7 @@ export async function approverSignature(
   throw new CliError(EXIT.usage, `\`${signature}\` is neither an SSH signature nor a compact JWS`);
 }
 
-/** With ssh-keygen: keys of an agent (by their public half), on disk, or on a FIDO authenticator that wants a touch. */
+/** Signs with ssh-keygen. The key may be on disk, in an agent (named by its public key) or on a FIDO authenticator. */
 function sshSign(context: CliContext, key: string, document: string): Promise<string> {
   return new Promise((resolvePromise, reject) => {
     const child = spawn(
@@ -51,7 +54,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
     child.stdout.on('data', (chunk: Buffer) => output.push(chunk));
     child.stderr.on('data', (chunk: Buffer) => {
       complaints.push(chunk);
-      // What an authenticator asks for is for the person in front of it.
+      // Forward the authenticator's touch and PIN prompts to the user.
       if (/touch|confirm|PIN/i.test(chunk.toString())) context.stderr.write(printableLines(chunk.toString()));
     });
     child.on('error', (cause) =>
@@ -71,7 +74,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
           ),
         );
     });
-    // It may end before it has read everything; then its exit code says why.
+    // ssh-keygen may exit before it reads all input. The `close` handler reports that failure.
     child.stdin.on('error', () => undefined);
     child.stdin.end(document);
   });
@@ -92,7 +95,10 @@ async function privateKey(context: CliContext, file: string): Promise<KeyObject>
   }
 }
 
-/** Compact, detached and unencoded (RFC 7797): the act itself is signed. */
+/**
+ * Returns a compact JWS with a detached, unencoded payload (RFC 7797), so the signature covers the document's own
+ * bytes.
+ */
 function jwsSign(key: KeyObject, document: string): string {
   const algorithm = algorithmOf(key);
   const header = Buffer.from(

@@ -1,4 +1,4 @@
-/** `lastmile audit evidence`: what an identity was proven with, by the digest that entries have. */
+/** Implements `lastmile audit evidence`, which fetches attestation evidence by the digest in an audit entry. */
 
 import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';

@@ -1,4 +1,4 @@
-/** Checks the approval that an entry of the log used, from the log and the policy alone. */
+/** Verifies the approval that an audit entry used, from the audit log and the policy alone. */
 
 import { createHash } from 'node:crypto';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
@@ -19,16 +19,19 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { printable } from '../../shared/output.ts';
 
-/** Where the entries and the policy come from by which a use is checked. */
+/** Supplies the entries and the policy that `auditUse` needs. */
 export interface UseSources {
   readonly origin: string;
-  /** With its inclusion checked. */
+  /** Returns an entry whose inclusion in the log has been verified. */
   entry(leafIndex: number): Promise<ProvenEntry>;
-  /** Of this hash; undefined: it cannot be had. */
+  /** Returns the policy with this hash, or undefined if it is unavailable. */
   policy(hash: string): Promise<Uint8Array | undefined>;
 }
 
-/** The approval that the entry used, checked again; undefined: it used none. @throws CliError */
+/**
+ * Verifies the approval that the entry cites. Returns undefined if it cites none.
+ * @throws CliError
+ */
 export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<CheckedUse | undefined> {
   const cited = citedApproval(use.entry);
   if (cited === undefined) return undefined;
@@ -43,13 +46,13 @@ export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<C
 
 const compiled = new WeakMap<Uint8Array, PolicyOfThen | undefined>();
 
-/** Compiles it once for the many uses in a bundle. */
+/** Caches the compiled policy, because many entries in a bundle share one. */
 function policyOf(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
   if (compiled.get(bytes)?.policy.hash !== hash) compiled.set(bytes, readPolicy(bytes, hash));
   return compiled.get(bytes);
 }
 
-/** @throws CliError: another policy than that of the entry says nothing of it */
+/** @throws CliError if `bytes` is not the policy under which the votes were counted */
 function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
   const digest = `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
   if (digest !== hash)
@@ -61,13 +64,13 @@ function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
   try {
     return { policy: compileLoadedPolicy(loaded, hash), quorumOf: (rule) => quorumOfRule(loaded, rule) };
   } catch (error) {
-    // One that this version takes no more: what it said is not known here.
+    // This version no longer accepts the old policy, so treat it as unavailable.
     if (error instanceof PolicyError) return undefined;
     throw error;
   }
 }
 
-/** A policy that the broker keeps, for who may read policies. */
+/** Fetches a stored policy from the broker. Returns undefined if the broker lacks it or the caller may not read it. */
 export async function keptPolicy(client: ControlClient, policyHash: string): Promise<Uint8Array | undefined> {
   try {
     return (await client.admin('GetPolicy', { policyHash })).content;
@@ -106,7 +109,7 @@ function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: Ch
     : `approval of ${by} ${printable(problem)}\n`;
 }
 
-/** @throws CliError with exit code 4 if something disagrees, 5 if something could not be compared */
+/** @throws CliError with exit code 4 if a check failed, or 5 if a check could not be run */
 export function requireCovered({ votes, problems, untold }: CheckedUse): void {
   if (problems.length > 0 || votes.some(({ problem }) => problem !== undefined))
     throw new CliError(EXIT.unverified, 'what this entry cites is no approval of what it did');

@@ -1,4 +1,4 @@
-/** `lastmile audit bundle`: one workload's trail of a period, in a file that proves itself. */
+/** Implements `lastmile audit bundle`, which exports one workload's entries with proofs for offline verification. */
 
 import { type Command, Option } from 'commander';
 import { commandName } from '../../../common/command-hint.ts';
@@ -55,7 +55,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       const namedKeys = await withBrokers(context, flags, predecessors, async (brokers) => {
         const wanted = { ...flags, subject: flags.workload, now: Date.now() };
         const fetched = await fetchBundle(brokers, wanted, origins);
-        // Evidence may say more about people than entries do.
+        // The file is private because evidence may contain more personal data than entries do.
         const bytes = await writeOutput(context, file, fetched.chunks, 0o600);
         await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
         return fetched.namedKeys;
@@ -65,7 +65,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }
 
-/** Runs `use` while there is a connection to every broker. Adds the predecessor of each restored log to `predecessors`. */
+/** Connects to every broker and runs `use`. Adds the predecessor of each restored log to `predecessors`. */
 function withBrokers<T>(
   context: CliContext,
   flags: Flags,

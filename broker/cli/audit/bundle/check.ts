@@ -1,4 +1,4 @@
-/** Verifies a bundle with the approvals in it, and sums up what its entries tell. */
+/** Verifies an audit bundle and its approvals, and summarises its entries. */
 
 import { type Gap, gapsIn } from '../../../audit/query/completeness.ts';
 import { BundleError, type Chunks } from '../../../audit/tlog/bundle/records.ts';
@@ -14,7 +14,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { auditUse } from '../approvals/audit-approvals.ts';
 import { outcomeOf } from '../query/entry-table.ts';
 
-/** @throws what reading `chunks` throws */
+/** @throws any error from reading `chunks` */
 export function checkBundle(
   chunks: Chunks,
   trust: BundleTrust,
@@ -23,13 +23,17 @@ export function checkBundle(
   return verifyBundle(chunks, trust, { checkApproval, ...(onEntry && { onEntry }) });
 }
 
-/** `restore` gives each log that it begins such an origin. The origin is signed, so this needs no broker. */
+/**
+ * Matches the origin of a log that `restore` created. The origin is signed, so no broker is needed to detect a restore.
+ */
 const RESTORED_ORIGIN = /\/restored-[0-9a-f]{16}$/;
 
 /**
- * A restored log covers a bundle's period only if the bundle proves that the log existed when the period began.
+ * Returns the gaps that restores leave in a bundle. A restored log covers the period only if the bundle proves that the
+ * log existed when the period began.
  *
- * @param predecessors by origin, as the brokers name them; a bundle does not contain them
+ * @param predecessors each restored log's predecessor, by origin; brokers report these, but a bundle does not contain
+ * them
  */
 export function gapsOfBundle(
   { subject, from, logs }: Pick<ProvenBundle, 'subject' | 'from' | 'logs'>,
@@ -63,14 +67,16 @@ interface ActivityRow {
   readonly key: string;
   readonly outcome: string;
   readonly rule: string;
-  /** Requests: an entry `refusals` stands for several. */
+  /** Number of requests. One `refusals` entry stands for several. */
   count: number;
 }
 
-/** Of each outcome: callers choose the key names of refused requests, and must not crowd out what was allowed. */
+/**
+ * Limit per outcome. Callers choose the key names in denied requests, so denials must not displace allowed requests.
+ */
 const MAX_ROWS = 500;
 
-/** What a subject did with which keys under which rules. Beyond `MAX_ROWS`, the rest is one row of `*`. */
+/** Counts a subject's requests by operation, key, rule and outcome. Rows beyond `MAX_ROWS` merge into one `*` row. */
 export class Activity {
   readonly #byOutcome = new Map<string, Map<string, ActivityRow>>();
 
@@ -88,7 +94,7 @@ export class Activity {
     rows.set(id, row);
   };
 
-  /** The commonest first. */
+  /** Sorted by count, highest first. */
   get rows(): readonly ActivityRow[] {
     return [...this.#byOutcome.values()]
       .flatMap((rows) => [...rows.values()])

@@ -1,4 +1,4 @@
-/** Joins the pages that one or several brokers export into a bundle. */
+/** Fetches export pages from one or more brokers and joins them into an audit bundle. */
 
 import { InvalidArgumentError } from 'commander';
 import { bundleFile } from '../../../audit/tlog/bundle/records.ts';
@@ -9,25 +9,25 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 export type AskForPage = (question: TrailQuestion) => Promise<TrailPage>;
 
 interface Wanted {
-  /** Default: whose trail the first broker says it gives. */
+  /** Defaults to the subject that the first broker reports. */
   readonly subject?: string;
   readonly from: string;
   readonly to?: string | undefined;
-  /** Milliseconds of the Unix epoch. Default: the brokers are believed what time it is. */
+  /** Local time in Unix milliseconds. If omitted, the brokers' clocks are trusted. */
   readonly now?: number;
 }
 
 interface FetchedBundle {
-  /** Further pages are asked for as it is read. */
+  /** Fetches further pages on demand. */
   readonly chunks: AsyncIterable<Uint8Array>;
-  /** The vkeys that the brokers name as their own. */
+  /** The verifier keys that the brokers report for their own logs. */
   readonly namedKeys: readonly string[];
 }
 
-/** The first page waits for a commitment and for witnesses. */
+/** Allows for the first page, which waits for a chain head commitment and for witnesses. */
 export const PAGE_TIMEOUT_SECONDS = 30;
 
-/** Parses `--out`: the bundle is read again to be verified. */
+/** Parses `--out`. It must be a real file, because the bundle is read back for verification. */
 export function bundlePath(text: string): string {
   if (text === '-' || /^\/dev\/(?:std|fd\/|null)/.test(text))
     throw new InvalidArgumentError('Give the name of a file.');
@@ -35,11 +35,13 @@ export function bundlePath(text: string): string {
 }
 
 /**
- * The period ends at `to`, or at the present of the broker whose clock is furthest behind if that is earlier.
+ * Starts fetching a bundle. The period ends at `to` or at the earliest current time among the brokers, whichever is
+ * first.
  *
  * @param brokers at least one
  * @param origins the signed list of origins
- * @throws CliError with exit code 2 for an empty period or the same log twice, 5 when a broker cuts the period short; LastmileError
+ * @throws CliError with exit code 2 for an empty period or a duplicate log, or 5 if a broker shortens the period
+ * @throws LastmileError if a call fails
  */
 export async function fetchBundle(
   brokers: readonly AskForPage[],
@@ -54,7 +56,7 @@ export async function fetchBundle(
       EXIT.usage,
       `two brokers have the same log: ${firsts.map(({ origin }) => origin).join(', ')}`,
     );
-  // The bundle of a shorter period would be sound, without the uses that were asked about.
+  // A bundle for a shorter period would verify, yet omit some of the requested key uses.
   const past = new Date(now - CLOCK_SKEW_MS).toISOString();
   const short = firsts.find(({ until }) => until < past && (to === undefined || until < to));
   if (short !== undefined)

@@ -1,4 +1,4 @@
-/** `lastmile audit mine`: a workload reads its own trail, and checks that it is complete. */
+/** Implements `lastmile audit mine`, with which a workload reads its own entries and verifies that none is missing. */
 
 import type { Command } from 'commander';
 import type { BundledEntry } from '../../../audit/tlog/bundle/section.ts';

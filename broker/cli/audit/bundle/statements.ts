@@ -1,4 +1,4 @@
-/** What a verified bundle proves, what it lacks, and what it does not prove, in sentences. */
+/** Builds the `proves`, `lacks` and `does not prove` statements for a verified audit bundle. */
 
 import type { Gap } from '../../../audit/query/completeness.ts';
 import type { BundledLog, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
@@ -78,7 +78,7 @@ export function statementsOf(
   return { proves, lacks, doesNotProve };
 }
 
-/** Of a workload's own trail, which is of one broker and has no attachments. */
+/** Returns the statements for `audit mine`, whose bundle covers one broker and has no attachments. */
 export function ownStatements({ logs }: ProvenBundle, isKeyFromBroker: boolean): Omit<Statements, 'lacks'> {
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
   if (logs.some(({ withheld }) => withheld > 0))

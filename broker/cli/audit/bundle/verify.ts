@@ -1,4 +1,4 @@
-/** `lastmile audit verify BUNDLE`: checks a bundle offline, and says what it proves and what it does not. */
+/** Implements `lastmile audit verify BUNDLE`, which verifies a bundle offline and reports the limits of the proof. */
 
 import type { Command } from 'commander';
 import type { BundleReport, BundleTrust, ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
@@ -47,10 +47,11 @@ export async function verifyBundleCommand(
 }
 
 /**
- * Verifies the file and prints the report.
- * @param namedKeys the brokers' own word on their keys, for when `trust` has none
- * @param predecessors of restored logs, by origin
- * @throws CliError with exit code 4 or 5 unless it is sound
+ * Verifies a bundle file and prints the report.
+ *
+ * @param namedKeys the keys that the brokers reported, used if `trust` has none
+ * @param predecessors each restored log's predecessor, by origin
+ * @throws CliError with exit code 4 if the bundle is invalid, or 5 if it is incomplete
  */
 export async function reportOnFile(
   context: CliContext,
@@ -85,7 +86,10 @@ export async function reportOnFile(
     });
 }
 
-/** Prints a refusal. @throws CliError with exit code 4 for one */
+/**
+ * Returns the report if the bundle verified. Otherwise prints the failure.
+ * @throws CliError with exit code 4 after printing a failure
+ */
 export async function requireProven(
   context: CliContext,
   flags: { readonly json?: boolean },

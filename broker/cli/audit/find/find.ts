@@ -1,4 +1,4 @@
-/** `lastmile audit find`: was this made here, by whom, when, under which rule, with which evidence and software. */
+/** Implements `lastmile audit find`, which traces signatures and signed files to their audit entries. */
 
 import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
@@ -80,7 +80,7 @@ function findingsText(
   if (format === 'jsonl') return findings.map((finding) => json(finding, 0)).join('');
   if (format === 'csv') return findingRows(findings, format);
   if (findings.length === 1 && digests === undefined) return findingText(findings[0]!, generations);
-  // What needs attention comes last, where a long table ends on the screen.
+  // Print problems last, so that they stay on screen after a long table.
   return findingRows(
     findings.toSorted((a, b) => VERDICTS.indexOf(a.verdict) - VERDICTS.indexOf(b.verdict)),
     format,
@@ -93,7 +93,10 @@ function summaryText(findings: readonly Finding[], coverage: Coverage): string {
   return `${counts.join(', ')}, in a log of ${coverage.logSize} entries\n${coverageText(coverage)}`;
 }
 
-/** Absence from a part of the log says nothing of the rest. @throws CliError */
+/**
+ * Requires that the broker produced every item. A missing item is conclusive only if the whole log was searched.
+ * @throws CliError with exit code 4 if the failure is conclusive, otherwise 5
+ */
 function requireMade(
   findings: readonly Finding[],
   { scoped, gaps }: Coverage & { readonly gaps: readonly Gap[] },

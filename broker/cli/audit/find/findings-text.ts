@@ -1,4 +1,4 @@
-/** What `audit find` has found, for people and for spreadsheets. */
+/** Formats the results of `audit find` as text, a table or CSV. */
 
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { evidenceOf, valuesOf } from '../../../audit/query/dimensions.ts';
@@ -36,7 +36,7 @@ const COLUMNS = [
   'failed',
 ];
 
-/** A row for each entry that is shown, and one for what has none. */
+/** Formats one row per listed entry. A finding without entries still gets one row. */
 export function findingRows(findings: readonly Finding[], format: 'table' | 'csv'): string {
   const rows = findings.flatMap(({ verdict, name, count, entries }) =>
     (entries.length === 0 ? [undefined] : entries).map((entry) => {

@@ -1,4 +1,4 @@
-/** Looks digests up in a log, and judges for each thing whether it was made there. */
+/** Looks up digests in an audit log and decides whether the broker produced each item. */
 
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
@@ -6,24 +6,27 @@ import type { Filter } from '../../../audit/query/filter.ts';
 import { allPages, type Coverage, type Questions } from '../../../audit/query/questions.ts';
 import type { Sought } from './sought.ts';
 
-/** Of the verdicts that several entries give, the first in this list holds. */
+/** In order of precedence: if an item's entries give different verdicts, the earliest in this list wins. */
 export const VERDICTS = ['made', 'other-content', 'attempted', 'not-found'] as const;
 export type Verdict = (typeof VERDICTS)[number];
 
 export interface Finding {
   readonly name: string;
   verdict: Verdict;
-  /** Entries that are about it. */
+  /** Number of matching entries. */
   count: number;
-  /** The first of each workload, key and outcome: a thief's one use does not hide behind a thousand others. */
+  /**
+   * The first entry for each workload, key and outcome, so that an attacker's single use shows among many legitimate
+   * ones.
+   */
   readonly entries: Entry[];
 }
 
 const SEARCHED = ['input', 'output', 'artifact'] as const;
-/** Of up to 16 values each, and within what one request may carry. */
+/** Items per query. Each has up to 16 digests, and a batch must fit in one request. */
 const AT_A_TIME = 2000;
 
-/** @param sought at least one; the findings are in its order */
+/** Returns one finding per item, in the same order. `sought` must not be empty. */
 export async function lookUp(
   log: Questions,
   sought: readonly Sought[],
@@ -65,7 +68,7 @@ function verdictOf(sought: Sought, entry: Entry): Verdict {
       sought.isSignature && sought.input.length > 0 && !sought.input.includes(input?.sha256 ?? '');
     return isOther ? 'other-content' : 'made';
   }
-  // From here on it is what went in. Who has a ciphertext decrypted has not made it.
+  // Only the input matches from here on. That counts for signing alone: decrypting a ciphertext does not produce it.
   if (!operation.startsWith('sign')) return 'not-found';
   if (output?.sha256 !== undefined) return sought.isSignature ? 'not-found' : 'made';
   return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';

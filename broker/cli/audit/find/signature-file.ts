@@ -1,4 +1,4 @@
-/** Reads the signatures in a file, and says by which digests the log would know each. */
+/** Extracts the signatures from a file and computes the digests under which the audit log would record them. */
 
 import { z } from 'zod';
 import { derElement } from '../../../common/text/pem.ts';
@@ -7,9 +7,12 @@ import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
 
 interface FileSignature {
-  /** `output.sha256` of its entry is one of these: a file says neither its encoding nor its curve. */
+  /**
+   * Candidates for the entry's `output.sha256`. There are several because a file states neither its encoding nor its
+   * curve.
+   */
   readonly digests: readonly string[];
-  /** What it claims to be over, where the file has that too. */
+  /** The bytes that the signature claims to cover, if the file contains them. */
   readonly content?: Uint8Array | undefined;
 }
 
@@ -59,7 +62,7 @@ export function signaturesIn(
 function textSignatures(text: string): FileSignature[] {
   const [, header, payload, signature] = /^([\w-]+)\.([\w-]*)\.([\w-]+)$/.exec(text) ?? [];
   if (signature !== undefined) {
-    // Without a payload it is detached (RFC 7515, appendix F).
+    // An empty payload means detached content (RFC 7515, appendix F).
     const content = payload === '' ? undefined : Buffer.from(`${header}.${payload}`);
     return [{ digests: digestsOf(Buffer.from(signature, 'base64url')), content }];
   }
@@ -71,7 +74,10 @@ function textSignatures(text: string): FileSignature[] {
   return digests.length === 0 ? [] : [{ digests }];
 }
 
-/** Of an ECDSA signature the log has the digest of r‖min(s, n−s), whichever form the caller got. */
+/**
+ * Returns the candidate digests. For ECDSA, the log has the digest of r‖min(s, n−s), whichever form the caller
+ * received.
+ */
 function digestsOf(signature: Buffer): string[] {
   const normalised = CURVES.flatMap((curve) => {
     const raw = signature.length === 2 * curve.bytes ? signature : ecdsaFromDer(signature, curve.bytes);

@@ -1,4 +1,4 @@
-/** What `audit find` is asked about, as the digests by which the log would know it. */
+/** Converts the arguments of `audit find` to the digests that the audit log records. */
 
 import { createHash, hash } from 'node:crypto';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -10,10 +10,12 @@ import { printable, write } from '../../shared/output.ts';
 import { digestBytes } from '../query/digests.ts';
 import { signaturesIn } from './signature-file.ts';
 
-/** Values of the dimensions of the same names. */
+/** One item to find. `input`, `output` and `artifact` hold values of the query dimensions with those names. */
 export interface Sought {
   readonly name: string;
-  /** Only its own digest shows that a signature was made here; `input` is then what it claims to be over. */
+  /**
+   * If true, only a match on `output` counts, and `input` identifies the content that the signature claims to cover.
+   */
   readonly isSignature: boolean;
   readonly input: readonly string[];
   readonly output: readonly string[];
@@ -30,7 +32,7 @@ export interface SoughtFlags extends ListFlags {
 const HASHES = ['sha256', 'sha384', 'sha512'];
 const MIB = 1024 * 1024;
 
-/** @throws CliError with exit code 2, also when there is nothing to look for */
+/** @throws CliError with exit code 2 for invalid input, or if no item is given */
 export async function readSought(context: CliContext, flags: SoughtFlags): Promise<Sought[]> {
   const parts: Sought[][] = [
     (flags.digest ?? []).map((text) => ofDigests(text, [parsedDigest(text, '--digest')])),
@@ -47,7 +49,7 @@ export async function readSought(context: CliContext, flags: SoughtFlags): Promi
   return sought;
 }
 
-/** `input.sha256` is the digest itself where the algorithm hashes with SHA-256, otherwise the SHA-256 of what was sent. */
+/** Returns the `input.sha256` that an entry would have: a SHA-256 digest itself, or the SHA-256 of a longer digest. */
 function asInput(digest: Buffer): string {
   return digest.length === 32 ? digest.toString('base64url') : sha256Text(digest);
 }
@@ -107,7 +109,7 @@ function ofList(file: string, text: string, flags: ListFlags): Sought[] {
   const sought = parseList(text, file, DIGESTS, flags).map(({ value, label, where }) =>
     ofDigests(label || value, [parsedDigest(value, where)]),
   );
-  // Of a pipe that broke: nothing must not read as all is well.
+  // An empty list may come from a broken pipe, and must not look like success.
   if (sought.length === 0) throw new CliError(EXIT.usage, `${file} has no digests`);
   return sought;
 }

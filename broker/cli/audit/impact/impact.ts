@@ -1,4 +1,4 @@
-/** `lastmile audit impact`: the scope of a compromise. */
+/** Implements `lastmile audit impact`, which reports the scope of a compromise. */
 
 import type { Command } from 'commander';
 import type { Filter } from '../../../audit/query/filter.ts';

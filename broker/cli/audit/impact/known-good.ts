@@ -1,12 +1,13 @@
-/** Reads the list of claim values that somebody outside vouches for, such as the runs that a CI system knows. */
+/** Parses a list of claim values from a trusted external source, such as the run IDs that a CI system reports. */
 
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { columnKey, type ListFlags, parseList } from '../../input/list.ts';
 
 /**
- * Accepts every form of `parseList`. A column or JSON member named like the claim is used without `--column`.
+ * Accepts every format that `parseList` does. Uses a column or JSON member named after the claim unless `--column` is
+ * given.
  *
- * @throws CliError also for an empty list, which is what a failed export leaves behind
+ * @throws CliError for an invalid list, or an empty one, which usually comes from a failed export
  */
 export function parseKnownGood(
   text: string,

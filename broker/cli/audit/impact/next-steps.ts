@@ -1,24 +1,26 @@
-/** What is left to do after a compromise, the most urgent first. What the log shows as done is not advised again. */
+/**
+ * Lists the remediation steps after a compromise, most urgent first, omitting those that the audit log shows as done.
+ */
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../incident/impact/report.ts';
 import { ASK_THE_ARCHIVE } from '../query/asked-log.ts';
 
-/** Operators' methods that change something: each has an entry that says it is begun, but for a freeze. */
+/** Returns attempted administrative changes. Each is counted by its `begun` entry, except freezes, which have none. */
 export function changesIn({ activity }: ImpactReport): Activity[] {
   return activity.filter(({ kind, outcome }) =>
     kind === 'freeze' ? outcome !== 'refused' : kind !== 'key-use' && outcome === 'unknown',
   );
 }
 
-/** @param reports one for each log */
+/** @param reports one per log */
 export function nextSteps(reports: readonly ImpactReport[]): string[] {
   const suspects = reports.flatMap((report) => report.suspects);
   const keys = reports.flatMap((report) => report.keys);
   const any = (holds: (report: ImpactReport) => boolean): boolean => reports.some(holds);
-  // A freeze of an issuer stops many workloads: it is advised only where something was done.
+  // Freezing an issuer stops many workloads, so recommend it only if a key was used.
   const open = suspects.filter((one) => one.frozen === undefined && (one.kind !== 'issuer' || one.uses > 0));
-  // Where one broker has made ciphertexts with it, they are to stay readable.
+  // Sum over all logs: ciphertexts that any broker created with this version must stay decryptable.
   const ciphertextsOf = ({ key, version }: AffectedKey): number =>
     keys.reduce((sum, one) => sum + (one.key === key && one.version === version ? one.ciphertexts : 0), 0);
   const steps = [

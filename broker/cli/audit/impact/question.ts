@@ -1,4 +1,4 @@
-/** The options of `lastmile audit impact` that say what is compromised. A name that no entry could have is refused. */
+/** Parses the selectors of `lastmile audit impact`, rejecting names that no audit entry could contain. */
 
 import { type Command, Option } from 'commander';
 import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
@@ -31,11 +31,14 @@ const MAX_FILE_BYTES = 64 * 1024 * 1024;
 
 const spiffeId = (text: string) => spiffeIdOrUndefined(text)?.id;
 const asGiven = (text: string) => text || undefined;
-/** Also as `sha256:HEX`, and as OpenSSL prints a fingerprint. */
+/** Parses a hex SHA-256, optionally with a `sha256:` prefix or with colons as in an OpenSSL fingerprint. */
 const sha256 = (text: string) =>
   /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
 
-/** The argument, what it is, and its form in entries; undefined: it has none. */
+/**
+ * Per selector: the placeholder, the help text, and a parser that returns the form used in entries (undefined if
+ * invalid).
+ */
 const OPTIONS: Readonly<
   Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
 > = {
@@ -117,7 +120,7 @@ async function suspectsOf(context: CliContext, kind: SuspectKind, text: string):
   const bytes = await readWhole(context, text, MAX_FILE_BYTES);
   const pem = textIn(bytes, text);
   const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;
-  // The ASN.1 parser is loaded only where it is needed: every command loads this file.
+  // Import the ASN.1 parser lazily, because every `audit` command loads this file.
   const { suspectsIn } = await import('../../../incident/impact/certificate-names.ts');
   try {
     return suspectsIn(kind, file);

@@ -1,4 +1,4 @@
-/** An impact report for people: what is lost for good first, what is left to do last. */
+/** Formats an impact report as text, with irreversible losses first and remediation steps last. */
 
 import { commandName } from '../../../common/command-hint.ts';
 import type {
@@ -15,7 +15,7 @@ import { fields, printable, table } from '../../shared/output.ts';
 import { changesIn, nextSteps } from './next-steps.ts';
 
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
-/** Keeps so many rows. */
+/** Truncates a list to the row limit. */
 type Cut = <T>(rows: readonly T[]) => Listed<T>;
 
 const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
@@ -63,7 +63,7 @@ const ACTIVITY: Columns<Activity> = {
   ...SPAN,
 };
 
-/** @param limit rows of each table */
+/** @param limit maximum rows per table */
 export function reportText(report: ImpactReport, limit: number): string {
   return [
     report.gaps.map((gap) => `INCOMPLETE: ${printable(gap)}\n`).join(''),
@@ -235,7 +235,7 @@ function keySections({ keys }: ImpactReport, cut: Cut): string[] {
   ];
 }
 
-/** Nothing where there are no rows, and no column that is empty in all of them. */
+/** Formats a titled table without its empty columns. Returns an empty string if there are no rows. */
 function section<T>(title: string, { count, listed }: Listed<T>, columns: Columns<NoInfer<T>>): string {
   if (listed.length === 0) return '';
   const filled = Object.entries(columns).filter(([, cell]) => listed.some((row) => (cell(row) ?? '') !== ''));

@@ -1,4 +1,4 @@
-/** Impact reports of several brokers' logs for people: the sums, each report, and one list of what is left to do. */
+/** Formats the impact reports of several logs as text: totals, each report, and one list of remediation steps. */
 
 import type { ImpactReport } from '../../../incident/impact/report.ts';
 import { printable, table } from '../../shared/output.ts';
@@ -15,7 +15,7 @@ const SUMS: Readonly<Record<string, (report: ImpactReport) => number>> = {
   UNKNOWN: ({ unknown }) => unknown.count,
 };
 
-/** Each once; with its origin where it is not of all logs. */
+/** Returns the distinct gaps. A gap that only some logs have is prefixed with the log's origin. */
 export function gapsOf(reports: readonly ImpactReport[]): string[] {
   const isOfAll = (gap: string): boolean => reports.every(({ gaps }) => gaps.includes(gap));
   return [
@@ -25,7 +25,7 @@ export function gapsOf(reports: readonly ImpactReport[]): string[] {
   ];
 }
 
-/** @param limit rows of each table */
+/** @param limit maximum rows per table */
 export function severalText(reports: readonly ImpactReport[], limit: number): string {
   const sums = Object.values(SUMS);
   return [

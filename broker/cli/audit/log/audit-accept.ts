@@ -1,4 +1,4 @@
-/** `lastmile audit accept`: goes on with a log that is shorter than what was signed. */
+/** Implements `lastmile audit accept`, which resumes an audit log that is shorter than its signed checkpoint. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

@@ -1,4 +1,4 @@
-/** `lastmile audit verifier-key`: the keys that a log is verified with. */
+/** Implements `lastmile audit verifier-key`, which prints the keys that verify the audit log. */
 
 import type { Command } from 'commander';
 import { verifyCheckpoint } from '../../../audit/tlog/checkpoint.ts';
@@ -36,7 +36,7 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
     .action(async (flags: Flags) => {
       const pinned = await givenVerifierKeys(context, flags.verifierKey);
       const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
-      // Not the next key of an overlap: a pin on that would outlast a roll-back.
+      // Omit the incoming key during an overlap: a pin on it would stay trusted after a rollback.
       const verifierKeys =
         pinned === undefined ? [named.verifierKey] : followed(pinned, named.keyLists, named.checkpoint);
       if (flags.json === true) await write(context.stdout, json({ verifierKeys }));
@@ -46,7 +46,10 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** @throws CliError with exit code 4 unless the lists lead to a key that signed the checkpoint */
+/**
+ * Follows the signed key lists from `pinned` and returns the current keys.
+ * @throws CliError with exit code 4 unless one of them signed the checkpoint
+ */
 function followed(
   pinned: readonly string[],
   lists: readonly string[],

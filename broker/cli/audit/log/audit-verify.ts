@@ -1,4 +1,4 @@
-/** `lastmile audit verify`: checks a whole log, of a broker or a copy. */
+/** Implements `lastmile audit verify`, which verifies a whole audit log through a broker or from a directory. */
 
 import { type Command, Option } from 'commander';
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
@@ -42,7 +42,7 @@ interface Flags extends ConnectionFlags, BundleFlags {
 interface Verification {
   readonly report: LogReport;
   readonly isKeyFromBroker: boolean;
-  /** What to do when it is incomplete. */
+  /** The hint to print if the log is incomplete. */
   readonly ifMissing: string;
 }
 
@@ -124,7 +124,10 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
   return { report, isKeyFromBroker: false, ifMissing: log.ifMissing };
 }
 
-/** @throws CliError with exit code 2 for a file that cannot be read, or a key that is none */
+/**
+ * Reads the `--checkpoint` files and the `--earlier-key` keys.
+ * @throws CliError with exit code 2 for an unreadable file or an invalid key
+ */
 async function keptBefore(
   context: CliContext,
   { checkpoint, earlierKey }: Flags,

@@ -1,4 +1,4 @@
-/** `lastmile audit`: its verbs, of which `show` and `checkpoint` stand here. */
+/** Registers the `lastmile audit` subcommands, and implements `show` and `checkpoint`. */
 
 import { hash as digest } from 'node:crypto';
 import { type Command, Option } from 'commander';
@@ -169,7 +169,7 @@ function givenPolicy(bytes: Uint8Array, wanted: string): Uint8Array {
   });
 }
 
-/** Of the log, by a receipt that holds. */
+/** Returns the log's origin from a receipt that has already been verified. */
 function originOf(receipt: string): string {
   return parseTreeHead(parseNote(parseTlogProof(receipt).checkpoint).text).origin;
 }

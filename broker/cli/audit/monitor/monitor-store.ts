@@ -1,16 +1,19 @@
-/** What `lastmile audit monitor` remembers between its runs: an SQLite file, which also keeps a second monitor out. */
+/** Stores the state of `lastmile audit monitor` in an SQLite file, whose lock also excludes a second monitor. */
 
 import type { DatabaseSync } from 'node:sqlite';
 import type { MonitorState } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { openPrivateDatabase } from '../../../common/fs/private-database.ts';
 
-/** `LMmo`. */
+/** The application ID is `LMmo` in ASCII. */
 const OWN = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'] };
 
 export class StoreError extends CliError {}
 
-/** A file that cannot be read is a StoreError and is never replaced: a monitor that has forgotten accepts a roll-back. */
+/**
+ * Throws `StoreError` for an unreadable file and never replaces it, because a monitor without its state would accept a
+ * rollback.
+ */
 export class MonitorStore implements Disposable {
   readonly #path: string;
   readonly #db: DatabaseSync;

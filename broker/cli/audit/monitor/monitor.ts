@@ -1,4 +1,4 @@
-/** `lastmile audit monitor`: follows logs from another machine, and raises what a broker could not be trusted to say of itself. */
+/** Implements `lastmile audit monitor`, which checks audit logs from another machine without trusting their brokers. */
 
 import { resolve } from 'node:path';
 import { type Command, InvalidArgumentError, Option } from 'commander';
@@ -88,7 +88,7 @@ async function follow(context: CliContext, flags: Flags, command: Command): Prom
   const { interval: intervalMs, grace: graceMs = intervalMs, once = false } = flags;
   const maxSilenceMs = flags.maxSilence && flags.maxSilence * 1000;
   const failed = new AbortController();
-  // Each at its own pace: a broker that hangs delays no other's alarm.
+  // Watch each log independently, so that a hung broker does not delay the alarms of the others.
   const watches = logs.map(async ({ source, ...log }) => {
     try {
       const monitor = new LogMonitor({ ...log, graceMs, maxSilenceMs, now: Date.now }, store.get(log.origin));

@@ -1,4 +1,4 @@
-/** Which logs a monitor is to follow, with which keys, and where it reads each. */
+/** Resolves the monitor's options into the logs to watch, with the keys and the source of each. */
 
 import type { Command } from 'commander';
 import { logsServing } from '../../../audit/tlog/heads/origins.ts';
@@ -19,14 +19,14 @@ export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
   readonly directory: readonly string[];
 }
 
-/** Opens a log for as long as `use` runs. */
+/** Opens a log, runs `use`, and closes the log. */
 export type Source = (use: (log: PublishedLog) => Promise<void>) => Promise<void>;
 
 interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {
   readonly source: Source;
 }
 
-/** @throws CliError with exit code 2, also when a log that serves now would go unwatched */
+/** @throws CliError with exit code 2 for invalid options, or if a log that is in service has no source */
 export async function monitoredLogs(
   context: CliContext,
   flags: LogFlags,

@@ -1,4 +1,4 @@
-/** `lastmile audit origins`: signs the list of all logs. */
+/** Implements `lastmile audit origins`, which signs the list of all audit logs. */
 
 import { createPrivateKey, createPublicKey, type KeyObject, sign } from 'node:crypto';
 import { type Command, InvalidArgumentError, Option } from 'commander';

@@ -1,4 +1,4 @@
-/** Checks one log again and again, tells of what changes, and keeps the monitor's state. */
+/** Runs the monitor's check loop for one log, reporting changes and saving the state. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Alarm, isLasting, isSameAlarm, kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
@@ -23,18 +23,19 @@ interface WatchOptions {
   readonly once: boolean;
 }
 
-/** The monitor's own heartbeat. */
+/** Interval of the summary line, which serves as the monitor's heartbeat. */
 const SUMMARY_EVERY_MS = 60_000;
-// The state is written whole: after every check for a few thousand subjects, every ten seconds for 50,000.
+// Each save rewrites the whole state, so saves are throttled: after every check for a few thousand subjects, but only
+// every ten seconds for 50,000.
 const SAVE_PAUSE_MS_PER_SUBJECT = 0.2;
 
-/** Ends only with `once`, by the signal, or when the state cannot be kept. */
+/** Runs until `signal` aborts or the state cannot be saved. With `once`, returns after one check. */
 export async function watch(options: WatchOptions, signal: AbortSignal): Promise<void> {
   const { monitor, source, intervalMs, graceMs, once } = options;
   const report = reporter(options);
   let begunAt = Date.now();
   const pause = async (ms: number): Promise<void> => {
-    // A timer may fire a millisecond early, and then the grace would not be over.
+    // Add a margin: a timer may fire a millisecond early, before the grace period has ended.
     await sleep(Math.max(0, Math.min(ms, begunAt + ms - Date.now())) + 2, undefined, { signal });
     begunAt = Date.now();
   };
@@ -53,7 +54,7 @@ export async function watch(options: WatchOptions, signal: AbortSignal): Promise
       });
     } catch (error) {
       if (error instanceof StoreError) throw error;
-      // A wrong profile at the start is the user's to mend; nothing that a source does later ends the watch.
+      // A configuration error before the first connection is fatal. Later source errors only mark the log unreachable.
       if (!(error instanceof LastmileError || (error instanceof CliError && hasConnected))) throw error;
       monitor.unreachable(error.message);
     }
@@ -70,7 +71,7 @@ function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
     const { alarms, summary } = monitor;
     const now = performance.now();
     const raised = without(alarms, told);
-    // Told before it is saved: a full disk must not swallow an alarm.
+    // Report before saving, so that a full disk cannot suppress an alarm.
     for (const alarm of raised) await tell({ event: 'alarm', ...alarm });
     for (const alarm of without(told, alarms))
       if (!isLasting(alarm)) await tell({ event: 'cleared', ...alarm });

@@ -1,4 +1,4 @@
-/** Opens the log that a command asks: its broker's, or a copy in a directory. */
+/** Opens the audit log that a command queries, either through a broker or from a directory. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -25,7 +25,7 @@ export interface LogFlags extends ConnectionFlags {
   readonly index?: string | undefined;
 }
 
-/** Adds the options that `askLog` reads, those of the connection included. */
+/** Adds the options that `askLog` reads, including the connection options. */
 export function withLogOptions(command: Command, context: CliContext): Command {
   command
     .option('--directory <dir>', 'ask a copy of the log instead of the broker; the copy is not verified')
@@ -33,7 +33,11 @@ export function withLogOptions(command: Command, context: CliContext): Command {
   return withConnection(command, context, 30);
 }
 
-/** `client` is undefined for a copy. Options of `command` that would change nothing are refused. @throws CliError with exit code 5 when entries are missing, 4 when one is damaged */
+/**
+ * Opens the log and runs `ask`, whose `client` is undefined for a copy. Rejects options of `command` that would have no
+ * effect.
+ * @throws CliError with exit code 5 if entries are missing, or 4 if one is damaged
+ */
 export async function askLog<T>(
   context: CliContext,
   flags: LogFlags,
@@ -46,7 +50,7 @@ export async function askLog<T>(
   });
 }
 
-/** Like `askLog`, for a command that does one thing at a broker and another with a copy. */
+/** Like `askLog`, but with separate callbacks for a broker and for a copy. */
 export async function withLog<T>(
   context: CliContext,
   flags: LogFlags,
@@ -87,7 +91,10 @@ export async function withLog<T>(
   }
 }
 
-/** The leaf index after the last entry in write-ahead segments. Beyond the tree where the broker runs, or was killed. */
+/**
+ * Returns the leaf index after the last entry in the write-ahead segments. It can exceed the tree size if the broker is
+ * running or was killed.
+ */
 async function endOfSegments(
   log: PublishedLog,
   onWarning: (message: string, error: unknown) => void,
@@ -106,7 +113,7 @@ async function endOfSegments(
   return end;
 }
 
-/** A line for each part of the log that an answer is not about; empty when it is about all of it. */
+/** Returns one line for each part of the log that a result does not cover, or an empty string. */
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
     (scoped ? 'your role sees only a part of the log, and this answer is about that part\n' : '') +

@@ -1,4 +1,4 @@
-/** Asks a running broker: `Questions` over `Audit.Query` and `Audit.Count`. */
+/** Implements `Questions` for a running broker, using `Audit.Query` and `Audit.Count`. */
 
 import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
@@ -19,7 +19,7 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
         withTotal,
       });
       const { total, logSize, prunedBefore, scoped, continueFrom: from, continueBefore: before } = answer;
-      // An earlier version ignores `filter`, answers with all entries, and says no total.
+      // An older broker ignores `filter`, returns all entries and reports no total.
       if (total < answer.entries.length)
         throw new CliError(
           EXIT.failed,
@@ -36,7 +36,7 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
     async count(filter, by, range = {}) {
       const answer = await client.audit('Count', { ...requestOf(filter, range), by: [...by] });
       const { total, logSize, prunedBefore, scoped, continueBefore: before } = answer;
-      // Decoded messages have their zeros on a prototype, where JSON and spreading do not see them.
+      // Copy the fields: decoded messages keep zero values on their prototype, where JSON and spreading miss them.
       const groups = answer.groups.map(({ values, count, firstAt, lastAt, firstLeaf, lastLeaf }) => ({
         values,
         count,
@@ -56,7 +56,7 @@ function othersOf({ otherOrigins, start }: Pick<QueryResponse__Output, 'otherOri
 }
 
 function requestOf(filter: Filter, { from = 0, before }: LeafRange) {
-  // On the wire `before` 0 is the end of the log, not its beginning.
+  // On the wire, `before: 0` means the end of the log, so express an empty range with a filter that matches nothing.
   return {
     filter: filterMessage(before === 0 ? { anyOf: [] } : filter),
     fromLeaf: from,
@@ -70,7 +70,7 @@ export function loggedEntry({ leafIndex, entry: bytes }: LoggedEntry__Output): L
 }
 
 export function filterMessage(filter: Filter): EntryFilter {
-  // On the wire an empty `any_of` is none; the negation of the empty filter holds for no entry.
+  // On the wire, an empty `any_of` means no condition. Negate the empty filter to match nothing.
   if (filter.anyOf?.length === 0) return { noneOf: [{}] };
   return {
     conditions: conditionsOf(filter),

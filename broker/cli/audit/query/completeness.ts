@@ -1,4 +1,4 @@
-/** Ends a command with exit code 5 when the audit log does not cover the period of its answer. */
+/** Fails a command with exit code 5 if the audit log does not cover the queried period. */
 
 import {
   findGaps,
@@ -12,7 +12,7 @@ import type { NamedLog } from '../../../audit/query/several.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { ASK_THE_ARCHIVE } from './asked-log.ts';
 
-/** The gaps of an answer from one log. */
+/** Returns the gaps in a result from one log. */
 export async function gapsOfLog(
   log: Questions,
   answer: Coverage,
@@ -22,7 +22,7 @@ export async function gapsOfLog(
   return (await findGaps([{ origin: '', log }], [answer], period, include)).flat();
 }
 
-/** The gaps of an answer from several logs, each with its origin. */
+/** Returns the gaps in a result from several logs, each prefixed with its origin. */
 export async function gapsOfLogs(
   logs: readonly NamedLog[],
   answers: readonly Coverage[],
@@ -33,7 +33,10 @@ export async function gapsOfLogs(
   );
 }
 
-/** Call it after printing the answer. @throws CliError with exit code 5 if there is a gap */
+/**
+ * Call this after printing the result.
+ * @throws CliError with exit code 5 if there is a gap
+ */
 export function requireComplete(gaps: readonly Gap[]): void {
   if (gaps.length === 0) return;
   const messages = new Set(gaps.map(({ message }) => message));

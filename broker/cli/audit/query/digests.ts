@@ -1,6 +1,9 @@
-/** Digests as people have them. */
+/** Parses digests that users type or paste. */
 
-/** Hex, also after `sha256:` or with colons; base64 or base64url. Undefined unless it is as long as a SHA-256, -384 or -512. */
+/**
+ * Decodes hex (with optional colons), base64 or base64url, with an optional prefix such as `sha256:`. Returns undefined
+ * unless the length is that of SHA-256, SHA-384 or SHA-512.
+ */
 export function digestBytes(text: string): Buffer | undefined {
   const bare = text.replace(/^sha(256|384|512)[:-]/i, '');
   const hex = bare.replaceAll(':', '');

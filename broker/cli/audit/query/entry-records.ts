@@ -1,4 +1,4 @@
-/** Entries for machines, a line each: JSON lines and CSV. */
+/** Formats audit entries as JSON Lines or CSV. */
 
 import { Option } from 'commander';
 import { FIELDS, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
@@ -23,7 +23,7 @@ export function entryRecords(entries: readonly LoggedEntry[], format: 'jsonl' | 
 }
 
 function entryRecord({ leafIndex, entry }: LoggedEntry): string {
-  // Hex, as sha256sum prints it: base64url may begin with a minus sign, which a spreadsheet takes for a formula.
+  // Use hex, like sha256sum. Base64url may start with a minus sign, which a spreadsheet treats as a formula.
   const digests = [entry.input, entry.output].map((content) =>
     Buffer.from(content?.sha256 ?? '', 'base64url').toString('hex'),
   );

@@ -1,4 +1,4 @@
-/** Entries of the log as rows for people, newest first; machines have them whole, with --json. */
+/** Formats audit entries as a summary table. */
 
 import { recordedAttested } from '../../../../policy/schema/identity-schema.ts';
 import { table } from '../../shared/output.ts';
@@ -6,13 +6,16 @@ import { table } from '../../shared/output.ts';
 export type Entry = Readonly<Record<string, unknown>>;
 
 interface ListedEntry {
-  /** Where they are of several logs. */
+  /** Set if the entries come from several logs. */
   readonly origin?: string;
   readonly leafIndex: number;
   readonly entry: object;
 }
 
-/** A change is two entries, that it was begun and how it ended: one row, unless its end is not among these. */
+/**
+ * Formats one row per entry. A change has a start entry and an end entry; the start is hidden if the end is also
+ * listed.
+ */
 export function entryTable(listed: readonly ListedEntry[]): string {
   const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
   const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${detailOf(entry)['begun']}`));
@@ -59,14 +62,14 @@ function isBeginning(entry: Entry): boolean {
   return detailOf(entry)['stage'] === 'begun';
 }
 
-/** What was allowed, and then did not come about, is no `allow` to who looks for what was done. */
+/** Returns the OUTCOME cell. An allowed request that has only begun, or that failed, is not shown as `allow`. */
 export function outcomeOf(entry: Entry): string {
   if (entry['decision'] !== 'allow') return cell(entry['decision']);
   if (isBeginning(entry)) return 'begun';
   return entry['reason'] === undefined ? 'allow' : 'failed';
 }
 
-/** A vote is the approver's; entries of older versions have the SPIFFE ID of who brought it. */
+/** Attributes a vote to its approver. Older versions recorded the submitter's SPIFFE ID as the subject. */
 function subjectOf(entry: Entry): string {
   const { approver } = detailOf(entry);
   return entry['kind'] === 'approval' && typeof approver === 'string'
@@ -74,7 +77,7 @@ function subjectOf(entry: Entry): string {
     : cell(entry['subject']);
 }
 
-/** `oidc from github, proof, for spiffe://…`; `audit show` has the claims. */
+/** Returns the IDENTITY cell, such as `oidc from github, proof, for spiffe://…`. `audit show` prints the claims. */
 function identityOf(entry: Entry): string {
   const { evidence = [], onBehalfOf } = recordedAttested.safeParse(entry['attested']).data ?? {};
   const parts = evidence.map(({ kind, issuer }) => `${kind} from ${issuer}`);

@@ -1,4 +1,4 @@
-/** The options by which `audit query` and `audit tail` choose entries: one for each dimension. */
+/** Defines the filter options of `audit query`, `audit find` and `audit tail`, one per dimension. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import { peerAddress } from '../../../../policy/names/peer-address.ts';
@@ -53,7 +53,7 @@ const HEADING = 'Filters (all must hold; repeat one for any of several values):'
 export function withFilterOptions(command: Command): Command {
   for (const [flags, help, normalise] of Object.values(OPTIONS)) {
     const option = new Option(flags, help).argParser((text, earlier: readonly string[] = []) => {
-      // An unset shell variable must not turn into another question.
+      // Reject an empty value, so that an unset shell variable cannot silently change the query.
       if (text === '') throw new InvalidArgumentError('Give a value.');
       return [...earlier, normalise?.(text) ?? text];
     });
@@ -72,7 +72,10 @@ function claim(text: string, earlier: ReadonlyMap<string, readonly string[]> = n
   return new Map(earlier).set(name, [...(earlier.get(name) ?? []), value!]);
 }
 
-/** @throws CliError for a value that no entry can have, and for a claim without its issuer */
+/**
+ * Builds the filter from the command's options.
+ * @throws CliError for a value that no entry can have, or for `--claim` without `--issuer`
+ */
 export function givenFilter(command: Command): Filter {
   const filter = Object.fromEntries(
     Object.entries(OPTIONS).map(([dimension, [flags]]) => [
@@ -100,7 +103,7 @@ export function givenFilter(command: Command): Filter {
   return { ...filter, anyOf };
 }
 
-/** Parses `--count-by`: dimensions by their own names or by those of their options, separated by commas. */
+/** Parses `--count-by`: a comma-separated list of dimension names or filter option names. */
 export function dimensionList(text: string, earlier: readonly Dimension[] = []): Dimension[] {
   const dimensions = text.split(',').map((name) => {
     const named = Object.entries(OPTIONS).find(([, [flags]]) => flags.split(/,? /).includes(`--${name}`));

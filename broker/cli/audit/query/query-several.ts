@@ -1,4 +1,4 @@
-/** `lastmile audit query --also`: entries and counts of several brokers' logs as one answer. */
+/** Implements `lastmile audit query --also`, which merges entries or counts from several logs. */
 
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
