@@ -42,12 +42,10 @@ interface ApproveFlags extends ConnectionFlags, SignatureFlags {
 
 const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 const WATCH_MS = 30_000;
-const ASK_AGAIN_MS = 1000;
+const POLL_MS = 1000;
 
 export function addApprovals(program: Command, context: CliContext): void {
-  const approvals = program
-    .command('approvals')
-    .description('What people are asked to agree to. For approvers.');
+  const approvals = program.command('approvals').description('Review and approve requests. For approvers.');
   addList(approvals, context);
   addShow(approvals, context);
   addApprove(approvals, context);
@@ -61,8 +59,9 @@ export function addApprovals(program: Command, context: CliContext): void {
 function addList(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('list')
-    .description('What waits for you.')
-    .option('--all', 'also what was approved and used, rejected, withdrawn or has expired')
+    .summary('list pending approval requests')
+    .description('List the approval requests that are waiting for you.')
+    .option('--all', 'include used, rejected, withdrawn and expired requests')
     .addHelpText('after', '\nExample:\n  lastmile approvals list --as alice\n')
     .action(async (flags: ListFlags) => {
       const { approvals: all } = await atControl(context, flags, (client) =>
@@ -74,11 +73,11 @@ function addList(approvals: Command, context: CliContext): void {
 }
 
 function approvalTable(all: readonly Approval__Output[]): string {
-  if (all.length === 0) return 'nothing waits for approval\n';
+  if (all.length === 0) return 'no pending approval requests\n';
   return table(
     ['ID', 'STATE', 'VOTES', 'USES', 'UNTIL', 'FOR', 'KEY', 'REQUESTER'],
     all.map((approval) => {
-      const act = actIn(approval);
+      const act = parseDocument(approval);
       const urgent = approval.emergency ? ' EMERGENCY' : '';
       return [
         approval.id,
@@ -103,10 +102,14 @@ function votesOf({ state, approvals, votes }: Approval__Output): number {
 function addShow(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('show')
-    .description('The act as it would be signed, for a person to read; and who has approved it.')
-    .argument('<id>', 'of the approval')
-    .option('--signing-input', 'print the document itself, byte for byte: what SSHSIG and JWS sign')
-    .option('--attachment <file>', 'write content that is too long for the act there (- for standard output)')
+    .summary('show an approval request and its votes')
+    .description('Show an approval request in readable form, with the votes that it has received.')
+    .argument('<id>', 'ID of the approval request')
+    .option('--signing-input', 'print the exact bytes that an SSH or JWS signature must cover')
+    .option(
+      '--attachment <file>',
+      'write content that is too large for the request to this file (- for standard output)',
+    )
     .addHelpText(
       'after',
       `
@@ -117,10 +120,10 @@ Example:
     )
     .action(async (id: string, flags: ShowFlags, asGiven: Command) => {
       if (flags.signingInput === true)
-        refuseGiven(asGiven, ['json'], '--signing-input prints the document as it is');
+        refuseGiven(asGiven, ['json'], '--signing-input prints the exact document');
       if (flags.attachment !== undefined) {
-        refuseGiven(asGiven, ['signingInput', 'json'], '--attachment writes the content alone');
-        const content = await attached(context, flags, id);
+        refuseGiven(asGiven, ['signingInput', 'json'], '--attachment writes only the attached content');
+        const content = await fetchAttachment(context, flags, id);
         await writeOutput(context, flags.attachment, [content], 0o600);
         return;
       }
@@ -132,40 +135,49 @@ Example:
 }
 
 /** Width of the label column. Reasons are untrusted text, so they are folded here and not by the terminal. */
-const WHY_COLUMNS = 15;
+const LABEL_COLUMNS = 15;
 
 function approvalText(approval: Approval__Output): string {
   const votes = approval.votes.map(({ approver, method, leafIndex, origin, lost }) =>
     printable(
-      `${approver} (${method}, entry ${leafIndex}${origin === '' ? '' : ` of ${origin}`}${lost === '' ? '' : `, counts no more: ${lost}`})`,
+      `${approver} (${method}, entry ${leafIndex}${origin === '' ? '' : ` of ${origin}`}${lost === '' ? '' : `, no longer counts: ${lost}`})`,
     ),
   );
   const rest = fields([
-    ['asked because', folded(approval.why, WHY_COLUMNS)],
+    ['justification', folded(approval.why, LABEL_COLUMNS)],
     ['state', approval.state],
-    ['why', folded(approval.reason, WHY_COLUMNS)],
+    ['why', folded(approval.reason, LABEL_COLUMNS)],
     ['by', approval.closedBy],
     ['votes', `${votesOf(approval)} of ${approval.approvalsNeeded}`],
-    ['uses', `${approval.used} of ${actIn(approval).uses}`],
-    ['given by', votes.join('; ')],
+    ['uses', `${approval.used} of ${parseDocument(approval).uses}`],
+    ['approved by', votes.join('; ')],
     ['groups', approval.groups.join(', ')],
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
-  return `${renderAct(actIn(approval))}\n${rest}`;
+  return `${renderAct(parseDocument(approval))}\n${rest}`;
 }
 
 function addApprove(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('approve')
-    .description('Shows the act, asks, and signs the very document that was shown with a key of yours.')
-    .argument('<id>', 'of the approval')
-    .option('--ssh-key <file>', 'sign with ssh-keygen: a private key, or the public half of one in an agent')
-    .option('--jws-key <file>', 'sign with a private key in a file: JWK, or PKCS#8 in PEM')
-    .option('--signature <file>', 'hand in what was signed elsewhere: an SSH signature or a compact JWS')
-    .option('--approver <name>', "whose signature it is, when it is another's")
-    .option('--attachment <file>', 'the content that you have read, where the act has only its digest')
-    .option('--yes', 'do not ask')
+    .summary('approve a request with your signature')
+    .description(
+      'Show an approval request, ask for confirmation, and sign exactly that document with your key.',
+    )
+    .argument('<id>', 'ID of the approval request')
+    .option(
+      '--ssh-key <file>',
+      'sign with ssh-keygen, using a private key or the public key of a key in an SSH agent',
+    )
+    .option('--jws-key <file>', 'sign with this private key (JWK, or PKCS#8 in PEM)')
+    .option('--signature <file>', 'submit an SSH signature or compact JWS that was created elsewhere')
+    .option('--approver <name>', "name of the signer, when you submit another approver's signature")
+    .option(
+      '--attachment <file>',
+      'the content that you reviewed; required if the request contains only its digest',
+    )
+    .option('--yes', 'skip the confirmation prompt')
     .addHelpText(
       'after',
       `
@@ -176,18 +188,19 @@ Example:
     )
     .action(async (id: string, flags: ApproveFlags, asGiven: Command) => {
       if (flags.signature !== undefined)
-        refuseGiven(asGiven, ['yes'], 'what was signed elsewhere is not asked about');
+        refuseGiven(asGiven, ['yes'], '--signature does not prompt for confirmation');
       const approval = await get(context, flags, id);
-      const act = actIn(approval);
-      if (act.content.kind !== 'attached') refuseGiven(asGiven, ['attachment'], 'the act shows its content');
-      const proof = await requireRead(context, id, act, flags.attachment);
+      const act = parseDocument(approval);
+      if (act.content.kind !== 'attached')
+        refuseGiven(asGiven, ['attachment'], 'the request has no attachment');
+      const proof = await requireAttachment(context, id, act, flags.attachment);
       if (flags.signature === undefined) {
         await write(context.stderr, renderAct(act));
         await confirm(context, {
           isAgreed: flags.yes === true,
           question: 'Approve exactly this?',
           otherwise: 'not approved',
-          advice: 'read the act, then add --yes',
+          advice: 'review the request, then add --yes',
         });
       }
       const signature = await approverSignature(context, flags, approval.act);
@@ -200,7 +213,7 @@ Example:
         }),
       );
       const now = done.approval!;
-      const text = `approved: ${now.approvals} of ${now.approvalsNeeded} approvals are there; the approval is ${now.state}\n`;
+      const text = `approved: ${now.approvals} of ${now.approvalsNeeded} approvals received; the request is ${now.state}\n`;
       await write(context.stdout, flags.json === true ? json(now) : text);
     });
   withConnection(command, context);
@@ -210,7 +223,7 @@ Example:
  * Checks that the approver has the attached content, and returns a proof of that for the broker. A request contains
  * only the digest of content above 16 KiB, so the approver could otherwise sign it unseen.
  */
-async function requireRead(
+async function requireAttachment(
   context: CliContext,
   id: string,
   { content }: Act,
@@ -220,24 +233,28 @@ async function requireRead(
   if (file === undefined) {
     throw new CliError(
       EXIT.usage,
-      'the content lies beside the act, and has to be read before it is approved',
+      'the request has an attachment, which you must review before you approve it',
       {
-        advice: `fetch it with ${lastmile`approvals show ${id} --attachment FILE`}, read it, then name it with --attachment`,
+        advice: `fetch it with ${lastmile`approvals show ${id} --attachment FILE`}, read it, then pass it with --attachment`,
       },
     );
   }
   const bytes = await readWhole(context, file, MAX_ATTACHMENT_BYTES);
   if (createHash('sha256').update(bytes).digest('base64url') !== content.sha256)
-    throw new CliError(EXIT.unverified, `\`${file}\` is not the content of this act: its digest is another`);
+    throw new CliError(
+      EXIT.unverified,
+      `\`${file}\` is not the attachment of this request: its digest does not match`,
+    );
   return contentProof(id, bytes);
 }
 
 function addReject(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('reject')
-    .description('Ends a request for good. Nobody else can approve it any more.')
-    .argument('<id>', 'of the approval')
-    .requiredOption('--reason <text>', 'goes into the log, and to who asked')
+    .summary('reject a request')
+    .description('Reject a request permanently. No other approver can approve it afterwards.')
+    .argument('<id>', 'ID of the approval request')
+    .requiredOption('--reason <text>', 'reason, recorded in the audit log and shown to the requester')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals reject 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --reason "not our account"\n',
@@ -254,25 +271,26 @@ function addReject(approvals: Command, context: CliContext): void {
 function addWatch(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('watch')
-    .description('What waits for you, and then every change, until it is stopped.')
-    .option('--count <n>', 'stop after so many lines', positiveInteger)
+    .summary('follow changes to approval requests')
+    .description('Print the approval requests that are waiting for you, then each change, until interrupted.')
+    .option('--count <n>', 'exit after this many lines', positiveInteger)
     .addHelpText('after', '\nExample:\n  lastmile approvals watch --as alice\n')
     .action(async (flags: ConnectionFlags & { readonly count?: number }) => {
       await atControl(context, flags, async (client) => {
         let left = flags.count ?? Number.POSITIVE_INFINITY;
-        const tell = async (all: readonly Approval__Output[]): Promise<void> => {
+        const print = async (all: readonly Approval__Output[]): Promise<void> => {
           for (const approval of all.slice(0, left)) {
             left--;
             await write(context.stdout, flags.json === true ? json(approval, 0) : line(approval));
           }
         };
         const list = await client.approvals('List', { all: false, limit: 0 });
-        await tell(list.approvals.toReversed());
+        await print(list.approvals.toReversed());
         let { cursor } = list;
         while (left > 0) {
           const changes = await client.approvals('Watch', { cursor }, { deadlineMs: WATCH_MS });
           cursor = changes.cursor;
-          await tell(changes.approvals);
+          await print(changes.approvals);
         }
       });
     });
@@ -280,7 +298,7 @@ function addWatch(approvals: Command, context: CliContext): void {
 }
 
 function line(approval: Approval__Output): string {
-  const act = actIn(approval);
+  const act = parseDocument(approval);
   const what = [act.operation, act.key, whoAsks(act)]
     .filter((part) => part !== '')
     .map((part) => printable(part));
@@ -290,9 +308,12 @@ function line(approval: Approval__Output): string {
 function addWait(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('wait')
-    .description('Ends when it is approved (0) or cannot be any more (1). For who asked, and for approvers.')
-    .argument('<id>', 'of the approval')
-    .option('--for <duration>', 'give up after so long', seconds)
+    .summary('wait until a request is decided')
+    .description(
+      'Wait until a request is approved (exit code 0) or can no longer be approved (exit code 1). For the requester and approvers.',
+    )
+    .argument('<id>', 'ID of the approval request')
+    .option('--for <duration>', 'maximum time to wait, such as 15m', seconds)
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals wait 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments --for 15m\n',
@@ -302,15 +323,18 @@ function addWait(approvals: Command, context: CliContext): void {
         const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
         for (;;) {
           const { approval } = await client.approvals('Get', { id });
-          const { state, reason } = checked(id, approval);
+          const { state, reason } = verifiedApproval(id, approval);
           if (state === 'approved' || state === 'used') {
             await write(context.stdout, flags.json === true ? json(approval) : `${state}\n`);
             return;
           }
           if (state !== 'open')
-            throw new CliError(EXIT.failed, `it is ${state}${reason === '' ? '' : `: ${printable(reason)}`}`);
+            throw new CliError(
+              EXIT.failed,
+              `the request is ${state}${reason === '' ? '' : `: ${printable(reason)}`}`,
+            );
           if (performance.now() >= until) throw new CliError(EXIT.unreachable, 'not yet approved');
-          await sleep(ASK_AGAIN_MS);
+          await sleep(POLL_MS);
         }
       });
     });
@@ -320,8 +344,9 @@ function addWait(approvals: Command, context: CliContext): void {
 function addWithdraw(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('withdraw')
-    .description('Ends a request of yours.')
-    .argument('<id>', 'of the approval')
+    .summary('withdraw your own request')
+    .description('Withdraw an approval request that you created.')
+    .argument('<id>', 'ID of the approval request')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments\n',
@@ -336,10 +361,11 @@ function addWithdraw(approvals: Command, context: CliContext): void {
 function addAcceptState(approvals: Command, context: CliContext): void {
   const command = approvals
     .command('accept-state')
+    .summary('resume approvals after a mismatch between state and audit log')
     .description(
-      'After state and log disagreed, and you know why: everything that is open is void, and approvals go on. For operators.',
+      'Resume approvals after the state and the audit log disagreed. This voids every open request. Find the cause first. For operators.',
     )
-    .requiredOption('--reason <text>', 'goes into the log')
+    .requiredOption('--reason <text>', 'reason, recorded in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile approvals accept-state --reason "state restored from a backup after a disk failure, INC-12"\n',
@@ -348,7 +374,7 @@ function addAcceptState(approvals: Command, context: CliContext): void {
       const done = await atControl(context, flags, (client) =>
         client.approvals('AcceptState', { reason: flags.reason }),
       );
-      const text = `approvals go on; ${done.voided} that were open are void and have to be asked for again\n`;
+      const text = `approvals resumed; ${done.voided} open requests are void and must be submitted again\n`;
       await write(context.stdout, flags.json === true ? json(done) : text);
     });
   withConnection(command, context);
@@ -356,38 +382,45 @@ function addAcceptState(approvals: Command, context: CliContext): void {
 
 async function get(context: CliContext, flags: ConnectionFlags, id: string): Promise<Approval__Output> {
   const { approval } = await atControl(context, flags, (client) => client.approvals('Get', { id }));
-  return checked(id, approval);
+  return verifiedApproval(id, approval);
 }
 
 /**
  * Verifies that the document hashes to `id`, so that a broker cannot substitute another one for signing.
  * @throws CliError
  */
-function checked(id: string, approval: Approval__Output | null): Approval__Output {
+function verifiedApproval(id: string, approval: Approval__Output | null): Approval__Output {
   if (approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
   if (approvalId(approval.act) !== id)
-    throw new CliError(EXIT.unverified, 'the broker sent another act than the one of this id');
+    throw new CliError(EXIT.unverified, 'the broker sent an approval request that does not match this ID');
   return approval;
 }
 
-async function attached(context: CliContext, flags: ConnectionFlags, id: string): Promise<Uint8Array> {
-  const { content: expected } = actIn(await get(context, flags, id));
+async function fetchAttachment(context: CliContext, flags: ConnectionFlags, id: string): Promise<Uint8Array> {
+  const { content: expected } = parseDocument(await get(context, flags, id));
   if (expected.kind !== 'attached')
-    throw new CliError(EXIT.usage, 'nothing is attached: the act shows its content');
+    throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
   const { content } = await atControl(context, flags, (client) => client.approvals('GetAttachment', { id }));
   if (createHash('sha256').update(content).digest('base64url') !== expected.sha256)
-    throw new CliError(EXIT.unverified, 'the broker sent other content than the act has the digest of');
+    throw new CliError(
+      EXIT.unverified,
+      'the broker sent an attachment that does not match the digest in the request',
+    );
   return content;
 }
 
 /** @throws CliError if the document cannot be parsed, because an approver must see all of it before signing */
-function actIn(approval: Approval__Output): Act {
+function parseDocument(approval: Approval__Output): Act {
   try {
     return parseAct(approval.act);
   } catch (error) {
     if (!(error instanceof ActError)) throw error;
-    throw new CliError(EXIT.unverified, `the act ${error.message}: use a newer version of this lastmile`, {
-      cause: error,
-    });
+    throw new CliError(
+      EXIT.unverified,
+      `the approval request ${error.message}: use a newer version of lastmile`,
+      {
+        cause: error,
+      },
+    );
   }
 }

@@ -10,7 +10,7 @@ import type { CliContext } from '../shared/context.ts';
 import { printableLines } from '../shared/output.ts';
 
 /** The signature fields of `ApproveRequest`. */
-type MadeSignature = { readonly sshsig: string } | { readonly jws: string };
+type ApproverSignature = { readonly sshsig: string } | { readonly jws: string };
 
 export interface SignatureFlags {
   readonly sshKey?: string;
@@ -29,7 +29,7 @@ export async function approverSignature(
   context: CliContext,
   flags: SignatureFlags,
   document: string,
-): Promise<MadeSignature> {
+): Promise<ApproverSignature> {
   const { sshKey, jwsKey, signature } = flags;
   const ways = [sshKey, jwsKey, signature].filter((way) => way !== undefined);
   if (ways.length !== 1) throw new CliError(EXIT.usage, 'give one of --ssh-key, --jws-key and --signature');
@@ -50,10 +50,10 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
       { cwd: context.cwd, env: { ...context.env }, stdio: ['pipe', 'pipe', 'pipe'] },
     );
     const output: Buffer[] = [];
-    const complaints: Buffer[] = [];
+    const errorOutput: Buffer[] = [];
     child.stdout.on('data', (chunk: Buffer) => output.push(chunk));
     child.stderr.on('data', (chunk: Buffer) => {
-      complaints.push(chunk);
+      errorOutput.push(chunk);
       // Forward the authenticator's touch and PIN prompts to the user.
       if (/touch|confirm|PIN/i.test(chunk.toString())) context.stderr.write(printableLines(chunk.toString()));
     });
@@ -70,7 +70,7 @@ function sshSign(context: CliContext, key: string, document: string): Promise<st
         reject(
           new CliError(
             EXIT.usage,
-            `ssh-keygen does not sign with \`${key}\`: ${Buffer.concat(complaints).toString('utf8').trim()}`,
+            `ssh-keygen cannot sign with \`${key}\`: ${Buffer.concat(errorOutput).toString('utf8').trim()}`,
           ),
         );
     });
@@ -89,7 +89,7 @@ async function privateKey(context: CliContext, file: string): Promise<KeyObject>
   } catch (cause) {
     throw new CliError(
       EXIT.usage,
-      `\`${file}\` is no private key: JWK, or PKCS#8 in PEM without a passphrase`,
+      `\`${file}\` is not a private key: expected a JWK, or unencrypted PKCS#8 in PEM`,
       { cause },
     );
   }
@@ -122,6 +122,6 @@ function algorithmOf(key: KeyObject): { readonly name: string; readonly hash: st
     case 'secp521r1':
       return { name: 'ES512', hash: 'sha512' };
     default:
-      throw new CliError(EXIT.usage, 'approvals take Ed25519, P-256, P-384, P-521 and RSA keys');
+      throw new CliError(EXIT.usage, 'approvals support only Ed25519, P-256, P-384, P-521 and RSA keys');
   }
 }

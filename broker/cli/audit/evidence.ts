@@ -11,21 +11,22 @@ import { json, printable, write } from '../shared/output.ts';
 export function addAuditEvidence(audit: Command, context: CliContext): void {
   const command = audit
     .command('evidence')
+    .summary('show the evidence that a workload presented')
     .description(
-      'The evidence that a workload attested with: a certificate, or the header and all claims of a JWT. Its signature is not kept, so that nobody can use it again. Exit code 4 when the bytes do not have this digest.',
+      "Show the evidence that a workload presented: a certificate, or the header and claims of a JWT. The broker does not store the JWT's signature, so it cannot be replayed. Exit code 4 if the evidence does not match the digest.",
     )
-    .argument('<digest>', 'SHA-256 in hex, as entries have it')
-    .option('--out <file>', 'write the very bytes that have this digest here')
+    .argument('<digest>', 'SHA-256 of the evidence in hex, as it appears in entries')
+    .option('--out <file>', 'write the exact bytes of the evidence to this file')
     .addHelpText('after', '\nExample:\n  lastmile audit evidence "$DIGEST"\n')
     .action(async (digest: string, flags: ConnectionFlags & { readonly out?: string }) => {
       const { kind, content, leafIndex, workload } = await atControl(context, flags, (client) =>
         client.audit('GetEvidence', { digest }),
       );
       if (hash('sha256', content) !== digest)
-        throw new CliError(EXIT.unverified, 'the broker sent bytes that do not have this digest');
+        throw new CliError(EXIT.unverified, 'the broker sent evidence that does not match this digest');
       if (flags.out !== undefined) await writeOutput(context, flags.out, [content]);
       const shown = decoded(kind, Buffer.from(content));
-      const text = `${kind} shown by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? `${JSON.stringify(shown, null, 2)}\n`}`;
+      const text = `${kind} presented by ${workload}; log entry ${leafIndex}\n${shown.certificate ?? `${JSON.stringify(shown, null, 2)}\n`}`;
       await write(
         context.stdout,
         flags.json === true ? json({ digest, kind, workload, leafIndex, ...shown }) : printable(text, '\n'),

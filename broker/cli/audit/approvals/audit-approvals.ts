@@ -58,7 +58,7 @@ function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
   if (digest !== hash)
     throw new CliError(
       EXIT.unverified,
-      `the policy has the hash ${digest}, and the votes were counted by ${hash}`,
+      `the policy has the hash ${digest}, but the votes were counted under ${hash}`,
     );
   const loaded = loadPolicy(bytes, { file: hash, isInForce: true });
   try {
@@ -89,9 +89,9 @@ export function useLines({ votes, problems, untold, unrecorded, askedAt }: Check
     ...votes.map(voteLine),
     ...(askedAt === undefined
       ? []
-      : [`asked for at ${printable(askedAt)}: that it is of the same cluster is this log's word\n`]),
+      : [`requested at ${printable(askedAt)}: only this log attests that it belongs to the same cluster\n`]),
     ...problems.map((problem) => `the approval does not cover this: ${printable(problem)}\n`),
-    ...(untold.length === 0 ? [] : [`not to be checked here: ${printable(untold.join('; '))}\n`]),
+    ...(untold.length === 0 ? [] : [`could not be checked: ${printable(untold.join('; '))}\n`]),
     ...(unrecorded === undefined
       ? []
       : [
@@ -102,7 +102,7 @@ export function useLines({ votes, problems, untold, unrecorded, askedAt }: Check
 
 function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: CheckedVote): string {
   const copied =
-    copiedFrom && `, said to be a copy of entry ${copiedFrom.leafIndex} of ${printable(copiedFrom.origin)}`;
+    copiedFrom && `, recorded as a copy of entry ${copiedFrom.leafIndex} of ${printable(copiedFrom.origin)}`;
   const by = `${printable(approver)} (${printable(method)}${page === undefined ? '' : ` at ${printable(page)}`}, entry ${leafIndex}${copied ?? ''})`;
   return problem === undefined
     ? `approved by ${by}: the signature verifies\n`
@@ -112,11 +112,14 @@ function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: Ch
 /** @throws CliError with exit code 4 if a check failed, or 5 if a check could not be run */
 export function requireCovered({ votes, problems, untold }: CheckedUse): void {
   if (problems.length > 0 || votes.some(({ problem }) => problem !== undefined))
-    throw new CliError(EXIT.unverified, 'what this entry cites is no approval of what it did');
+    throw new CliError(
+      EXIT.unverified,
+      'the approval that this entry cites does not authorise its operation',
+    );
   if (untold.length > 0)
     throw new CliError(EXIT.incomplete, `the approval could not be fully checked: ${untold.join('; ')}`, {
       advice: untold.includes('who was enrolled then')
-        ? `ask an operator for the policy that it names (${lastmile`policy show --hash HASH --out FILE`}), and give it with --policy FILE`
-        : 'entries of an earlier version say less: the rest of what is printed holds',
+        ? `ask an operator for the policy that the entry names (${lastmile`policy show --hash HASH --out FILE`}), and pass it with --policy FILE`
+        : 'earlier versions recorded fewer details; all other checks passed',
     });
 }

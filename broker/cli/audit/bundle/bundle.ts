@@ -25,23 +25,29 @@ interface Flags extends ConnectionFlags, BundleFlags, OriginsFlags {
 export function addAuditBundle(audit: Command, context: CliContext): void {
   const command = audit
     .command('bundle')
-    .summary("a workload's complete trail, in one file that others verify offline")
+    .summary("export a workload's entries for offline verification")
     .description(
-      `Writes every entry of a workload in a period to one file, with the proof that they are all, the checkpoint and its cosignatures, policy texts, evidence and approvals. Then checks the file as ${commandName('audit verify')} does, with the same exit codes.`,
+      `Export all entries of a workload for a period to one file. The bundle includes a completeness proof, the checkpoint and its cosignatures, policy texts, evidence and approvals. The command then verifies the file like ${commandName('audit verify')}, with the same exit codes.`,
     )
-    .requiredOption('--workload <spiffe-id>', 'one subject, exactly')
-    .requiredOption('--from <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d', moment)
-    .option('--to <time>', 'likewise, and exclusive; default and at most: now', moment)
-    .option('--out <file>', 'where it goes; default audit-TIME.bundle', bundlePath)
+    .requiredOption('--workload <spiffe-id>', 'exact SPIFFE ID of the workload')
+    .requiredOption(
+      '--from <time>',
+      'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d',
+      moment,
+    )
+    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', moment)
+    .option('--out <file>', 'output file; default audit-TIME.bundle', bundlePath)
     .addOption(
       new Option(
         '--also <broker>',
-        'a further broker: host:port of its control listener, or the name of a profile; may be given several times',
+        'another broker to include: host:port of its control listener, or a client profile; repeatable',
       )
         .argParser(collect)
         .default([], 'none'),
     )
-    .addOption(verifierKeyOption('a key of a log, or @FILE; default: as the brokers name them'))
+    .addOption(
+      verifierKeyOption('verifier key of a log, or @FILE; default: the keys that the brokers report'),
+    )
     .addOption(witnessPolicyOption())
     .addHelpText(
       'after',

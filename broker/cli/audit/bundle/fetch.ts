@@ -8,7 +8,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
 export type AskForPage = (question: TrailQuestion) => Promise<TrailPage>;
 
-interface Wanted {
+interface BundleRequest {
   /** Defaults to the subject that the first broker reports. */
   readonly subject?: string;
   readonly from: string;
@@ -45,7 +45,7 @@ export function bundlePath(text: string): string {
  */
 export async function fetchBundle(
   brokers: readonly AskForPage[],
-  { subject, from, to, now = 0 }: Wanted,
+  { subject, from, to, now = 0 }: BundleRequest,
   origins?: string,
 ): Promise<FetchedBundle> {
   if (to !== undefined && from >= to)
@@ -62,9 +62,9 @@ export async function fetchBundle(
   if (short !== undefined)
     throw new CliError(
       EXIT.incomplete,
-      `${short.origin} ends the period at ${short.until}, earlier than was asked for`,
+      `${short.origin} ends the period at ${short.until}, earlier than requested`,
       {
-        advice: "compare its clock with this machine's; for the shorter period, give that time as --to",
+        advice: "compare its clock with this machine's; to accept the shorter period, pass that time as --to",
       },
     );
   const claim = {

@@ -28,15 +28,21 @@ interface Flags extends ConnectionFlags, TrustFlags {
 export function addAuditMine(audit: Command, context: CliContext): void {
   const command = audit
     .command('mine')
-    .summary("a workload's own trail, proven complete")
+    .summary("show the calling workload's own entries")
     .description(
-      "The caller's own entries at one broker, newest first, after checking the proof that they are all. For workloads: it needs no role. Refusals, failures and what was done for another subject are counted and not shown, because their entries say more than the caller was told. Exit code 4 when the proof does not hold.",
+      "Show the calling workload's entries at one broker, newest first, after verifying that none is missing. No role is required. Denials, failures and requests on behalf of another subject are only counted, because their entries reveal more than the caller's response did. Exit code 4 if the proof is invalid.",
     )
-    .option('--from <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d; default 1h', moment)
-    .option('--to <time>', 'likewise, and exclusive; default and at most: now', moment)
-    .option('--limit <n>', 'how many to print; all are checked', positiveInteger, 50)
-    .option('--out <file>', 'keep all of them with their proofs, as a bundle', bundlePath)
-    .addOption(verifierKeyOption("the log's key, or @FILE; default: as the broker names it"))
+    .option(
+      '--from <time>',
+      'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d; default 1h',
+      moment,
+    )
+    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', moment)
+    .option('--limit <n>', 'number of entries to print; all are verified', positiveInteger, 50)
+    .option('--out <file>', 'save all entries and their proofs as an audit bundle', bundlePath)
+    .addOption(
+      verifierKeyOption('verifier key of the log, or @FILE; default: the key that the broker reports'),
+    )
     .addOption(witnessPolicyOption())
     .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h\n')
     .action(async (flags: Flags) => {
@@ -51,10 +57,14 @@ export function addAuditMine(audit: Command, context: CliContext): void {
           now: Date.now(),
         });
         if (out !== undefined) await writeOutput(context, out, chunks, 0o600);
-        const believed = { ...trust, verifierKeys: trust.verifierKeys ?? namedKeys };
-        return await checkBundle(out === undefined ? chunks : readChunks(context, out), believed, (entry) => {
-          newest[seen++ % limit] = entry;
-        });
+        const effectiveTrust = { ...trust, verifierKeys: trust.verifierKeys ?? namedKeys };
+        return await checkBundle(
+          out === undefined ? chunks : readChunks(context, out),
+          effectiveTrust,
+          (entry) => {
+            newest[seen++ % limit] = entry;
+          },
+        );
       });
       const proven = await requireProven(context, flags, checked);
       const gaps = gapsOfBundle(proven);
@@ -93,7 +103,9 @@ function trailText({
   entries,
 }: ReturnType<typeof trailOf>): string {
   const cut =
-    entries.length < total ? `; the newest ${entries.length} are shown, --limit or --out has the rest` : '';
+    entries.length < total
+      ? `; the newest ${entries.length} are shown, use --limit or --out for the rest`
+      : '';
   const summary = fields([
     ['subject', subject],
     ['period', `${from} to ${to}`],
@@ -102,7 +114,7 @@ function trailText({
       'withheld',
       withheld === 0
         ? ''
-        : `${entriesInWords(withheld)} more, such as refusals: their number is proven, their content is for auditors`,
+        : `${entriesInWords(withheld)} more, such as denials: their number is proven, but only auditors can read them`,
     ],
     ['proves', proves],
     ['does not prove', doesNotProve],

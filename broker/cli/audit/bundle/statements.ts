@@ -13,11 +13,11 @@ export interface Statements {
 const ATTACHMENTS = [
   ['policy', 'the policy text'],
   ['evidence', 'the evidence'],
-  ['approval', 'the whole approval'],
-  ['software', 'the software generation'],
+  ['approval', 'the complete approval'],
+  ['software', 'the runtime manifest'],
 ] as const;
 
-const NEEDS_MONITOR = `that \`log.heads\` agrees with the rest of the log, in its map and its time: ${commandName('audit monitor')} checks that`;
+const NEEDS_MONITOR = `that the map and time in \`log.heads\` match the rest of the log: ${commandName('audit monitor')} checks that`;
 
 export const entriesInWords = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 
@@ -31,11 +31,12 @@ export function statementsOf(
   const lacks = gaps.map(({ message }) => message);
 
   if (origins === undefined)
-    doesNotProve.push('that there is no other broker: that takes a list of origins and --origins-key');
+    doesNotProve.push('that there is no other broker: that requires a list of origins and --origins-key');
   else {
     lacks.push(...origins.missing.map((origin) => `the log ${origin}, which the list of origins names`));
     if (origins.expires < to) lacks.push(`a list of origins for the time after ${origins.expires}`);
-    if (lacks.length === 0) proves.push(`these are all brokers, by the list of origins of ${origins.issued}`);
+    if (lacks.length === 0)
+      proves.push(`all brokers are included, according to the list of origins issued at ${origins.issued}`);
     if (origins.issued < to) doesNotProve.push(`that no broker was added after ${origins.issued}`);
   }
 
@@ -48,32 +49,32 @@ export function statementsOf(
   lacks.push(...unattached);
   if (unattached.length === 0 && sum((log) => log.inPeriod) > 0)
     proves.push(
-      'every policy text, piece of evidence and software generation that the entries name is here, unchanged',
+      'every policy text, piece of evidence and runtime manifest that the entries cite is included, unchanged',
     );
   const legacy = sum((log) => log.legacyApproved ?? 0);
   if (legacy > 0) {
     proves.push(
-      `the approvals of ${entriesInWords(legacy)} of an earlier release are validly signed, and match all that it recorded`,
+      `the approvals of ${entriesInWords(legacy)} from an earlier release are validly signed, and match everything that release recorded`,
     );
     doesNotProve.push(
-      `what that release did not record about those approvals: ${commandName('audit show')} lists it for each entry`,
+      `the approval details that the earlier release did not record: ${commandName('audit show')} lists them for each entry`,
     );
   }
   const approved = sum((log) => log.approved) - legacy;
   if (approved > 0)
     proves.push(
-      `the approvals of ${entriesInWords(approved)} cover what was done, and are signed by people who were enrolled`,
+      `the approvals of ${entriesInWords(approved)} cover their operations, and are signed by enrolled approvers`,
     );
   const askedElsewhere = sum((log) => log.askedElsewhere ?? 0);
   if (askedElsewhere > 0)
     doesNotProve.push(
-      `that the other brokers at which the approvals of ${entriesInWords(askedElsewhere)} were asked for are of the same cluster`,
+      `that the other brokers at which the approvals of ${entriesInWords(askedElsewhere)} were requested belong to the same cluster`,
     );
 
   doesNotProve.push(
     NEEDS_MONITOR,
-    "that the broker's clock was right, or that it judged evidence and rules correctly",
-    'that no key was used without an entry; uses around the broker: not observable in a bundle',
+    "that the broker's clock was correct, or that it evaluated evidence and rules correctly",
+    'that no key was used without an entry: a bundle cannot detect broker bypass',
   );
   return { proves, lacks, doesNotProve };
 }
@@ -83,18 +84,18 @@ export function ownStatements({ logs }: ProvenBundle, isKeyFromBroker: boolean):
   const { proves, doesNotProve } = logStatements(logs, isKeyFromBroker);
   if (logs.some(({ withheld }) => withheld > 0))
     doesNotProve.push(
-      'that a withheld entry is no use of a key: one for another subject, or after a failed attempt, is withheld too',
+      'that no withheld entry is a key use: uses for another subject or after a failed attempt are also withheld',
     );
   return {
     proves,
-    doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'what was done at other brokers: ask each with --target'],
+    doesNotProve: [...doesNotProve, NEEDS_MONITOR, 'anything about other brokers: query each with --target'],
   };
 }
 
 function logStatements(logs: readonly BundledLog[], isKeyFromBroker: boolean) {
   const proves = logs.map(chainStatement);
   const doesNotProve = isKeyFromBroker
-    ? ["that the key is the log's: the broker itself named it (give --verifier-key)"]
+    ? ['that the verifier key is authentic: the broker itself supplied it (give --verifier-key)']
     : [];
 
   for (const { origin, isWitnessed, cosigners } of logs) {
@@ -104,7 +105,7 @@ function logStatements(logs: readonly BundledLog[], isKeyFromBroker: boolean) {
       );
     else
       doesNotProve.push(
-        `anything against the holder of the key of ${origin}, who could have signed another log: it counts as unwitnessed without a quorum of --witness-policy`,
+        `that the holder of the key of ${origin} has not signed a different history: the log counts as unwitnessed without a --witness-policy quorum`,
       );
   }
 

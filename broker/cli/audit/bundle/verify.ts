@@ -37,10 +37,10 @@ export async function verifyBundleCommand(
   asGiven: Command,
 ): Promise<void> {
   refuseConnection(asGiven, 'a bundle is verified without a broker');
-  refuseGiven(asGiven, ['directory', 'checkpoint', 'earlierKey'], 'that is for a whole log, not a bundle');
+  refuseGiven(asGiven, ['directory', 'checkpoint', 'earlierKey'], 'it applies to a whole log, not a bundle');
   const trust = await givenBundleTrust(context, flags);
   if (!hasKeys(trust))
-    throw new CliError(EXIT.usage, 'without a key from somebody you trust, a bundle proves nothing', {
+    throw new CliError(EXIT.usage, 'a bundle can only be verified with a key from a trusted source', {
       advice: `give --verifier-key, which ${lastmile`audit verifier-key`} shows, or --origins-key`,
     });
   await reportOnFile(context, file, flags, trust);
@@ -63,11 +63,11 @@ export async function reportOnFile(
 ): Promise<void> {
   const isKeyFromBroker = !hasKeys(trust);
   const activity = new Activity();
-  const believed = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
+  const effectiveTrust = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
   const proven = await requireProven(
     context,
     flags,
-    await checkBundle(bundleBytes(readChunks(context, file), file), believed, activity.add),
+    await checkBundle(bundleBytes(readChunks(context, file), file), effectiveTrust, activity.add),
   );
   const gaps = gapsOfBundle(proven, predecessors);
   const report: ProvenBundle = gaps.length === 0 ? proven : { ...proven, verdict: 'incomplete' };
@@ -80,9 +80,8 @@ export async function reportOnFile(
   );
   requireComplete(gaps);
   if (report.verdict === 'incomplete')
-    throw new CliError(EXIT.incomplete, 'the bundle lacks something; what it has holds', {
-      advice:
-        'a whole one is made from every broker, by a role with Audit.Export, Audit.GetEvidence and no scope',
+    throw new CliError(EXIT.incomplete, 'the bundle is incomplete; its contents are valid', {
+      advice: 'export it from every broker, using an unscoped role with Audit.Export and Audit.GetEvidence',
     });
 }
 
@@ -97,13 +96,13 @@ export async function requireProven(
 ): Promise<ProvenBundle> {
   if (report.verdict !== 'changed') return report;
   const text = fields([
-    ['result', 'NOT SOUND'],
+    ['result', 'INVALID'],
     ['part', `${report.part}, at line ${report.line}`],
     ['problem', report.message],
   ]);
   await write(context.stdout, flags.json === true ? json(report) : text);
-  throw new CliError(EXIT.unverified, 'the bundle does not hold: rely on nothing in it', {
-    advice: 'check the keys and witnesses that you gave; if they are right, call the security team',
+  throw new CliError(EXIT.unverified, 'bundle verification failed: do not rely on its contents', {
+    advice: 'check the keys and witnesses that you gave; if they are correct, call the security team',
   });
 }
 
@@ -119,7 +118,7 @@ function reportText(
       'checkpoint',
       logs.map(({ origin, treeSize, rootHash }) => `${origin}, size ${treeSize}, root ${rootHash}`),
     ],
-    ['result', verdict === 'sound' ? 'sound' : 'INCOMPLETE'],
+    ['result', verdict === 'sound' ? 'valid' : 'INCOMPLETE'],
     ['proves', proves],
     ['lacks', lacks],
     ['does not prove', doesNotProve],

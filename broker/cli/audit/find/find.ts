@@ -24,20 +24,17 @@ interface Flags extends LogFlags, SoughtFlags {
 export function addAuditFind(audit: Command, context: CliContext): void {
   const command = audit
     .command('find')
-    .summary('who had a signature made, or a file signed')
+    .summary('trace a signature or signed file to its entry')
     .description(
-      'Says whether signatures were made, or files signed, through this broker: by whom, when, under which rule, with which evidence and software. With filters, only such entries count. Exit code 4 when one was not, 5 when the log cannot tell.',
+      'Check whether this broker produced a signature or signed a file, and show the workload, time, rule, evidence and software involved. Filters restrict the entries that can match. Exit code 4 if an item did not come from this broker, 5 if the log is inconclusive.',
     )
     .option(
       '--signature <files...>',
-      'raw or DER, as bytes, hex or base64; a JWS, DSSE envelope, certificate or CRL',
+      'signature files: raw or DER (binary, hex or base64), JWS, DSSE envelope, certificate or CRL',
     )
-    .option('--file <files...>', 'what was signed or named in an in-toto statement; or a ciphertext')
-    .option('--digest <digests...>', 'the same by its SHA-256, in hex or base64')
-    .option(
-      '--digests <files...>',
-      'many of those, as sha256sum writes them, or as CSV or JSON; - is standard input',
-    )
+    .option('--file <files...>', 'files that were signed or named in an in-toto statement, or ciphertexts')
+    .option('--digest <digests...>', 'SHA-256 digests of such files, in hex or base64')
+    .option('--digests <files...>', 'lists of digests: sha256sum output, CSV or JSON; - for standard input')
     .addOption(formatOption())
     .addHelpText(
       'after',
@@ -56,7 +53,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
         await write(context.stdout, findingsText(findings, generations, flags));
         await write(context.stderr, summaryText(findings, coverage));
       }
-      requireMade(findings, coverage);
+      requireAllFound(findings, coverage);
     });
   withFilterOptions(withLogOptions(withListOptions(command), context));
 }
@@ -97,7 +94,7 @@ function summaryText(findings: readonly Finding[], coverage: Coverage): string {
  * Requires that the broker produced every item. A missing item is conclusive only if the whole log was searched.
  * @throws CliError with exit code 4 if the failure is conclusive, otherwise 5
  */
-function requireMade(
+function requireAllFound(
   findings: readonly Finding[],
   { scoped, gaps }: Coverage & { readonly gaps: readonly Gap[] },
 ): void {
@@ -110,9 +107,9 @@ function requireMade(
   if (!isCertain) requireComplete(gaps);
   throw new CliError(
     isCertain ? EXIT.unverified : EXIT.incomplete,
-    `${open.length} of ${findings.length} not on record as made here`,
+    `${open.length} of ${findings.length} not recorded as produced by this broker`,
     {
-      advice: `each broker has its own log: ask the others too. Attempts whose answer was lost left no digest of a signature: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
+      advice: `each broker has its own log, so query the others too. Attempts with a lost response have no signature digest: ${lastmile`audit query --kind key-use --performed unknown`} lists them`,
     },
   );
 }

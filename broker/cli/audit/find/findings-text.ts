@@ -16,10 +16,10 @@ export const WORDS: Readonly<Record<Verdict, string>> = {
   'not-found': 'NOT FOUND',
 };
 
-const SENTENCES: Readonly<Record<Verdict, string>> = {
+const EXPLANATIONS: Readonly<Record<Verdict, string>> = {
   made: '',
-  'other-content': ': its signature was made here, but not over what the file says',
-  attempted: ': a token may have signed this content, and the broker released no signature',
+  'other-content': ": this broker produced the signature, but not over the file's content",
+  attempted: ': a token may have signed this content, but the broker released no signature',
   'not-found': '',
 };
 
@@ -55,7 +55,7 @@ export function findingRows(findings: readonly Finding[], format: 'table' | 'csv
 export function findingText({ name, verdict, count, entries }: Finding, generations: Generations): string {
   const cut =
     count > entries.length ? ` (${count} entries; the first of each workload, key and outcome follows)` : '';
-  const head = `${printable(name)}: ${WORDS[verdict]}${SENTENCES[verdict]}${cut}\n`;
+  const head = `${printable(name)}: ${WORDS[verdict]}${EXPLANATIONS[verdict]}${cut}\n`;
   return [head, ...entries.map((entry) => entryText(entry, generations))].join('\n');
 }
 
@@ -102,7 +102,7 @@ function entryText(entry: Entry, generations: Generations): string {
       'software',
       entry.generation === undefined
         ? ''
-        : `${build ?? 'not in the part of the log that you see'} (entry ${entry.generation})`,
+        : `${build ?? 'not in the part of the log that you can read'} (entry ${entry.generation})`,
     ],
     ['entry', `${entry.leaf}; ${lastmile`audit show ${String(entry.leaf)}`} proves it`],
   ]);

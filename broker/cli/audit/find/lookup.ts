@@ -24,7 +24,7 @@ export interface Finding {
 
 const SEARCHED = ['input', 'output', 'artifact'] as const;
 /** Items per query. Each has up to 16 digests, and a batch must fit in one request. */
-const AT_A_TIME = 2000;
+const BATCH_SIZE = 2000;
 
 /** Returns one finding per item, in the same order. `sought` must not be empty. */
 export async function lookUp(
@@ -37,8 +37,8 @@ export async function lookUp(
     return { item, finding };
   });
   let coverage: Coverage | undefined;
-  for (let at = 0; at < all.length; at += AT_A_TIME) {
-    const batch = all.slice(at, at + AT_A_TIME);
+  for (let at = 0; at < all.length; at += BATCH_SIZE) {
+    const batch = all.slice(at, at + BATCH_SIZE);
     const byDigest = new Map<string | undefined, typeof batch>();
     for (const one of batch)
       for (const digest of SEARCHED.flatMap((name) => one.item[name]))
@@ -53,7 +53,7 @@ export async function lookUp(
       for (const { entry } of entries) {
         const digests = [entry.input?.sha256, entry.output?.sha256, ...valuesOf(entry, 'artifact')];
         for (const { item, finding } of new Set(digests.flatMap((digest) => byDigest.get(digest) ?? [])))
-          note(finding, verdictOf(item, entry), entry);
+          addMatch(finding, verdictOf(item, entry), entry);
       }
     }
   }
@@ -74,7 +74,7 @@ function verdictOf(sought: Sought, entry: Entry): Verdict {
   return performed === 'yes' || performed === 'unknown' ? 'attempted' : 'not-found';
 }
 
-function note(finding: Finding, verdict: Verdict, entry: Entry): void {
+function addMatch(finding: Finding, verdict: Verdict, entry: Entry): void {
   if (verdict === 'not-found') return;
   if (VERDICTS.indexOf(verdict) < VERDICTS.indexOf(finding.verdict)) finding.verdict = verdict;
   finding.count++;

@@ -70,11 +70,11 @@ async function ofSignatures(context: CliContext, file: string): Promise<Sought[]
   const bytes = await readInput(context, file, 4 * MIB);
   const signatures = signaturesIn(bytes, inputName(file), (item) => leftOut.push(item));
   if (signatures.length === 0)
-    throw new CliError(EXIT.usage, `${file} is no signature, JWS, DSSE envelope, certificate or CRL`, {
+    throw new CliError(EXIT.usage, `${file} is not a signature, JWS, DSSE envelope, certificate or CRL`, {
       advice: 'for a file that was signed, give --file',
     });
   for (const item of leftOut)
-    await write(context.stderr, `warning: ${printable(file)}: ${item} has no signature and is left out\n`);
+    await write(context.stderr, `warning: ${printable(file)}: ${item} has no signature and is skipped\n`);
   return signatures.map(({ digests, content }, i) => ({
     name: signatures.length === 1 ? file : `${file}, signature ${i + 1}`,
     isSignature: true,

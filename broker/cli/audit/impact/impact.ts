@@ -20,11 +20,11 @@ const NO_MATCH =
 
 export function addAuditImpact(audit: Command, context: CliContext): void {
   const command: Command = withQuestion(audit.command('impact'))
-    .summary('the scope of a compromise')
+    .summary('assess the impact of a compromise')
     .description(
-      'What was done with something that is compromised: data keys handed out, what was signed, decrypted and MACed, by whom, which keys to rotate, and what is still in use. Each option that names something may be repeated, and an entry is affected when any of them is involved. Exit code 5 when more may be affected than the report says.',
+      'List the operations that involved a compromised identity, key or component: data keys released, content signed, decrypted or MACed, and the callers. The report also lists the keys to rotate and whether they are still in use. Selectors are repeatable, and an entry is affected if it matches any of them. Exit code 5 if the report may be incomplete.',
     )
-    .option('--entries <file>', 'write every affected entry here as it was logged, one a line')
+    .option('--entries <file>', 'write every affected entry to this file exactly as logged, one per line')
     .addOption(alsoOption())
     .addHelpText(
       'after',
@@ -37,7 +37,7 @@ Examples:
     )
     .action(async (flags: QuestionFlags & SeveralFlags & { readonly entries?: string }) => {
       if (flags.entries === '-')
-        throw new CliError(EXIT.usage, '--entries takes a file: standard output has the report');
+        throw new CliError(EXIT.usage, '--entries needs a file, because the report goes to standard output');
       const question = await questionOf(context, flags);
       const { assessImpact } = await import('../../../incident/impact/impact.ts');
       const assess = async (logs: readonly NamedLog[]): Promise<readonly string[]> => {

@@ -17,6 +17,6 @@ export function parseKnownGood(
 ): ReadonlySet<string> {
   const items = parseList(text, file, { isColumn: (key) => key === columnKey(claim) }, flags);
   if (items.length === 0)
-    throw new CliError(EXIT.usage, `${file} lists no value: every use would be the thief's`);
+    throw new CliError(EXIT.usage, `${file} lists no values, so every key use would count as affected`);
   return new Set(items.map(({ value }) => value));
 }

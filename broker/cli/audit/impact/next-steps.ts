@@ -26,18 +26,18 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
   const steps = [
     ...open.map(containment),
     any((report) => changesIn(report).length > 0) &&
-      'Review each change, and undo it: what others did by means of it is not in this report. --entries FILE has the details.',
+      'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
     any(({ prunedBefore, gaps }) => prunedBefore > 0 && gaps.length > 0) &&
-      `For what was pruned: ${ASK_THE_ARCHIVE}`,
+      `For pruned entries: ${ASK_THE_ARCHIVE}`,
     any(({ dataKeys }) => dataKeys.count + dataKeys.untraced > 0) &&
-      'Encrypt the data of each lost data key under a new one. Rotating the key, or wrapping the data key anew, does not help.',
+      'Re-encrypt the data under each leaked data key with a new data key. Rotating the key or rewrapping the data key does not help.',
     any(({ certificates }) => certificates.count + certificates.unexamined > 0) &&
       `Revoke the certificates: ${lastmile`certificates revoke --serial SERIAL --reason '…'`}`,
     any(({ jwts }) => jwts.count + jwts.unexamined > 0) &&
-      `JWTs are valid until they expire. To end them sooner, rotate their key and use ${commandName('keys compromise')}.`,
+      `JWTs are valid until they expire. To invalidate them sooner, rotate their key and use ${commandName('keys compromise')}.`,
     ...keys.flatMap((key) => replacement({ ...key, ciphertexts: ciphertextsOf(key) })),
     any(({ uses }) => uses > 0) &&
-      `Keep the proof: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
+      `Preserve the evidence: --entries FILE writes every affected entry, and ${commandName('audit show')} proves one.`,
   ];
   return [...new Set(steps.filter((step) => typeof step === 'string'))];
 }
@@ -47,26 +47,26 @@ function containment({ kind, name }: SuspectReport): string | undefined {
     case 'key':
       return undefined;
     case 'ca':
-      return 'If the CA is still trusted, take it out of the trust bundle; for an intermediate, replace its root.';
+      return 'If the CA is still trusted, remove it from the trust bundle; for an intermediate, replace its root.';
     case 'firmware':
     case 'module':
       return `If a token still has this ${kind}, update it before any key is rotated.`;
     case 'generation':
       return `If this software still runs, replace it: ${commandName('upgrade')}`;
     case 'issuer':
-      return `Close the way in at ${name}. Until then, this stops all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
+      return `Fix the breach at ${name}. Until then, block all of its workloads: ${lastmile`freeze issuer ${name} --reason '…'`}`;
     case 'workload':
-      return `Stop the workload: ${lastmile`freeze workload ${name} --reason '…'`}`;
+      return `Freeze the workload: ${lastmile`freeze workload ${name} --reason '…'`}`;
     case 'credential':
-      return `Stop the credential: ${lastmile`freeze credential ${name} --reason '…'`}`;
+      return `Freeze the credential: ${lastmile`freeze credential ${name} --reason '…'`}`;
     case 'approver':
-      return `Stop the approver: ${lastmile`freeze approver ${name} --reason '…'`}`;
+      return `Freeze the approver: ${lastmile`freeze approver ${name} --reason '…'`}`;
     case 'rule':
-      return `Stop the rule: ${lastmile`freeze rule ${name} --reason '…'`}`;
+      return `Freeze the rule: ${lastmile`freeze rule ${name} --reason '…'`}`;
     case 'subject':
-      return `Stop the subject: ${lastmile`freeze subject ${name} --reason '…'`}`;
+      return `Freeze the subject: ${lastmile`freeze subject ${name} --reason '…'`}`;
     case 'token':
-      return `Stop the token, and replace it before any key is rotated, or the next version is made on it: ${lastmile`freeze token ${name} --reason '…'`}`;
+      return `Freeze the token, and replace it before you rotate any key, or the new version will be created on it: ${lastmile`freeze token ${name} --reason '…'`}`;
     default:
       return kind satisfies never;
   }
@@ -78,7 +78,7 @@ function replacement({ key, version, harm, standing, successor, ciphertexts }: A
   if (key.startsWith('lastmile/'))
     return standing === 'in-use'
       ? [
-          `Replace the log's key at once, on a token that is not affected (deploy/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,
+          `Replace the log's key immediately, on an unaffected token (docs/runbooks/log-key-lost.md): ${lastmile`audit rotate-key --token OTHER --overlap 0 --no-wait --reason '…'`}`,
         ]
       : [];
   const steps = [];
@@ -88,7 +88,7 @@ function replacement({ key, version, harm, standing, successor, ciphertexts }: A
     steps.push(
       ciphertexts > 0
         ? `Withdraw ${id}, keeping its data readable: ${lastmile`keys compromise ${id} --still-decrypt --reason '…'`}`
-        : `Withdraw ${id}, and with it all that it made, good or not: ${lastmile`keys compromise ${id} --reason '…'`}`,
+        : `Withdraw ${id}, which also invalidates its legitimate output: ${lastmile`keys compromise ${id} --reason '…'`}`,
     );
   }
   return steps;

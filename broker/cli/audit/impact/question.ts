@@ -43,7 +43,11 @@ const OPTIONS: Readonly<
   Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
 > = {
   workload: ['spiffe-id', 'the SPIFFE ID of one workload or operator', spiffeId],
-  credential: ['file|sha256', 'an X.509-SVID, or the SHA-256 of one, of a credential or of evidence', sha256],
+  credential: [
+    'file|sha256',
+    'an X.509-SVID file, or the SHA-256 of an SVID, a credential or evidence',
+    sha256,
+  ],
   ca: [
     'file|sha256',
     'the certificate of a root or intermediate CA, or the SHA-256 of its public key',
@@ -51,7 +55,7 @@ const OPTIONS: Readonly<
   ],
   issuer: [
     'name',
-    'an issuer of evidence, as lastmile.yaml names it',
+    'the name of an evidence issuer in lastmile.yaml',
     (text) => /^[^:]{1,255}$/.exec(text)?.[0],
   ],
   approver: ['id', 'the id of an approver', asGiven],
@@ -71,7 +75,7 @@ const OPTIONS: Readonly<
   module: ['sha256', 'the SHA-256 of a PKCS#11 module', sha256],
   generation: [
     'leaf|sha256',
-    'the leaf index of a software generation, or the SHA-256 of its build, lockfile or Node',
+    'the leaf index of a runtime manifest, or the SHA-256 of its build, lockfile or Node binary',
     (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
   ],
 };
@@ -84,20 +88,20 @@ export function withQuestion(command: Command): Command {
   for (const kind of SUSPECT_KINDS) repeatable(`--${kind} <${OPTIONS[kind][0]}>`, OPTIONS[kind][1]);
   repeatable(
     '--claim <name[=value]>',
-    "with a value: only such evidence of --issuer; without: tell the issuer's uses apart by it",
+    "NAME=VALUE selects only matching evidence from --issuer; NAME alone groups the issuer's uses by that claim",
   );
   repeatable(
     '--known-good <file>',
-    'values of that claim that are not affected: lines, CSV, JSON or JSON Lines; - for standard input',
+    'list of unaffected values of that claim: lines, CSV, JSON or JSON Lines; - for standard input',
   );
-  return withListOptions(repeatable('--not-in <file>', 'the same as --known-good'))
+  return withListOptions(repeatable('--not-in <file>', 'alias of --known-good'))
     .option(
       '--since <time>',
-      'compromised from then on: RFC 3339, or how long ago, such as 42d; default always',
+      'start of the compromise: RFC 3339, or a time ago such as 42d; default: the start of the log',
       moment,
     )
-    .option('--until <time>', 'and before then; default now', moment)
-    .option('--limit <n>', 'rows in each list; counts are always of all', positiveInteger, 50);
+    .option('--until <time>', 'end of the compromise, exclusive; default now', moment)
+    .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50);
 }
 
 /** @throws CliError with exit code 2 */
@@ -107,7 +111,9 @@ export async function questionOf(context: CliContext, flags: QuestionFlags): Pro
   for (const kind of SUSPECT_KINDS)
     for (const text of new Set(flags[kind])) suspects.push(...(await suspectsOf(context, kind, text)));
   if (suspects.length === 0)
-    throw usage(`say what is compromised: ${SUSPECT_KINDS.map((kind) => `--${kind}`).join(', ')}`);
+    throw usage(
+      `select the compromised item with one of ${SUSPECT_KINDS.map((kind) => `--${kind}`).join(', ')}`,
+    );
   const { since, until, limit } = flags;
   return { suspects, since, until, limit, ...(await claimsOf(context, flags)) };
 }
@@ -139,16 +145,17 @@ async function claimsOf(
   const claims = new Map<string, string[]>();
   let claim: string | undefined;
   for (const text of flags.claim ?? []) {
-    if (flags.issuer?.length !== 1) throw usage('--claim needs exactly one --issuer, whose claim it is');
+    if (flags.issuer?.length !== 1) throw usage('--claim needs exactly one --issuer');
     const [, name, value] = /^([^=]{1,255})(?:=(.+))?$/.exec(text) ?? [];
     if (name === undefined) throw usage(`--claim takes NAME or NAME=VALUE, not \`${text}\``);
     if (value !== undefined) claims.set(name, [...(claims.get(name) ?? []), value]);
     else if (claim === undefined) claim = name;
-    else throw usage('uses are told apart by one claim: give every other --claim a value');
+    else throw usage('uses can be grouped by only one claim: give every other --claim a value');
   }
   let knownGood: ReadonlySet<string> | undefined;
   for (const file of [...(flags.knownGood ?? []), ...(flags.notIn ?? [])]) {
-    if (claim === undefined) throw usage('say what the list is of, as in --issuer github --claim run_id');
+    if (claim === undefined)
+      throw usage('name the claim that the list applies to, as in --issuer github --claim run_id');
     const text = await readTextInput(context, file, MAX_FILE_BYTES);
     knownGood = parseKnownGood(text, inputName(file), claim, flags).union(knownGood ?? new Set<string>());
   }

@@ -16,15 +16,15 @@ import { changesIn, nextSteps } from './next-steps.ts';
 
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
 /** Truncates a list to the row limit. */
-type Cut = <T>(rows: readonly T[]) => Listed<T>;
+type Truncate = <T>(rows: readonly T[]) => Listed<T>;
 
 const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
   exposed: 'the key may be stolen: rotate it',
-  misused: 'forgeries pass until it is withdrawn: rotate it',
+  misused: 'forgeries verify until it is withdrawn: rotate it',
   issued: 'it signed JWTs or certificates, which expire',
-  'data-lost': 'it gave data away; the key is safe',
+  'data-lost': 'data was disclosed; the key is safe',
 };
-const STANDINGS: Readonly<Record<AffectedKey['standing'], string>> = {
+const STATUS_LABELS: Readonly<Record<AffectedKey['standing'], string>> = {
   'in-use': 'STILL IN USE',
   replaced: 'replaced, STILL ACCEPTED',
   retired: 'deactivated, STILL ACCEPTED',
@@ -68,16 +68,21 @@ export function reportText(report: ImpactReport, limit: number): string {
   return [
     report.gaps.map((gap) => `INCOMPLETE: ${printable(gap)}\n`).join(''),
     findingsText(report, limit),
-    list('What is left to do', nextSteps([report])),
-    list('Keep in mind', report.notes),
+    list('Remaining steps', nextSteps([report])),
+    list('Notes', report.notes),
   ]
     .filter((part) => part !== '')
     .join('\n');
 }
 
 export function findingsText(report: ImpactReport, limit: number): string {
-  const cut: Cut = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
-  return [summary(report), ...whatWasDone(report), ...byWhom(report, cut), ...keySections(report, cut)]
+  const cut: Truncate = (rows) => ({ count: rows.length, listed: rows.slice(0, limit) });
+  return [
+    summary(report),
+    ...operationSections(report),
+    ...callerSections(report, cut),
+    ...keySections(report, cut),
+  ]
     .filter((part) => part !== '')
     .join('\n');
 }
@@ -89,7 +94,7 @@ function summary(report: ImpactReport): string {
     0,
   );
   const toRotate = keys.filter(({ harm }) => harm === 'exposed' || harm === 'misused');
-  const standings = [...Map.groupBy(toRotate, ({ standing }) => STANDINGS[standing])].map(
+  const standings = [...Map.groupBy(toRotate, ({ standing }) => STATUS_LABELS[standing])].map(
     ([name, { length }]) => `${length} ${name}`,
   );
   const cleared =
@@ -113,10 +118,10 @@ function summary(report: ImpactReport): string {
       [
         `${number(dataKeys.count)} (${number(dataKeys.generated)} generated, ${number(dataKeys.unwrapped)} unwrapped)`,
         dataKeys.untraced > 0
-          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to their making (a higher --limit traces more)`
+          ? `and up to ${number(dataKeys.untraced)} more: decryptions not traced to an encryption (a higher --limit traces more)`
           : [],
         exposed > 0
-          ? `and the stolen keys open every data key and ciphertext that they ever made: up to ${number(exposed)}`
+          ? `and the stolen keys can decrypt all data keys and ciphertexts that they ever produced: up to ${number(exposed)}`
           : [],
       ].flat(),
     ],
@@ -148,27 +153,27 @@ function validity({ count, expired, revoked, unexamined }: Expiring): string {
     .join(', ');
 }
 
-function whatWasDone(report: ImpactReport): string[] {
+function operationSections(report: ImpactReport): string[] {
   const expiring: Columns<Expiring['listed'][number]> = {
     ...USE,
     EXPIRES: (use) => second(use.expiresAt ?? 'not known'),
     SERIAL: (use) => use.serial,
   };
   return [
-    section('Data keys handed out: lost for good', report.dataKeys, {
+    section('Data keys handed out: permanently exposed', report.dataKeys, {
       ...USE,
       'SHA-256 OF THE WRAPPED KEY': (key) => key.wrapped,
       GENERATED: (key) => at(key.generated),
       'STILL IN USE AT': (key) => at(key.lastOpened),
     }),
-    section('Signed', report.signed, { ...USE, 'SHA-256 OF WHAT WAS SIGNED': (use) => use.input }),
+    section('Signed', report.signed, { ...USE, 'SHA-256 OF THE SIGNED CONTENT': (use) => use.input }),
     section('Certificates that are still valid', report.certificates, expiring),
     section('JWTs that are still valid', report.jwts, expiring),
     section('Decrypted', report.decrypted, { ...USE, 'SHA-256 OF THE CIPHERTEXT': (use) => use.input }),
     section('MACed (the log has no digest of messages or tags)', report.maced, USE),
     section('Encrypted', report.encrypted, { ...USE, 'SHA-256 OF THE CIPHERTEXT': (use) => use.output }),
     section(
-      'Outcome unknown: the token may have done these, and no output digest finds their results',
+      'Outcome unknown: the token may have performed these, and they have no output digest',
       report.unknown,
       {
         ...USE,
@@ -178,9 +183,9 @@ function whatWasDone(report: ImpactReport): string[] {
   ];
 }
 
-function byWhom(
+function callerSections(
   { split, activity, credentials, peers, elsewhere, suspects }: ImpactReport,
-  cut: Cut,
+  cut: Truncate,
 ): string[] {
   return [
     section(
@@ -192,15 +197,15 @@ function byWhom(
         ...SPAN,
       },
     ),
-    section('By whom, with refusals and all other requests', cut(activity), ACTIVITY),
-    section('With which credentials', credentials, {
+    section('Callers, including denials and all other requests', cut(activity), ACTIVITY),
+    section('Credentials', credentials, {
       CREDENTIAL: (row) => row.credential,
       WORKLOAD: (row) => row.workload,
       ...SPAN,
     }),
-    section('From where', peers, { ADDRESS: (row) => row.peer, ...SPAN }),
-    section('What else these credentials touched, not counted above', cut(elsewhere), ACTIVITY),
-    section('Before and since', cut(suspects), {
+    section('Source addresses', peers, { ADDRESS: (row) => row.peer, ...SPAN }),
+    section('Other activity of these credentials, not counted above', cut(elsewhere), ACTIVITY),
+    section('Timeline', cut(suspects), {
       COMPROMISED: ({ kind, name }) => `${kind} ${name}`,
       'KEY USES': ({ uses }) => number(uses),
       'LAST GOOD USE': (row) => at(row.lastGoodUse) ?? 'none',
@@ -211,20 +216,20 @@ function byWhom(
   ];
 }
 
-function keySections({ keys }: ImpactReport, cut: Cut): string[] {
+function keySections({ keys }: ImpactReport, cut: Truncate): string[] {
   const dependents = keys.flatMap(({ key, version, dependents }) =>
     dependents.map((one) => ({ id: `${key}@${version}`, ...one })),
   );
   return [
     section('Keys', cut(keys), {
       KEY: ({ key, version }) => `${key}@${version}`,
-      NOW: ({ standing }) => STANDINGS[standing],
+      NOW: ({ standing }) => STATUS_LABELS[standing],
       STATE: ({ state }) => state && `${state.name} since ${at(state)}`,
       SUCCESSOR: ({ successor }) => successor && `version ${successor.version} since ${at(successor)}`,
       HARM: ({ harm }) => HARMS[harm],
     }),
     section(
-      `Who depends on these keys (${commandName('keys consumers')} adds who only fetches public keys)`,
+      `Users of these keys (${commandName('keys consumers')} also lists clients that only fetch public keys)`,
       cut(dependents),
       {
         KEY: (row) => row.id,

@@ -40,8 +40,8 @@ export function severalText(reports: readonly ImpactReport[], limit: number): st
       ],
     ),
     ...reports.map((report) => `== ${printable(report.origin ?? '')}\n\n${findingsText(report, limit)}`),
-    list('What is left to do', nextSteps(reports)),
-    list('Keep in mind', [...new Set(reports.flatMap(({ notes }) => notes))]),
+    list('Remaining steps', nextSteps(reports)),
+    list('Notes', [...new Set(reports.flatMap(({ notes }) => notes))]),
   ]
     .filter((part) => part !== '')
     .join('\n');

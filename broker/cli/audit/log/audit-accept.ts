@@ -18,19 +18,21 @@ interface Flags {
 export function addAuditAccept(audit: Command, context: CliContext): void {
   audit
     .command('accept')
+    .summary('resume a log that has permanently lost entries')
     .description(
-      'Goes on with a log that is shorter than what was signed, as after an older backup was restored: entries are missing for good. Likewise with a log by which another policy is in force than by the state: what the state says, `governance` included, is dropped. Records the decision as an entry of its own, and keeps everything as it was found beside the log. Run it where the broker runs, while it does not.',
+      "Resume an audit log that is shorter than its signed checkpoint, for example after restoring an older backup. The missing entries are permanently lost. Also use this command if the log and the state disagree on the active policy: it discards the state's version, including `governance`. It records the decision in a new entry, and keeps a copy of the original files beside the log. Run it on the broker's host, with the broker stopped.",
     )
-    .requiredOption('--reason <text>', 'why, for the record')
+    .requiredOption('--reason <text>', 'reason, recorded in the audit log')
     .addOption(instanceOption(context))
-    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
-    .option('--json', 'for machines')
+    .option('--config <file>', "configuration file; default: the instance's lastmile.yaml")
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       "\nExample:\n  lastmile audit accept --reason 'disk lost, restored the backup of Sunday' --config /etc/lastmile/lastmile.yaml\n",
     )
     .action(async (flags: Flags, asGiven: Command) => {
-      if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
+      if (flags.config !== undefined)
+        refuseGiven(asGiven, ['instance'], '--config already selects the instance');
       const config =
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')
@@ -41,7 +43,7 @@ export function addAuditAccept(audit: Command, context: CliContext): void {
         flags.json === true
           ? json(accepted)
           : printable(
-              `accepted, on record as entry ${accepted.leafIndex}\nfound: ${accepted.finding}\n${dropped(accepted.policy)}kept as it was: ${accepted.kept}\n`,
+              `accepted, recorded as entry ${accepted.leafIndex}\nfound: ${accepted.finding}\n${dropped(accepted.policy)}original files kept in: ${accepted.kept}\n`,
               '\n',
             ),
       );
@@ -49,5 +51,5 @@ export function addAuditAccept(audit: Command, context: CliContext): void {
 }
 
 function dropped(policy: string | undefined): string {
-  return policy === undefined ? '' : `the word of the state is dropped: ${policy}\n`;
+  return policy === undefined ? '' : `discarded the state's policy record: ${policy}\n`;
 }

@@ -20,13 +20,14 @@ interface Flags extends ConnectionFlags {
 export function addAuditVerifierKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('verifier-key')
+    .summary("print the log's verifier key")
     .description(
-      "The log's verifier key (a C2SP signed-note vkey). During a rotation it is the old one, which leads to the next once that has taken over. Keep it where the broker cannot change it, and give it to whoever is to verify the log: what it signed is the log's.",
+      "Print the audit log's verifier key (a C2SP signed-note vkey). During a rotation this is the old key, from which verifiers follow the handover to the new one. Verifiers trust every checkpoint that it signed, so store it where the broker cannot change it, and distribute it from there.",
     )
-    .option('--out <file>', 'where it goes; default standard output')
+    .option('--out <file>', 'output file; default standard output')
     .addOption(
       verifierKeyOption(
-        'a key that you have pinned, or @FILE: the keys that the signed key lists lead to from there, or exit code 4',
+        'a pinned key, or @FILE: follow the signed key lists from it to the current keys; exit code 4 if that fails',
       ),
     )
     .addHelpText(
@@ -38,7 +39,7 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
       const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
       // Omit the incoming key during an overlap: a pin on it would stay trusted after a rollback.
       const verifierKeys =
-        pinned === undefined ? [named.verifierKey] : followed(pinned, named.keyLists, named.checkpoint);
+        pinned === undefined ? [named.verifierKey] : followKeyLists(pinned, named.keyLists, named.checkpoint);
       if (flags.json === true) await write(context.stdout, json({ verifierKeys }));
       if (flags.json === true && flags.out === undefined) return;
       await writeOutput(context, flags.out, [Buffer.from(verifierKeys.map((key) => `${key}\n`).join(''))]);
@@ -50,7 +51,7 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
  * Follows the signed key lists from `pinned` and returns the current keys.
  * @throws CliError with exit code 4 unless one of them signed the checkpoint
  */
-function followed(
+function followKeyLists(
   pinned: readonly string[],
   lists: readonly string[],
   checkpoint: string,
@@ -65,7 +66,7 @@ function followed(
       EXIT.unverified,
       `no key list leads from the given key to the log's: ${cause.message}`,
       {
-        advice: "keep your key; if the log's key was lost, take the new one from a person whom you trust",
+        advice: "keep your pinned key; if the log's key was lost, obtain the new one out of band",
         cause,
       },
     );

@@ -49,14 +49,15 @@ interface Verification {
 export function addAuditVerify(audit: Command, context: CliContext): void {
   const command = audit
     .command('verify')
+    .summary('verify the whole log or an audit bundle')
     .description(
-      'Recomputes the whole log from its entries: tiles, signed checkpoint, and that no entry of any subject is missing. With --directory it needs no broker, and the log may grow meanwhile. Exit code 4 when something is not as it should be, 5 when nothing is wrong and something is missing, as from a copy that was not made to its end.',
+      "Verify the whole audit log: recompute the tiles from the entries, check the signed checkpoint, and check that no subject's entries are missing. With --directory no broker is needed, and the log may grow during the check. Exit code 4 if the log is invalid, 5 if it is valid but incomplete, such as a partial copy.",
     )
-    .argument('[bundle]', 'verify this bundle instead, offline, and say what it proves and what it does not')
-    .option('--directory <dir>', 'a copy of the log, or the directory of the broker')
+    .argument('[bundle]', 'verify this audit bundle offline instead, and report the limits of its proof')
+    .option('--directory <dir>', "a copy of the log, or the broker's audit directory")
     .addOption(
       verifierKeyOption(
-        'a key of the log, or @FILE, from which its key lists are followed; without a broker it must be given',
+        'verifier key of the log, or @FILE; key lists are followed from it; required without a broker',
       ),
     )
     .addOption(witnessPolicyOption())
@@ -65,7 +66,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     .addOption(
       new Option(
         '--checkpoint <file>',
-        'a checkpoint that was kept elsewhere, and that the log must have gone on from; may be given several times',
+        'a checkpoint that you stored earlier, which the log must extend; repeatable',
       )
         .argParser(collect)
         .default([], 'none'),
@@ -76,8 +77,8 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
       if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
-      refuseGiven(asGiven, ['originsKey'], 'that is for a bundle');
-      if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
+      refuseGiven(asGiven, ['originsKey'], 'it applies only to a bundle');
+      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
       const verification =
         flags.directory === undefined
           ? await verifyOnline(context, flags)
@@ -88,20 +89,24 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
         flags.json === true ? json({ ...report, isKeyFromBroker }) : reportText(verification),
       );
       if (report.verdict === 'changed')
-        throw new CliError(EXIT.unverified, 'the log is not what it should be', {
-          advice: 'keep everything as it is, and call the security team',
+        throw new CliError(EXIT.unverified, 'audit log verification failed', {
+          advice: 'preserve all files, and call the security team',
         });
       if (report.verdict === 'incomplete')
-        throw new CliError(EXIT.incomplete, 'something is missing; what is there is as it should be', {
-          advice: verification.ifMissing,
-        });
+        throw new CliError(
+          EXIT.incomplete,
+          'the audit log is incomplete; the parts that are present are valid',
+          {
+            advice: verification.ifMissing,
+          },
+        );
     });
   withConnection(command, context);
 }
 
 async function verifyOnline(context: CliContext, flags: Flags): Promise<Verification> {
   const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
-  const before = await keptBefore(context, flags);
+  const before = await readStoredCheckpoints(context, flags);
   return await atControl(context, flags, async (client) => {
     const named = namedVerifierKeys(await newestCheckpoint(client));
     const log = publishedBy(client);
@@ -113,11 +118,11 @@ async function verifyOnline(context: CliContext, flags: Flags): Promise<Verifica
 async function verifyDirectory(context: CliContext, flags: Flags, directory: string): Promise<Verification> {
   const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
   if (verifierKeys === undefined) {
-    throw new CliError(EXIT.usage, 'without the verifier key of the log, its signature proves nothing', {
+    throw new CliError(EXIT.usage, "the log's signature cannot be checked without its verifier key", {
       advice: `give the key that you kept, as in --verifier-key @log.vkey; ${lastmile`audit verifier-key`} gets it from a running broker`,
     });
   }
-  const before = await keptBefore(context, flags);
+  const before = await readStoredCheckpoints(context, flags);
   const log = publishedIn(context, directory);
   await requireLogDirectory(log, directory);
   const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
@@ -128,7 +133,7 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
  * Reads the `--checkpoint` files and the `--earlier-key` keys.
  * @throws CliError with exit code 2 for an unreadable file or an invalid key
  */
-async function keptBefore(
+async function readStoredCheckpoints(
   context: CliContext,
   { checkpoint, earlierKey }: Flags,
 ): Promise<Pick<VerifyLogOptions, 'keptCheckpoints' | 'earlierKeys'>> {
@@ -183,19 +188,19 @@ async function requireLogDirectory(log: PublishedLog, directory: string): Promis
 }
 
 const RESULTS: Readonly<Record<Verdict, string>> = {
-  sound: 'sound',
+  sound: 'valid',
   incomplete: 'INCOMPLETE',
-  changed: 'NOT SOUND',
+  changed: 'INVALID',
 };
 
 function commitmentsText({ count, newest }: LogReport['commitments']): string {
-  if (newest === undefined) return 'no log.heads confirmed';
+  if (newest === undefined) return 'no per-workload completeness checkpoint (log.heads) yet';
   return `${count} log.heads confirmed, the last at entry ${newest.leaf}`;
 }
 
 function reportText({ report, isKeyFromBroker }: Verification): string {
   const signature = report.isSignatureVerified
-    ? `verified${isKeyFromBroker ? ', by the key that the broker itself names' : ''}`
+    ? `verified${isKeyFromBroker ? ', with the key that the broker itself reports' : ''}`
     : 'not verified';
   const summary = fields([
     ['log', report.origin],
@@ -208,9 +213,7 @@ function reportText({ report, isKeyFromBroker }: Verification): string {
       ({ name, time }) => ['witness', `${name}, over ${report.witnessedSize} entries, at ${time}`] as const,
     ),
     ...report.currentKeys.map((key) => ['current key', key] as const),
-    ...report.kept.map(
-      ({ name, treeSize }) => ['goes on from', `${name}, over ${treeSize} entries`] as const,
-    ),
+    ...report.kept.map(({ name, treeSize }) => ['extends', `${name}, over ${treeSize} entries`] as const),
     ['result', RESULTS[report.verdict]],
   ]);
   const findings = report.findings.map(({ severity, message, leafIndex }) => {

@@ -57,7 +57,9 @@ interface CheckpointFlags extends ConnectionFlags {
 export function addAudit(program: Command, context: CliContext): void {
   const audit = program
     .command('audit')
-    .description('The log. For auditors; a workload reads its own trail with `mine`.');
+    .description(
+      'Query, verify and maintain the audit log. For auditors; a workload can read its own entries with `mine`.',
+    );
   addAuditQuery(audit, context);
   addAuditFind(audit, context);
   addAuditTail(audit, context);
@@ -99,19 +101,22 @@ function parseEntry(logged: LoggedEntry__Output): Entry {
 function addShow(audit: Command, context: CliContext): void {
   const command = audit
     .command('show')
+    .summary('show and verify one entry')
     .description(
-      'One entry, after checking its inclusion in the signed checkpoint, and the approvals that it used: their signatures, by people who were enrolled, over an act that is what was done. Exit code 4 when a check fails, 5 when one cannot be made.',
+      'Show one entry after verifying its inclusion in the signed checkpoint. If it used an approval, also verify that enrolled approvers signed a request for exactly this operation. Exit code 4 if a check fails, 5 if a check cannot be run.',
     )
-    .argument('<leaf>', 'index of the entry', count)
-    .option('--entry <file>', 'its exact bytes, kept elsewhere: proves an entry that the broker has pruned')
-    .option('--receipt <file>', 'write the receipt (c2sp.org/tlog-proof@v1) here')
+    .argument('<leaf>', 'leaf index of the entry', count)
+    .option('--entry <file>', 'file with the exact entry, to prove an entry that the broker has pruned')
+    .option('--receipt <file>', 'write the receipt (c2sp.org/tlog-proof@v1) to this file')
     .addOption(
-      verifierKeyOption("the log's key, or @FILE, from somebody you trust; default: as the broker names it"),
+      verifierKeyOption(
+        'trusted verifier key of the log, or @FILE; default: the key that the broker reports',
+      ),
     )
     .addOption(witnessPolicyOption())
     .option(
       '--policy <file>',
-      'the policy that the entry names, where you may not read it from the broker: by it approvals are counted again',
+      'the policy that the entry names, to verify approvals if you may not read it from the broker',
     )
     .addHelpText('after', '\nExample:\n  lastmile audit show 17 --receipt 17.tlog-proof\n')
     .action(async (leafIndex: number, flags: ShowFlags) => {
@@ -148,7 +153,7 @@ function addShow(audit: Command, context: CliContext): void {
       });
       const { entry, receipt, treeSize, approval, witnessing } = shown;
       if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
-      const trusted = given === undefined ? ', by the key that the broker names' : '';
+      const trusted = given === undefined ? ', verified with the key that the broker reports' : '';
       const cosigned = witnessing === undefined ? '' : `${printable(describeWitnessing(witnessing))}\n`;
       const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
       await write(
@@ -177,16 +182,17 @@ function originOf(receipt: string): string {
 function addCheckpoint(audit: Command, context: CliContext): void {
   const command = audit
     .command('checkpoint')
+    .summary('print a signed checkpoint')
     .description(
-      'The newest signed checkpoint: keep it elsewhere, and nobody can shorten or rewrite the log before it unseen.',
+      'Print a signed checkpoint of the audit log. Store it elsewhere to detect later truncation or rewriting of the entries that it covers.',
     )
-    .option('--newest', 'as it was last signed, instead of signing one over all entries first')
+    .option('--newest', 'print the last signed checkpoint instead of signing a new one over all entries')
     .addOption(
-      new Option('--heads', 'first commit to the end of every chain, in an entry log.heads').conflicts(
+      new Option('--heads', 'first commit the per-subject chain heads in a log.heads entry').conflicts(
         'newest',
       ),
     )
-    .option('--out <file>', 'where it goes; default standard output')
+    .option('--out <file>', 'output file; default standard output')
     .addHelpText('after', '\nExample:\n  lastmile audit checkpoint --out checkpoint.$(date +%F)\n')
     .action(async (flags: CheckpointFlags) => {
       const answer = await atControl(context, flags, (client) =>

@@ -6,7 +6,7 @@ import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { openPrivateDatabase } from '../../../common/fs/private-database.ts';
 
 /** The application ID is `LMmo` in ASCII. */
-const OWN = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'] };
+const DATABASE_IDENTITY = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'] };
 
 export class StoreError extends CliError {}
 
@@ -20,7 +20,7 @@ export class MonitorStore implements Disposable {
 
   constructor(path: string) {
     this.#path = path;
-    this.#db = this.#attempt(() => openPrivateDatabase(path, OWN));
+    this.#db = this.#attempt(() => openPrivateDatabase(path, DATABASE_IDENTITY));
     this.#attempt(() =>
       this.#db.exec(
         'BEGIN EXCLUSIVE; CREATE TABLE IF NOT EXISTS monitored_logs (origin TEXT PRIMARY KEY, state TEXT NOT NULL); COMMIT',

@@ -35,35 +35,40 @@ export function addAuditMonitor(audit: Command, context: CliContext): void {
     new Option(flags, description).argParser(collect).default([], 'none');
   const command = audit
     .command('monitor')
+    .summary('verify logs continuously and raise alarms')
     .description(
-      'Follows logs from another machine: recomputes tree, chains and maps of heads, and raises omission, misdated entries, fork, roll-back, a silent broker and a checkpoint without its witnesses. One line for each event, also with --json. With --once, exit code 4 when an alarm stands.',
+      'Verify audit logs continuously from another machine, recomputing the Merkle tree and the per-subject chains and chain heads. Raises alarms for omitted or misdated entries, forks, rollbacks, silent brokers and missing witness cosignatures. Prints one line per event, also with --json. With --once, exit code 4 if an alarm is active.',
     )
-    .requiredOption('--state <file>', 'where it remembers what it has verified; made if it is not there')
-    .addOption(verifierKeyOption('the key of a log, or @FILE; may be given several times'));
+    .requiredOption('--state <file>', "file that stores the monitor's verified state; created if missing")
+    .addOption(verifierKeyOption('verifier key of a log, or @FILE; repeatable'));
   withOrigins(command)
     .addOption(witnessPolicyOption())
-    .addOption(several('--broker <origin=profile>', 'read this log through the broker of that profile'))
+    .addOption(several('--broker <origin=profile>', "read this log through that client profile's broker"))
     .addOption(
-      several('--directory <origin=dir>', 'read this log from a copy; a single log needs no origin='),
+      several('--directory <origin=dir>', 'read this log from a copy; origin= is optional for a single log'),
     )
     .addOption(
-      new Option('--interval <duration>', "between checks: the brokers' audit.checkpoint_interval")
+      new Option('--interval <duration>', "time between checks; match the brokers' audit.checkpoint_interval")
         .argParser(milliseconds)
         .default(1000, '1s'),
     )
-    .option('--grace <duration>', 'how long cosignatures may take; default the interval', milliseconds)
+    .option(
+      '--grace <duration>',
+      'time allowed for cosignatures to arrive; default: the interval',
+      milliseconds,
+    )
     .option(
       '--max-silence <duration>',
-      "how long a log may go without a new entry; default its broker's audit.heads_interval",
+      "maximum time without a new entry; default: the broker's audit.heads_interval",
       seconds,
     )
-    .option('--once', 'check what is new, and end')
+    .option('--once', 'check new entries once and exit')
     .addOption(
-      new Option('--acknowledge <origin>', 'only clear the lasting alarms of this log').conflicts('forget'),
+      new Option('--acknowledge <origin>', "clear this log's persistent alarms and exit").conflicts('forget'),
     )
     .option(
       '--forget <origin>',
-      'only forget this log, so that the next run accepts the history that it has then',
+      "delete this log's state and exit, so that the next run accepts its current history",
     )
     .addHelpText(
       'after',
@@ -94,7 +99,7 @@ async function follow(context: CliContext, flags: Flags, command: Command): Prom
       const monitor = new LogMonitor({ ...log, graceMs, maxSilenceMs, now: Date.now }, store.get(log.origin));
       const save = () => store.put(log.origin, monitor.state);
       await watch(
-        { monitor, source, save, tell: teller(context, flags, log.origin), intervalMs, graceMs, once },
+        { monitor, source, save, tell: eventPrinter(context, flags, log.origin), intervalMs, graceMs, once },
         failed.signal,
       );
       return kindsOf(monitor.alarms).map((kind) => `${kind} (${log.origin})`);
@@ -103,26 +108,30 @@ async function follow(context: CliContext, flags: Flags, command: Command): Prom
       return [];
     }
   });
-  const standing = (await Promise.all(watches)).flat();
+  const activeAlarms = (await Promise.all(watches)).flat();
   failed.signal.throwIfAborted();
-  if (standing.length > 0)
-    throw new CliError(EXIT.unverified, `alarms stand: ${standing.join(', ')}`, {
-      advice: 'keep the --state file; deploy/audit/monitor.md says what each alarm means',
+  if (activeAlarms.length > 0)
+    throw new CliError(EXIT.unverified, `active alarms: ${activeAlarms.join(', ')}`, {
+      advice: 'keep the --state file; docs/guides/verify-audit-log.md explains each alarm',
     });
 }
 
 async function clear(context: CliContext, flags: Flags, origin: string): Promise<void> {
   using store = new MonitorStore(resolve(context.cwd, flags.state));
   const state = store.get(origin);
-  if (state === undefined) throw new CliError(EXIT.usage, `${flags.state} has nothing of ${origin}`);
-  const tell = teller(context, flags, origin);
+  if (state === undefined) throw new CliError(EXIT.usage, `${flags.state} has no state for ${origin}`);
+  const tell = eventPrinter(context, flags, origin);
   for (const alarm of state.alarms) await tell({ event: 'acknowledged', ...alarm });
   if (flags.forget === undefined) return store.put(origin, { ...state, alarms: [] });
   await tell({ event: 'forgotten', checkpoint: state.checkpoint });
   store.remove(origin);
 }
 
-function teller(context: CliContext, flags: Flags, origin: string): (event: MonitorEvent) => Promise<void> {
+function eventPrinter(
+  context: CliContext,
+  flags: Flags,
+  origin: string,
+): (event: MonitorEvent) => Promise<void> {
   return (event) => {
     const time = new Date().toISOString();
     const line =
@@ -140,8 +149,8 @@ function eventText(told: MonitorEvent): string {
     return `${told.event === 'alarm' ? 'ALARM' : told.event} ${told.kind}: ${told.message}`;
   const { entries, unread, witnessed, subjects, commitments, alarms } = told;
   const pruned = unread === 0 ? '' : `, ${unread} pruned and not read`;
-  const standing = alarms.length === 0 ? 'no alarm' : `alarms: ${alarms.join(', ')}`;
-  return `checked ${entries} entries (${witnessed} known as witnessed${pruned}), ${subjects} subjects, ${commitments} log.heads; ${standing}`;
+  const activeAlarms = alarms.length === 0 ? 'no alarm' : `alarms: ${alarms.join(', ')}`;
+  return `checked ${entries} entries (${witnessed} known as witnessed${pruned}), ${subjects} subjects, ${commitments} log.heads; ${activeAlarms}`;
 }
 
 function milliseconds(text: string): number {

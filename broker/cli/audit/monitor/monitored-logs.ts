@@ -37,19 +37,23 @@ export async function monitoredLogs(
   if (list !== undefined) refuseGiven(command, ['verifierKey'], 'the list of origins has the keys');
   const keys = (list?.logs.map(({ verifierKey }) => verifierKey) ?? verifierKeys).map(parseVerifierKey);
   if (keys.length === 0)
-    throw new CliError(EXIT.usage, 'a monitor does not take the key of a log from its broker', {
-      advice: `give --origins, or --verifier-key; ${lastmile`audit verifier-key`} shows it`,
-    });
+    throw new CliError(
+      EXIT.usage,
+      "a monitor needs the log's verifier key, and does not trust the broker to supply it",
+      {
+        advice: `give --origins, or --verifier-key; ${lastmile`audit verifier-key`} shows it`,
+      },
+    );
   const origins = [...new Set(keys.map(({ name }) => name))];
   if (flags.broker.length > 0) refuseGiven(command, ['as', 'control'], '--broker names the profile');
-  else if (flags.directory.length > 0) refuseConnection(command, 'with --directory no broker is asked');
+  else if (flags.directory.length > 0) refuseConnection(command, '--directory does not contact a broker');
   const sources = sourcesOf(context, flags, origins);
   const now = new Date().toISOString();
   const needed =
     list === undefined ? origins : logsServing(list, now, list.expires).map(({ origin }) => origin);
   const unwatched = needed.filter((origin) => !sources.has(origin));
   if (unwatched.length > 0 || sources.size === 0)
-    throw new CliError(EXIT.usage, `nothing says where to read ${unwatched.join(', ') || 'any log'}`, {
+    throw new CliError(EXIT.usage, `no source is given for ${unwatched.join(', ') || 'any log'}`, {
       advice: 'give --broker ORIGIN=PROFILE or --directory ORIGIN=DIR for each log',
     });
   return [...sources].map(([origin, source]) => ({

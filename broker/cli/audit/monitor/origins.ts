@@ -37,28 +37,21 @@ interface Flags {
 export function addAuditOrigins(audit: Command, context: CliContext): void {
   audit
     .command('origins')
+    .summary("sign the list of all brokers' logs")
     .description(
-      'Signs the list of all logs, by which bundles and monitors know that no broker is left out. Needs no broker. Prints the key that verifiers pin with --origins-key.',
+      'Sign the list of all audit logs, which lets bundle verifiers and monitors detect a missing broker. Needs no broker. Prints the key that verifiers pin with --origins-key.',
     )
     .argument('<vkey...>', 'the verifier key of each log, or @FILE')
-    .requiredOption('--name <name>', 'who signs, such as example.org/security')
-    .requiredOption('--signing-key <file>', 'an Ed25519 private key, PEM, that no broker can reach')
-    .option(
-      '--from <origin=time>',
-      'that broker did not serve before this; may be given several times',
-      timeOfOrigin,
-    )
-    .option(
-      '--until <origin=time>',
-      'that broker has not served since; may be given several times',
-      timeOfOrigin,
-    )
+    .requiredOption('--name <name>', 'name of the signer, such as example.org/security')
+    .requiredOption('--signing-key <file>', 'an Ed25519 private key in PEM that no broker can access')
+    .option('--from <origin=time>', 'when that broker entered service; repeatable', timeOfOrigin)
+    .option('--until <origin=time>', 'when that broker left service; repeatable', timeOfOrigin)
     .addOption(
-      new Option('--valid-for <duration>', 'when the list expires')
+      new Option('--valid-for <duration>', 'time until the list expires')
         .argParser(seconds)
         .default(90 * 86_400, '90d'),
     )
-    .requiredOption('--out <file>', 'where the list goes')
+    .requiredOption('--out <file>', 'output file for the signed list')
     .addOption(jsonOption())
     .addHelpText(
       'after',
@@ -126,7 +119,7 @@ async function signingKey(context: CliContext, file: string): Promise<KeyObject>
     return key;
   } catch (cause) {
     throw new CliError(EXIT.usage, `${file} is not an unencrypted Ed25519 private key in PEM`, {
-      advice: 'openssl genpkey -algorithm ed25519 makes one',
+      advice: 'create one with openssl genpkey -algorithm ed25519',
       cause,
     });
   }

@@ -64,16 +64,16 @@ export async function watch(options: WatchOptions, signal: AbortSignal): Promise
 }
 
 function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
-  let told: readonly Alarm[] = [];
-  let summedAt = Number.NEGATIVE_INFINITY;
+  let reported: readonly Alarm[] = [];
+  let lastSummaryAt = Number.NEGATIVE_INFINITY;
   let saved = { entries: -1, at: Number.NEGATIVE_INFINITY };
   return async () => {
     const { alarms, summary } = monitor;
     const now = performance.now();
-    const raised = without(alarms, told);
+    const raised = without(alarms, reported);
     // Report before saving, so that a full disk cannot suppress an alarm.
     for (const alarm of raised) await tell({ event: 'alarm', ...alarm });
-    for (const alarm of without(told, alarms))
+    for (const alarm of without(reported, alarms))
       if (!isLasting(alarm)) await tell({ event: 'cleared', ...alarm });
     const isDue =
       summary.entries !== saved.entries && now - saved.at >= summary.subjects * SAVE_PAUSE_MS_PER_SUBJECT;
@@ -81,9 +81,9 @@ function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
       save();
       saved = { entries: summary.entries, at: now };
     }
-    told = alarms;
-    if (now - summedAt < SUMMARY_EVERY_MS) return;
-    summedAt = now;
+    reported = alarms;
+    if (now - lastSummaryAt < SUMMARY_EVERY_MS) return;
+    lastSummaryAt = now;
     await tell({ event: 'checked', ...summary, alarms: kindsOf(alarms) });
   };
 }

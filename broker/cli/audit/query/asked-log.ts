@@ -18,7 +18,7 @@ import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { printable } from '../../shared/output.ts';
 import { brokerQuestions } from './broker-questions.ts';
 
-export const ASK_THE_ARCHIVE: string = `${commandName('audit restore')} puts archived entries into a copy of the log; ask that with --directory`;
+export const ASK_THE_ARCHIVE: string = `use ${commandName('audit restore')} to add archived entries to a copy of the log, then query it with --directory`;
 
 export interface LogFlags extends ConnectionFlags {
   readonly directory?: string | undefined;
@@ -28,8 +28,8 @@ export interface LogFlags extends ConnectionFlags {
 /** Adds the options that `askLog` reads, including the connection options. */
 export function withLogOptions(command: Command, context: CliContext): Command {
   command
-    .option('--directory <dir>', 'ask a copy of the log instead of the broker; the copy is not verified')
-    .option('--index <file>', "keep the copy's index here, so that later questions need not read it all");
+    .option('--directory <dir>', 'query a copy of the log instead of the broker; the copy is not verified')
+    .option('--index <file>', "store the copy's index in this file, to speed up later queries");
   return withConnection(command, context, 30);
 }
 
@@ -59,14 +59,14 @@ export async function withLog<T>(
 ): Promise<T> {
   if (flags.directory === undefined) {
     if (command !== undefined)
-      refuseGiven(command, ['index'], 'without --directory the broker answers, from its own index');
+      refuseGiven(command, ['index'], 'without --directory the broker uses its own index');
     return await atControl(context, flags, (client) =>
       use
         .broker(client)
         .catch((error: unknown) => Promise.reject(readingFailure(error, publishedBy(client)))),
     );
   }
-  if (command !== undefined) refuseConnection(command, 'with --directory no broker is asked');
+  if (command !== undefined) refuseConnection(command, '--directory does not contact a broker');
   const log = publishedIn(context, flags.directory);
   const path = flags.index === undefined ? undefined : resolve(context.cwd, flags.index);
   const warn = (message: string, error: unknown) =>
@@ -76,7 +76,7 @@ export async function withLog<T>(
     const end = await endOfSegments(log, warn);
     if (end > size)
       context.stderr.write(
-        `entries ${size} to ${end - 1} are only in segments/, and not in this answer: their broker had not published them yet\n`,
+        `entries ${size} to ${end - 1} are only in segments/ and are not included: their broker had not published them yet\n`,
       );
     using copy = await openCopy(log, size, path, warn).catch((cause: unknown) => {
       if (cause instanceof TlogError || cause instanceof CliError || path === undefined) throw cause;
@@ -108,7 +108,7 @@ async function endOfSegments(
       if (last !== undefined) end = Math.max(end, last.firstLeaf + last.entries.length);
     }
   } catch (error) {
-    onWarning(`${SEGMENTS}/ may have later entries than this answer`, error);
+    onWarning(`${SEGMENTS}/ may contain newer entries that are not included`, error);
   }
   return end;
 }
@@ -116,9 +116,9 @@ async function endOfSegments(
 /** Returns one line for each part of the log that a result does not cover, or an empty string. */
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
-    (scoped ? 'your role sees only a part of the log, and this answer is about that part\n' : '') +
+    (scoped ? 'your role can read only part of the log, and this result covers only that part\n' : '') +
     (prunedBefore > 0
-      ? `entries before ${prunedBefore} were pruned: this answer may lack some of them\n${ASK_THE_ARCHIVE}\n`
+      ? `entries before ${prunedBefore} were pruned and may be missing from this result\n${ASK_THE_ARCHIVE}\n`
       : '') +
     leftOutText(otherOrigins)
   );
@@ -127,5 +127,5 @@ export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<C
 export function leftOutText(origins: readonly string[]): string {
   return origins.length === 0
     ? ''
-    : `not in this answer: the logs of ${printable(origins.join(', '))}, brokers of the same cluster\n`;
+    : `not included: the logs of ${printable(origins.join(', '))}, brokers of the same cluster\n`;
 }

@@ -23,9 +23,9 @@ export function brokerQuestions(client: Pick<ControlClient, 'audit'>): Questions
       if (total < answer.entries.length)
         throw new CliError(
           EXIT.failed,
-          'the broker is of an earlier version, which does not know this question',
+          'the broker runs an earlier version that does not support this query',
           {
-            advice: 'upgrade it, or ask a copy of its log with --directory',
+            advice: 'upgrade it, or query a copy of its log with --directory',
           },
         );
       const entries = answer.entries.map(loggedEntry);

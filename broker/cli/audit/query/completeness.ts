@@ -42,7 +42,7 @@ export function requireComplete(gaps: readonly Gap[]): void {
   const messages = new Set(gaps.map(({ message }) => message));
   throw new CliError(
     EXIT.incomplete,
-    `the answer is incomplete: ${[...messages].join('; ')}`,
+    `the result is incomplete: ${[...messages].join('; ')}`,
     gaps.some(({ cause }) => cause === 'pruned') ? { advice: ASK_THE_ARCHIVE } : {},
   );
 }

@@ -12,7 +12,7 @@ const COLUMNS = Object.keys(FIELDS) as Field[];
 export const CSV_HEADER: string = csvRecord(['leaf', 'time', ...COLUMNS, 'input', 'output']);
 
 export function formatOption(): Option {
-  return new Option('--format <name>', 'for people, as JSON lines, or as CSV')
+  return new Option('--format <name>', 'output format')
     .choices(['table', 'jsonl', 'csv'])
     .default('table')
     .conflicts('json');

@@ -21,34 +21,38 @@ const asHex = (text: string) => digestBytes(text)?.toString('hex');
 const asLogged = (text: string) => digestBytes(text)?.toString('base64url');
 
 const OPTIONS: Readonly<Record<Field | DigestDimension, Row>> = {
-  workload: ['--workload <spiffe-id>', 'who acted; * and ** match as in a policy'],
+  workload: ['--workload <spiffe-id>', 'caller; * and ** match as in a policy'],
   onBehalfOf: ['--subject, --on-behalf-of <spiffe-id>', 'the person or service that a workload acted for'],
-  key: ['--key <name>', 'about this key; * and ** match as in a policy'],
-  version: ['--key-version <n>', 'uses of this version'],
-  kind: ['--kind <name>', 'such as key-use, policy, freeze'],
-  operation: ['--operation <name>', 'such as sign, or Admin.CreateKey'],
-  algorithm: ['--algorithm <name>', 'such as ES256'],
+  key: ['--key <name>', 'key name; * and ** match as in a policy'],
+  version: ['--key-version <n>', 'key version'],
+  kind: ['--kind <name>', 'entry kind, such as key-use, policy or freeze'],
+  operation: ['--operation <name>', 'operation, such as sign or Admin.CreateKey'],
+  algorithm: ['--algorithm <name>', 'algorithm, such as ES256'],
   decision: ['--decision <name>', 'allow or deny'],
   performed: ['--performed <answer>', 'whether the key was used: yes, no or unknown'],
-  reason: ['--reason <name>', 'why it was refused or failed, such as RATE_LIMITED'],
-  rule: ['--rule <id>', 'decided by this rule or role'],
-  policy: ['--policy <hash>', 'under this policy: sha256:…'],
-  token: ['--token <serial>', 'tried on this token'],
-  generation: ['--generation <leaf>', 'under this software generation'],
-  credential: ['--credential <sha256>', 'with this certificate, credential or piece of evidence', asHex],
-  evidence: ['--evidence <sha256>', 'with a credential that rests on this evidence', asHex],
-  issuer: ['--issuer <name>', 'with evidence of this issuer'],
-  ca: ['--ca <sha256>', 'with an X.509-SVID below the CA that has this public key', asHex],
-  peer: ['--peer <address>', 'from this IP address', peerAddress],
-  approver: ['--approver <id>', 'their votes, and what was done with them'],
-  approval: ['--approval <id>', 'about this approval, or using it'],
-  vote: ['--vote <leaf>', 'done with this vote'],
-  artifact: ['--artifact <digest>', 'the payload of a DSSE envelope, or a subject of its statement', asHex],
-  input: ['--input-digest <sha256>', 'of this message or ciphertext; hex or base64', asLogged],
-  output: ['--output-digest <sha256>', 'that made this signature or ciphertext', asLogged],
+  reason: ['--reason <name>', 'reason for a denial or failure, such as RATE_LIMITED'],
+  rule: ['--rule <id>', 'rule or role that decided the request'],
+  policy: ['--policy <hash>', 'hash of the active policy: sha256:…'],
+  token: ['--token <serial>', 'token on which the operation was attempted'],
+  generation: ['--generation <leaf>', 'leaf index of the runtime manifest'],
+  credential: ['--credential <sha256>', "digest of the caller's certificate, credential or evidence", asHex],
+  evidence: ['--evidence <sha256>', "digest of the evidence behind the caller's credential", asHex],
+  issuer: ['--issuer <name>', "issuer of the caller's evidence"],
+  ca: ['--ca <sha256>', "digest of the public key of a CA above the caller's X.509-SVID", asHex],
+  peer: ['--peer <address>', "caller's IP address", peerAddress],
+  approver: ['--approver <id>', "this approver's votes, and the operations that used them"],
+  approval: ['--approval <id>', 'entries that concern or use this approval'],
+  vote: ['--vote <leaf>', 'operations that used this vote'],
+  artifact: [
+    '--artifact <digest>',
+    "digest of a DSSE envelope's payload, or of a subject in its statement",
+    asHex,
+  ],
+  input: ['--input-digest <sha256>', 'digest of the input message or ciphertext, in hex or base64', asLogged],
+  output: ['--output-digest <sha256>', 'digest of the resulting signature or ciphertext', asLogged],
 };
 
-const HEADING = 'Filters (all must hold; repeat one for any of several values):';
+const HEADING = 'Filters (all must match; repeat an option to match any of its values):';
 
 export function withFilterOptions(command: Command): Command {
   for (const [flags, help, normalise] of Object.values(OPTIONS)) {
@@ -60,7 +64,7 @@ export function withFilterOptions(command: Command): Command {
     command.addOption(option.helpGroup(HEADING));
   }
   return command.addOption(
-    new Option('--claim <name=value>', 'with this claim in evidence of --issuer')
+    new Option('--claim <name=value>', 'claim in the evidence from --issuer')
       .argParser(claim)
       .helpGroup(HEADING),
   );
@@ -94,7 +98,7 @@ export function givenFilter(command: Command): Filter {
   }>();
   if (claims === undefined) return filter;
   if (issuers === undefined)
-    throw new CliError(EXIT.usage, 'a claim means something only with its issuer', {
+    throw new CliError(EXIT.usage, 'a claim filter needs its issuer', {
       advice: 'give --issuer',
     });
   const anyOf = issuers.map((issuer) =>
@@ -109,7 +113,7 @@ export function dimensionList(text: string, earlier: readonly Dimension[] = []):
     const named = Object.entries(OPTIONS).find(([, [flags]]) => flags.split(/,? /).includes(`--${name}`));
     const dimension = named?.[0] ?? name;
     if (isDimension(dimension)) return dimension;
-    throw new InvalidArgumentError(`Give some of ${DIMENSIONS.join(', ')}, claim:ISSUER:NAME.`);
+    throw new InvalidArgumentError(`Give one or more of ${DIMENSIONS.join(', ')}, claim:ISSUER:NAME.`);
   });
   return [...new Set([...earlier, ...dimensions])];
 }

@@ -66,10 +66,10 @@ export async function printEntriesOfAll(
   }
   if (rows.length > 0) await write(stdout, rowsText(rows, format));
   const more = shown < total || !isTotalExact ? ` of ${isTotalExact ? '' : 'at least '}${total}` : '';
-  const next = more && `; --all has the rest, or go on with --${oldestFirst ? 'since' : 'until'}`;
+  const next = more && `; use --all for the rest, or continue with --${oldestFirst ? 'since' : 'until'}`;
   await write(
     stderr,
-    `${shown}${more} in ${logs.length} logs, in the order of their clocks${next}\n${coveragesText(logs, last)}`,
+    `${shown}${more} in ${logs.length} logs, ordered by timestamp${next}\n${coveragesText(logs, last)}`,
   );
   requireComplete(gaps);
 }
