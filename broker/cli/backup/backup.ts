@@ -1,4 +1,4 @@
-/** `lastmile backup`: makes a backup of state and log, and verifies one. */
+/** Implements `lastmile backup`, which creates and verifies backups of the state and the audit log. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -10,7 +10,7 @@ import type { CliContext } from '../shared/context.ts';
 import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, write } from '../shared/output.ts';
 
-/** For a state of some gigabytes. */
+/** Long enough to snapshot several gigabytes of state. */
 const SNAPSHOT_SECONDS = 600;
 
 const SIGNED = {

@@ -1,4 +1,4 @@
-/** `lastmile restore`: makes a state and a log from a backup, and says what is left to do. */
+/** Implements `lastmile restore`, which restores the state from a backup and prints the remaining steps. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

@@ -1,16 +1,15 @@
-/** Numbers, lists and ids, as commander parses them. */
+/** Provides commander argument parsers for numbers, lists, durations and IDs. */
 
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../policy/names/duration.ts';
 
-/** Whole numbers from 1 on, as commander parses them. */
 export function positiveInteger(text: string): number {
   const value = Number(text);
   if (!/^\d{1,15}$/.test(text) || value < 1) throw new InvalidArgumentError('Give a whole number from 1 on.');
   return value;
 }
 
-/** Whole numbers from 0 on. */
+/** Parses a non-negative integer. */
 export function count(text: string): number {
   if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('Give a whole number from 0 on.');
   return Number(text);
@@ -22,17 +21,17 @@ export function port(text: string): number {
   return value;
 }
 
-/** For options that may be given several times. */
+/** Accumulates the values of a repeatable option. */
 export function collect(value: string, previous: readonly string[]): string[] {
   return [...previous, value];
 }
 
-/** `{version}` when it was given: absent is not the same as undefined in the types of the client. */
+/** Returns `{version}`, or `{}` if no version is given. The client's types do not accept an explicit undefined. */
 export function pinned(version: number | undefined): { version?: number } {
   return version === undefined ? {} : { version };
 }
 
-/** `15m` as in a policy, in whole seconds. */
+/** Parses a policy-style duration, such as `15m`, to whole seconds. */
 export function seconds(text: string): number {
   const milliseconds = parseDuration(text);
   if (milliseconds === undefined || milliseconds < 1000 || milliseconds % 1000 !== 0) {
@@ -41,17 +40,17 @@ export function seconds(text: string): number {
   return milliseconds / 1000;
 }
 
-/** The same, or `0`: at once. */
+/** Like `seconds`, but also accepts `0` for no delay. */
 export function delay(text: string): number {
   return /^0s?$/.test(text) ? 0 : seconds(text);
 }
 
-/** `15m`, or a plain number of seconds: where the default is shown as one. */
+/** Like `seconds`, but also accepts a bare number, for options whose help shows the default that way. */
 export function plainSeconds(text: string): number {
   return /^\d+$/.test(text) ? positiveInteger(text) : seconds(text);
 }
 
-/** The caller's own name for a request, as it is sent: UTF-8. */
+/** Validates an idempotency key. Its length is measured in UTF-8, as it is sent. */
 export function requestId(text: string): string {
   const bytes = Buffer.byteLength(text);
   if (bytes < 16 || bytes > 64)

@@ -1,4 +1,4 @@
-/** How a workload asks for a use: under which id, and what it does where people may have to agree first. */
+/** Handles the options that key-use commands share: the idempotency key, waiting for approval, and emergency access. */
 
 import { randomBytes } from 'node:crypto';
 import type { Command } from 'commander';
@@ -23,9 +23,9 @@ export function withRequestId(command: Command): Command {
   );
 }
 
-/** Less time than this is no wait: the broker needs as much to answer. */
+/** The broker needs about this long to respond, so a shorter wait is pointless. */
 const WORTH_WAITING_MS = 500;
-/** For the answer of the last wait, beyond the time that was given. */
+/** Added to the deadline, so that the response to the last wait can arrive. */
 const ANSWER_MS = 1000;
 
 export function withAsking(command: Command): Command {
@@ -39,14 +39,14 @@ export function withAsking(command: Command): Command {
 }
 
 /**
- * Calls once, and where people must agree and the flags say so, says which approval it is and waits for them. A broker
- * waits no longer than its own longest deadline, so that it is asked until the time is over: for the same approval, which
- * stays open. What was rejected or has expired is not asked for again.
+ * Runs `call`. If it needs approval and `waitForApproval` is set, prints the approval's ID and waits. A broker caps
+ * each wait at its maximum deadline, so this repeats the call until the time is up, as long as the approval stays open.
+ * A rejected or expired approval is not requested again.
  *
- * All of it is one request under one id. Where the key may have been used and its result is not here, the error says the
- * id in its metadata (`request_id`), so that the result can still be had.
+ * All calls share one idempotency key. If the key may have been used but no result arrived, the error's `request_id`
+ * metadata holds that ID, so that the user can retry.
  *
- * @throws LastmileError as the call does
+ * @throws LastmileError from `call`
  */
 export async function askFor<T>(
   context: Pick<CliContext, 'stderr'>,
@@ -68,7 +68,7 @@ export async function askFor<T>(
     if (waitForApproval === undefined || approval === undefined) throw withId(error, id);
     await write(context.stderr, `waiting for the approval ${printable(approval)}\n`);
   }
-  // The last call is not cut off: of one that ends by the clock of this side, nobody knows what became of it.
+  // Let the last call finish. If a local deadline cancelled it, its outcome would be unknown.
   while (until - performance.now() >= WORTH_WAITING_MS) {
     const deadlineMs = until - performance.now() + ANSWER_MS;
     try {

@@ -1,4 +1,4 @@
-/** Reads a stream of bytes in pieces of chosen size: files, pipes and terminals alike. */
+/** Reads a file, pipe or terminal in chunks of a requested size. */
 export class ByteSource {
   readonly #chunks: AsyncIterator<Uint8Array | string>;
   #buffered: Buffer[] = [];
@@ -9,7 +9,7 @@ export class ByteSource {
     this.#chunks = stream[Symbol.asyncIterator]();
   }
 
-  /** The next `size` bytes; fewer only at the end. */
+  /** Returns the next `size` bytes, or fewer at the end of the stream. */
   async read(size: number): Promise<Buffer> {
     await this.#fill(size);
     const all = Buffer.concat(this.#buffered);
@@ -18,7 +18,7 @@ export class ByteSource {
     return piece;
   }
 
-  /** What `read` would return, without taking it. */
+  /** Like `read`, but does not consume the bytes. */
   async peek(size: number): Promise<Buffer> {
     await this.#fill(size);
     const all = Buffer.concat(this.#buffered);

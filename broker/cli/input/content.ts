@@ -1,11 +1,11 @@
-/** What is signed or verified: a message as it is, or its digest where it is too large. */
+/** Prepares the input and the algorithm for signing or verification. */
 
 import { createHash } from 'node:crypto';
 import type { Content, LastmileClient } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ByteSource } from './byte-source.ts';
 
-/** What the broker takes as a message. */
+/** The largest message that the broker accepts. */
 export const MAX_MESSAGE_BYTES = 1024 * 1024;
 const PIECE_BYTES = 1024 * 1024;
 const DIGEST_BYTES: Readonly<Record<string, number>> = { sha256: 32, sha384: 48, sha512: 64 };
@@ -16,9 +16,9 @@ function hashOf(algorithm: string): string | undefined {
 }
 
 /**
- * A message as the broker takes it: up to 1 MiB as it is, above that as its digest, which is computed here.
+ * Returns the message itself up to 1 MiB, and otherwise its locally computed digest.
  *
- * @param isDigest the input is a digest already
+ * @param isDigest true if the input is already a digest
  */
 export async function signedContent(
   source: ByteSource,
@@ -54,7 +54,7 @@ export async function signedContent(
   }
 }
 
-/** The key's own algorithm, where it has just one. */
+/** Returns `given`, or else the key's only algorithm. Throws `CliError` if the key has several. */
 export async function soleAlgorithm(
   client: LastmileClient,
   key: string,

@@ -32,7 +32,10 @@ export function derItems(bytes: Buffer, file: string): DerItem[] {
   });
 }
 
-/** Decodes a file that may be binary. @returns undefined if it is @throws InputFileError for UTF-16 without a byte-order mark */
+/**
+ * Decodes a file as text. Returns undefined if it is binary.
+ * @throws InputFileError for UTF-16 without a byte-order mark
+ */
 export function textIn(bytes: Buffer, file: string): string | undefined {
   try {
     return decodeText(bytes, file);

@@ -1,9 +1,8 @@
-/** `--encoding`: how short binary results are written. */
+/** Implements `--encoding`, which selects the output format of short binary results. */
 
 import { Option } from 'commander';
 import type { CliContext } from '../shared/context.ts';
 
-/** How short binary results are shown. */
 export type Encoding = 'binary' | 'base64' | 'base64url' | 'hex';
 
 export function encodingOption(): Option {
@@ -15,7 +14,7 @@ export function encodingOption(): Option {
   ]);
 }
 
-/** A terminal gets no raw bytes unless it is asked for by name. */
+/** Encodes a result for output. A terminal receives raw bytes only with an explicit `--encoding binary`. */
 export function encodeResult(
   context: CliContext,
   bytes: Uint8Array,

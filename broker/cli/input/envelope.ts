@@ -1,22 +1,25 @@
 /**
- * `lastmile-envelope-v2`: a file of any size under a data key of its own, made and wrapped by a key on a token
- * (GenerateDataKey) and used here.
+ * Implements `lastmile-envelope-v2`, the envelope encryption format for files of any size. GenerateDataKey creates a
+ * data key for each file and wraps it with a key on a token. The CLI encrypts the file locally.
  *
  * ```
  * header   "lastmile-envelope-v2\n"           21 bytes
  *          length of the wrapped key          4 bytes, big-endian, 1 to 65,536
- *          wrapped key                        what GenerateDataKey returned
+ *          wrapped key                        as returned by GenerateDataKey
  * frames   AES-256-GCM ciphertext ‖ 16-byte tag; 65,536 bytes of plaintext each but the last, which has 0 to 65,536
  * ```
  *
- * Nonce of frame i: 7 zero bytes ‖ i as 4 bytes, big-endian ‖ 1 for the last frame, else 0. Associated data of each
- * frame: SHA-256 of the first 21 bytes. The data key encrypts this one file, so no nonce repeats. The wrapped key was made
- * with the associated data "lastmile-envelope-v2" ‖ 0x00 ‖ the caller's own, and can be wrapped anew without the frames.
+ * - Nonce of frame i: 7 zero bytes ‖ i as 4 bytes, big-endian ‖ 1 for the last frame, else 0. The data key encrypts
+ *   only this file, so no nonce repeats.
+ * - Associated data of each frame: SHA-256 of the first 21 bytes. The key can therefore be rewrapped without
+ *   re-encrypting the frames.
+ * - Associated data of the wrapped key: "lastmile-envelope-v2" ‖ 0x00 ‖ the caller's associated data.
  *
- * `lastmile-envelope-v1` is the same, but for the associated data of its frames: SHA-256 of the whole header. It is read.
+ * `lastmile-envelope-v1` is still readable. It differs in the frames' associated data, which is the SHA-256 of the
+ * whole header.
  *
- * Hence a frame that is changed, moved, repeated, left out or taken from another file does not open, and neither does
- * a file that ends early: its last frame was not sealed as one. Proven by envelope.test.ts.
+ * Decryption fails if a frame is modified, moved, repeated, omitted or taken from another file. It also fails for a
+ * truncated file, whose last frame lacks the final flag. envelope.test.ts covers these cases.
  */
 
 import { createCipheriv, createDecipheriv, createHash } from 'node:crypto';
@@ -30,7 +33,7 @@ const TAG_BYTES = 16;
 const MAX_WRAPPED_BYTES = 65_536;
 const MAX_FRAMES = 2 ** 32;
 
-/** The file is not what was encrypted, or not all of it. */
+/** The envelope is damaged, truncated or unsupported for the operation. */
 export class EnvelopeError extends Error {
   override readonly name: string = 'EnvelopeError';
 }
@@ -38,11 +41,14 @@ export class EnvelopeError extends Error {
 interface Header {
   readonly magic: Buffer;
   readonly wrapped: Buffer;
-  /** All of it, as it stands in the file. */
+  /** The complete header, exactly as stored. */
   readonly bytes: Buffer;
 }
 
-/** What GenerateDataKey and Decrypt are given as associated data: no other use of the key makes or opens it. */
+/**
+ * Returns the associated data for GenerateDataKey and Decrypt. The prefix separates envelopes from other uses of the
+ * key.
+ */
 export function wrappingAssociatedData(callers: Uint8Array, magic: Buffer = MAGIC): Uint8Array {
   return Buffer.concat([magic.subarray(0, -1), Buffer.of(0), callers]);
 }
@@ -54,7 +60,7 @@ function headerBytes(wrapped: Uint8Array): Buffer {
 }
 
 /**
- * Undefined, with nothing read: it is no envelope.
+ * Reads the header. Returns undefined, and consumes nothing, if the input is not an envelope.
  *
  * @throws EnvelopeError
  */
@@ -69,7 +75,10 @@ export async function readHeader(source: ByteSource): Promise<Header | undefined
   return { magic, wrapped, bytes: Buffer.concat([start, wrapped]) };
 }
 
-/** The header with its data key wrapped anew; the frames stay as they are. @throws EnvelopeError */
+/**
+ * Returns a new header with the data key rewrapped. The frames remain valid.
+ * @throws EnvelopeError
+ */
 export async function rewrappedHeader(
   { magic, wrapped }: Header,
   rewrap: (wrapped: Uint8Array) => Promise<Uint8Array>,
@@ -79,7 +88,7 @@ export async function rewrappedHeader(
   return headerBytes(await rewrap(wrapped));
 }
 
-/** @param dataKey 32 bytes that encrypt nothing else, ever */
+/** @param dataKey 32 bytes that must never encrypt anything else */
 export async function* sealEnvelope(
   dataKey: Uint8Array,
   wrapped: Uint8Array,
@@ -98,11 +107,11 @@ export async function* sealEnvelope(
 }
 
 /**
- * Yields plaintext frame by frame, each verified. That the file is whole is known when the generator ends and not
- * before: whoever uses the first frames of one that then throws has used a beginning.
+ * Yields the authenticated plaintext of each frame. The file is known to be complete only when the generator finishes,
+ * so a caller that uses frames earlier may act on a truncated prefix.
  *
- * @param header what `readHeader` took from the source
- * @param unwrap Decrypt, for the wrapped key of the header
+ * @param header the result of `readHeader` on `source`
+ * @param unwrap calls Decrypt on the header's wrapped key
  * @throws EnvelopeError
  */
 export async function* openEnvelope(

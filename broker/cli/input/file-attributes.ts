@@ -17,7 +17,10 @@ export function canCopyAttributes(): Promise<boolean> {
   return isAvailable;
 }
 
-/** Copies only the owner and `mode` unless `canCopyAttributes`. @throws CliError or the system's error if something cannot be copied */
+/**
+ * Copies the owner and sets `mode`. Also copies the ACL and extended attributes if `canCopyAttributes` is true.
+ * @throws CliError or a system error if an attribute cannot be copied
+ */
 export async function copyAttributes(from: FileHandle, to: FileHandle, mode: number): Promise<void> {
   const { uid, gid } = await from.stat();
   await to.chown(uid, gid);

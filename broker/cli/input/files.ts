@@ -1,4 +1,4 @@
-/** Files that commands read and write, standard input and output among them. */
+/** Reads and writes the files that commands use, including standard input and output. */
 
 import { randomBytes } from 'node:crypto';
 import { constants, createReadStream, type Stats } from 'node:fs';
@@ -21,7 +21,10 @@ export function openInput(context: CliContext, file: string | undefined): ByteSo
   return new ByteSource(readChunks(context, file));
 }
 
-/** A file of any size. @throws CliError with exit code 2 */
+/**
+ * Streams a file of any size.
+ * @throws CliError with exit code 2
+ */
 export async function* readChunks(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of createReadStream(resolve(context.cwd, file))) yield chunk as Buffer;
@@ -30,7 +33,10 @@ export async function* readChunks(context: CliContext, file: string): AsyncGener
   }
 }
 
-/** The exact bytes of a file, such as a signature. @throws CliError with exit code 2 */
+/**
+ * Reads the exact bytes of a file, such as a signature.
+ * @throws CliError with exit code 2
+ */
 export async function readWhole(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
   try {
     return await readBytes(resolve(context.cwd, file), maxBytes);
@@ -41,12 +47,18 @@ export async function readWhole(context: CliContext, file: string, maxBytes: num
   }
 }
 
-/** A text file in any form that `decodeText` accepts. @throws CliError or InputFileError, both with exit code 2 */
+/**
+ * Reads a text file in any encoding that `decodeText` accepts.
+ * @throws CliError or InputFileError, both with exit code 2
+ */
 export async function readTextFile(context: CliContext, file: string, maxBytes: number): Promise<string> {
   return decodeText(await readWhole(context, file, maxBytes), `\`${file}\``);
 }
 
-/** The exact bytes of a file, or of standard input for `-` or undefined. @throws CliError with exit code 2 */
+/**
+ * Reads the exact bytes of a file, or of standard input for `-` or undefined.
+ * @throws CliError with exit code 2
+ */
 export function readInput(context: CliContext, file: string | undefined, maxBytes: number): Promise<Buffer> {
   if (file !== undefined && file !== '-') return readWhole(context, file, maxBytes);
   return readAtMost(openInput(context, file), maxBytes, `standard input is larger than ${maxBytes} bytes`);
@@ -62,7 +74,7 @@ export async function readTextInput(context: CliContext, file: string, maxBytes:
   return decodeText(await readInput(context, file, maxBytes), inputName(file));
 }
 
-/** All of an input that is sent as it is. */
+/** Reads all of `source`. Throws `CliError` with the message `tooLarge` if it exceeds `maxBytes`. */
 export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge: string): Promise<Buffer> {
   const content = await source.read(maxBytes + 1);
   if (content.length > maxBytes) throw new CliError(EXIT.usage, tooLarge);
@@ -76,12 +88,13 @@ function cannotRead(file: string, cause: unknown): CliError {
 }
 
 /**
- * Writes all of `content`, or nothing: a file appears under its name when it is whole, and an older one stays until
- * then. Standard output cannot be taken back; there, what came before a failure has been written.
+ * Writes `content` to a file or to standard output. An existing file is untouched until the new content is complete.
+ * Standard output is streamed, so a failure can leave partial output there.
  *
  * @param file a path, or `-` or undefined for standard output
- * @param mode of a new file. 0600 marks a secret, which only the current user may read, whatever file it replaces
- * @returns bytes written
+ * @param mode for a new file. 0600 marks a secret, which stays private to the current user even if it replaces a
+ * readable file
+ * @returns the number of bytes written
  */
 export async function writeOutput(
   context: CliContext,
@@ -100,7 +113,7 @@ export async function writeOutput(
   try {
     const path = resolve(context.cwd, file);
     const existing = await stat(path).catch(() => undefined);
-    // Devices and pipes, such as /dev/stdout, are written to as they are. A symbolic link stays, and its target is replaced.
+    // Write directly to devices and pipes, such as /dev/stdout. For a symbolic link, replace its target.
     if (existing?.isFile() ?? true) {
       const warn = (text: string) => write(context.stderr, `warning: ${printable(file)}: ${text}\n`);
       return await writeRegular(existing ? await realpath(path) : path, existing, content, mode, warn);
@@ -108,7 +121,7 @@ export async function writeOutput(
     const handle = await open(path, 'w');
     return await writeAll(handle, content).finally(() => handle.close());
   } catch (cause) {
-    // Whatever the content failed with is the caller's to explain; only the file system's own errors are ours.
+    // Wrap only file system errors. The caller handles errors from `content`.
     if ((cause as NodeJS.ErrnoException).syscall === undefined) throw cause;
     throw new CliError(EXIT.failed, `cannot write \`${file}\`: ${(cause as NodeJS.ErrnoException).code}`, {
       cause,
@@ -167,22 +180,26 @@ async function overwrite(path: string, old: Stats, source: FileHandle, size: num
   return true;
 }
 
-/** The first bytes of a file, which become others. */
+/** Describes a replacement for the first `length` bytes of a file. */
 interface Beginning {
   readonly length: number;
-  /** What nobody can take back, and so is asked for once nothing else can fail for want of a place, or of room. */
+  /**
+   * Produces the new bytes. This is irreversible, so it runs only after the copy has shown that the directory is
+   * writable and has space.
+   */
   readonly make: () => Promise<Uint8Array>;
 }
 
 /**
- * Replaces a file atomically by a copy with another beginning and the same owner, mode, ACL and extended attributes. The
- * modification time changes, so that backup tools notice the new content.
+ * Atomically replaces the first bytes of a file, keeping its owner, mode, ACL and extended attributes. The modification
+ * time changes, so that backup tools notice the new content.
  *
- * @param path absolute, and no link
- * @param look undefined: it stays as it is
- * @returns whether it was replaced
- * @throws CliError for a file with hard links, which a replacement would split, and when somebody else has written or moved it meanwhile: then it stays as they left it; or what `look` and `make`
- *   throw
+ * @param path an absolute path that is not a symbolic link
+ * @param look returns the replacement, or undefined to leave the file unchanged
+ * @returns true if the file was replaced
+ * @throws CliError if the file has hard links, which a replacement would split, or if another process modified or moved
+ * it; that process's change is kept
+ * @throws any error from `look` or `make`
  */
 export async function rewriteBeginning(
   path: string,
@@ -214,7 +231,7 @@ export async function rewriteBeginning(
       const anew = await beginning.make();
       await writeAt(written, anew, 0);
       if (anew.length !== beginning.length) {
-        // Of an RSA key with another modulus.
+        // The length differs if the new wrapping key is an RSA key of another size.
         await written.truncate(anew.length);
         await copyAt(file, beginning.length, written, anew.length);
       }
@@ -222,7 +239,7 @@ export async function rewriteBeginning(
       await assertSame();
       await rename(temporary, path);
     });
-    // Its name, too, is on disk: what is said to be replaced may be destroyed next.
+    // Make the rename durable, because the old key version may be destroyed once this reports success.
     await syncDirectory(dirname(path));
     return true;
   } finally {
@@ -232,7 +249,10 @@ export async function rewriteBeginning(
 
 type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/** Beside what it takes the place of, until it is whole. Short, as a name may be as long as the file system takes. */
+/**
+ * Matches the temporary files created beside an output file. They omit its name, which may already be at the length
+ * limit.
+ */
 export const UNFINISHED: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
 
 /** Creates a file beside `path`, and removes it afterwards unless `use` has renamed it. */

@@ -16,7 +16,7 @@ interface ListItem {
   readonly label?: string | undefined;
 }
 
-/** What a list holds. */
+/** Describes how to recognise the values in a list. */
 export interface ListKind {
   /** Matches the columns and JSON members that are used without `--column`, as `columnKey` spells them. */
   readonly isColumn: (key: string) => boolean;
@@ -92,7 +92,7 @@ const RECORD = /(?:[ \t]*#[^\n]*|(?:[^\n"]+|(?<=^|[,;\t"])"[^"]*"|")*)(?:\n|$)/g
 /** Excel writes `="0012"` to keep a number as text. */
 const QUOTED =
   /(?<=^|[,;\s])=?(?:"((?:[^"\\]|""|\\"(?![,;\s]|$)|\\){0,65536})"|'([^']{0,1024})'|“([^”]{0,1024})”)(?=[,;\s]|$)/g;
-/** `Fix #12` has no comment. */
+/** Matches a trailing comment. A `#` before a digit, as in `Fix #12`, does not start one. */
 const COMMENT = /\s#(?!\d).*/;
 const DELIMITERS = ['\t', ';', ','];
 const LABEL = /^(?:name|file|filename|path)$/;
@@ -136,7 +136,7 @@ class ListParser {
       if (Array.isArray(document)) return document;
       const members = Object.entries(document);
       if (members.some(([name]) => this.#isColumn(name))) return [document];
-      // A page of an API's answer, such as {"total_count": 2, "workflow_runs": […]}.
+      // Unwrap a page of an API response, such as {"total_count": 2, "workflow_runs": […]}.
       const arrays = members.filter(([name, value]) => Array.isArray(value) && name !== 'errors');
       if (arrays.length === 1 && members.every(([name]) => columnKey(name) !== 'id')) return arrays[0]![1];
       if (members.some(([name]) => /^(?:message|errors?|detail)$/.test(name)))

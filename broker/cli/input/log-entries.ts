@@ -1,4 +1,4 @@
-/** Reads the entries of a log from a moment on, through its broker or from a directory. */
+/** Reads published audit entries through a broker or from a directory. */
 
 import { readdir } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
@@ -22,17 +22,20 @@ import { InputFileError } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { isUnsigned } from './verifier-key.ts';
 
-/** A log to read from its beginning to its end: of a broker, or a directory. */
+/** An audit log that can be read sequentially, through a broker or from a directory. */
 interface ReadableEntries extends PublishedLog {
-  /** Published entries. */
+  /** Returns the number of published entries. */
   treeSize(): Promise<number>;
-  /** What to do when it lacks something. How that came about cannot be seen from what is left. */
+  /** The hint to print if a file is missing. The remaining files cannot show why it is missing. */
   readonly ifMissing: string;
 }
 
 const ABSENT: ReadonlySet<string> = new Set(['REQUEST_INVALID', 'AUDIT_INCONSISTENT']);
 
-/** What no tree of the broker has, it calls an invalid request; what was taken away from it, an inconsistent log. */
+/**
+ * Reads the log through a broker. A file counts as absent if the broker never had it (`REQUEST_INVALID`) or has lost it
+ * (`AUDIT_INCONSISTENT`).
+ */
 export function publishedBy(client: ControlClient): ReadableEntries {
   return {
     read: async (path) => {
@@ -44,12 +47,12 @@ export function publishedBy(client: ControlClient): ReadableEntries {
       }
     },
     ifMissing: 'the broker lacks what it published: keep everything as it is, and call the security team',
-    // Signed anew, so that everything until now is published.
+    // Request a fresh checkpoint, which makes the broker publish all entries so far.
     treeSize: async () => {
       try {
         return sizeOf((await client.audit('GetCheckpoint', { fresh: true })).checkpoint);
       } catch (error) {
-        // Published they are by then, whether the log's key can sign or not.
+        // The broker publishes the entries even if the log's key cannot sign, so fall back to the tree head.
         if (!isUnsigned(error)) throw error;
         const { content } = await client.audit('ReadTile', { path: 'treehead' });
         return parseTreeHead(Buffer.from(content).toString()).treeSize;
@@ -71,7 +74,7 @@ async function readInPieces(client: ControlClient, path: string): Promise<Uint8A
   throw new CliError(EXIT.failed, `the broker sends more than ${MAX_FILE_BYTES} bytes as ${path}`);
 }
 
-/** A copy of the log, or the directory of a broker. Nothing of it is verified: `audit verify` does that. */
+/** Reads the log from a copy or from a broker's directory, without verifying it. `audit verify` does that. */
 export function publishedIn(context: CliContext, directory: string): ReadableEntries {
   const root = resolve(context.cwd, directory);
   const unlessAbsent = async <T>(path: string, reading: Promise<T>): Promise<T | undefined> => {
@@ -105,15 +108,15 @@ function sizeOf(checkpoint: string): number {
   return parseTreeHead(parseNote(checkpoint).text).treeSize;
 }
 
-/** Entry bundles asked for before they are needed. */
+/** Number of entry bundles to prefetch. */
 const AHEAD = 4;
 
 /**
- * The published entries from `since` on, parsed, oldest first. A few bundles of 256 entries are held at a time,
- * whatever the size of the log.
+ * Yields the parsed, published entries from `since` onwards, oldest first. Only a few bundles of 256 entries are in
+ * memory at once.
  *
- * @param since RFC 3339, UTC. Clocks go back now and then: the first bundle is found by halving and every entry is
- * compared, so that entries of such a moment may be missing, and none is too old.
+ * @param since RFC 3339 in UTC. A binary search finds the first bundle, so entries may be missed if the clock stepped
+ * back around that time. No older entry is ever yielded.
  */
 export async function* entriesSince(log: ReadableEntries, since: string): AsyncGenerator<unknown> {
   try {
@@ -123,7 +126,7 @@ export async function* entriesSince(log: ReadableEntries, since: string): AsyncG
   }
 }
 
-/** What a command ends with when a log lacks something, or has something that no log has. Other errors stay as they are. */
+/** Converts an error for missing or invalid log data to a `CliError`. Returns other errors unchanged. */
 export function readingFailure(error: unknown, log: Pick<ReadableEntries, 'ifMissing'>): unknown {
   if (error instanceof MissingError)
     return new CliError(EXIT.incomplete, `the log: ${error.message}`, {
@@ -155,12 +158,14 @@ async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<u
       for (const entry of await reading.shift()!) if (timeOf(entry) >= since) yield entry;
     }
   } finally {
-    // Whoever stops early does not want to hear of what was asked for ahead.
+    // Suppress prefetch failures if the caller stops early.
     await Promise.allSettled(reading);
   }
 }
 
-/** The unfinished bundle is read at once: of a log that is read through its broker it may be cut from memory. */
+/**
+ * Reads the tree size and then the partial last bundle immediately, because a broker may serve that bundle from memory.
+ */
 async function newest(
   log: ReadableEntries,
 ): Promise<{ readonly treeSize: number; readonly last: readonly unknown[] }> {
@@ -176,7 +181,7 @@ async function firstBundle(
   bundles: number,
   since: string,
 ): Promise<number> {
-  // The last bundle whose first entry is older, so that the wanted entries begin in it or after it.
+  // Find the last bundle whose first entry is older than `since`. The wanted entries start in it or after it.
   let low = oldest;
   let high = bundles;
   while (high - low > 1) {

@@ -1,4 +1,4 @@
-/** Times on the command line. */
+/** Parses times given on the command line. */
 
 import { InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../policy/names/duration.ts';
@@ -37,7 +37,7 @@ export function parseTime(text: string): number | undefined {
   return Date.parse(new Date(at).toISOString().slice(0, -1));
 }
 
-/** An absolute time, as RFC 3339 in UTC. */
+/** Parses an absolute time and returns it as RFC 3339 in UTC. */
 export function absoluteTime(text: string): string {
   const at = parseTime(text);
   if (at === undefined)
@@ -45,11 +45,11 @@ export function absoluteTime(text: string): string {
   return new Date(at).toISOString();
 }
 
-/** An absolute time, or how long ago: `15m`, `2h`, `30d`. Returns RFC 3339 in UTC, as audit entries have it. */
+/** Parses an absolute time or a time ago (`15m`, `2h`, `30d`). Returns RFC 3339 in UTC, the format of audit entries. */
 export function moment(text: string): string {
   const ago = parseDuration(text);
   const at = ago === undefined ? parseTime(text) : Date.now() - ago;
-  // Years before this have another form, and no entry is that old.
+  // Reject times before 1970: no entry is that old, and very early years have a different string format.
   if (at === undefined || at < 0)
     throw new InvalidArgumentError(
       'Give a time such as 2026-11-20T08:00:00Z, a date such as 2026-11-20, or how long ago: 15m, 2h, 30d.',
@@ -57,7 +57,7 @@ export function moment(text: string): string {
   return new Date(at).toISOString();
 }
 
-/** @throws CliError when no moment lies between them: that nothing is found would say nothing */
+/** @throws CliError if the range is empty, because an empty result would then be misleading */
 export function requireRange({ since, until }: { readonly since?: string; readonly until?: string }): void {
   if (since === undefined || until === undefined || since < until) return;
   throw new CliError(EXIT.usage, `--since ${since} is not before --until ${until}`);

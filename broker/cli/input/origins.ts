@@ -1,4 +1,4 @@
-/** The signed list of origins, as it is given on the command line. */
+/** Defines `--origins` and `--origins-key`, and verifies the signed list of origins. */
 
 import { type Command, Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
@@ -29,7 +29,7 @@ export function originsKeyOption(): Option {
     .default([], 'none');
 }
 
-/** @throws CliError with exit code 2 when only one of the two is given, 4 when the list does not verify */
+/** @throws CliError with exit code 2 if only one of the two options is given, or 4 if the list does not verify */
 export async function givenOrigins(
   context: CliContext,
   flags: OriginsFlags,

@@ -1,4 +1,4 @@
-/** Compiles a policy file for commands that decide without a broker. */
+/** Loads a policy file for commands that evaluate it without a broker. */
 
 import { createHash } from 'node:crypto';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
@@ -14,13 +14,19 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readWhole } from './files.ts';
 
-/** A policy file that decides, without a broker. @throws CliError with every mistake in it */
+/**
+ * Reads and compiles a policy file.
+ * @throws CliError listing every error in the policy
+ */
 export async function policyOf(context: CliContext, file: string): Promise<PolicySet> {
   const { loaded, hash } = loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file });
   return compileLoadedPolicy(loaded, hash);
 }
 
-/** The same before it is compiled. @throws CliError with every mistake in it */
+/**
+ * Parses and validates a policy without compiling it.
+ * @throws CliError listing every error in the policy
+ */
 export function loadedPolicy(
   bytes: Uint8Array,
   options: PolicyOptions,

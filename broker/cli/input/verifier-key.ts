@@ -1,4 +1,4 @@
-/** Verifier keys and checkpoints of a log, as they are given on the command line. */
+/** Reads an audit log's verifier keys from the command line, and fetches keys and checkpoints from a broker. */
 
 import { Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
@@ -22,7 +22,7 @@ const VERIFIER_KEYS: ListKind = {
   isValue: isKey,
 };
 
-/** What one of them signed is the log's, until a key list retires it. */
+/** Creates the repeatable `--verifier-key` option. Each key is trusted for the log until a key list retires it. */
 export function verifierKeyOption(description: string): Option {
   return new Option('--verifier-key <vkey>', description).argParser(collect).default([], 'none');
 }
@@ -37,9 +37,9 @@ export function earlierKeyOption(): Option {
 }
 
 /**
- * The newest checkpoint, over everything until now unless the log's key cannot sign: then as it was last signed.
+ * Returns a fresh checkpoint over all entries. Falls back to the last signed one if the log's key cannot sign.
  *
- * @throws LastmileError, also where nothing was ever signed
+ * @throws LastmileError if a call fails, or if no checkpoint was ever signed
  */
 export async function newestCheckpoint(client: ControlClient): Promise<GetCheckpointResponse__Output> {
   try {
@@ -50,24 +50,25 @@ export async function newestCheckpoint(client: ControlClient): Promise<GetCheckp
   }
 }
 
-/** Whether only a signature of the log's key is missing. */
+/** True if a call failed only because the log's key could not sign. */
 export function isUnsigned(error: unknown): boolean {
   return error instanceof LastmileError && error.metadata.key_of === 'log';
 }
 
-/** As the broker names them. */
+/** Returns the verifier keys that the broker reports. */
 export function namedVerifierKeys({
   verifierKey,
   verifierKeys,
 }: Pick<GetCheckpointResponse__Output, 'verifierKey' | 'verifierKeys'>): readonly string[] {
-  // A broker from before there were several.
+  // Older brokers report only a single key.
   return verifierKeys.length > 0 ? verifierKeys : [verifierKey];
 }
 
 /**
- * The log's verifier keys (C2SP signed-note vkeys) as they were given: each itself, or as `@FILE` with a list of them.
- * @returns undefined when none was given
- * @throws CliError with exit code 2 when one is none
+ * Parses verifier keys (C2SP signed-note vkeys), each given literally or as an `@FILE` that lists keys.
+ *
+ * @returns undefined if none was given
+ * @throws CliError with exit code 2 for an invalid key
  */
 export async function givenVerifierKeys(
   context: CliContext,

@@ -1,4 +1,4 @@
-/** The witnesses that a verifier asks for, as they are given on the command line. */
+/** Defines `--witness-policy`, which names the witnesses that a verifier requires. */
 
 import { Option } from 'commander';
 import { TlogError } from '../../audit/tlog/hash.ts';
@@ -18,7 +18,7 @@ export interface TrustFlags {
 }
 
 interface GivenTrust {
-  /** Of `--verifier-key`, or else of the policy's `log` lines; undefined when there is none. */
+  /** From `--verifier-key`, or else from the witness policy's `log` lines. Undefined if neither has a key. */
   readonly verifierKeys: readonly string[] | undefined;
   readonly witnessPolicy: WitnessPolicy | undefined;
 }
@@ -30,7 +30,10 @@ export function witnessPolicyOption(): Option {
   );
 }
 
-/** What `--verifier-key` and `--witness-policy` say together. @throws CliError with exit code 2 */
+/**
+ * Reads `--verifier-key` and `--witness-policy`.
+ * @throws CliError with exit code 2
+ */
 export async function givenTrust(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
   const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
   if (flags.witnessPolicy === undefined) return { verifierKeys, witnessPolicy: undefined };

@@ -1,4 +1,7 @@
-/** Who asked for what, and what came of it. Each count is a pass over the index, so several parts of a report share this one. */
+/**
+ * Counts requests by caller, operation and outcome once, because each count scans the index and several report sections
+ * need it.
+ */
 
 import type { Filter } from '../../audit/query/filter.ts';
 import type { Group } from '../../audit/query/questions.ts';
@@ -8,11 +11,11 @@ import type { Activity, Outcome } from './report.ts';
 const BY = ['kind', 'decision', 'performed', 'reason', 'operation', 'key', 'workload'] as const;
 
 export interface Tally {
-  /** Each entry is in one row. */
+  /** Each entry is counted in exactly one row. */
   readonly rows: readonly Activity[];
-  /** Of those, key uses that were not refused. */
+  /** The rows for key uses that were not refused. */
   readonly uses: readonly Activity[];
-  /** The same by key version. A re-encryption counts for both of its versions. */
+  /** `uses`, split by key version. A re-encryption counts for both of its versions. */
   readonly versionUses: readonly (Activity & { readonly version: string })[];
 }
 

@@ -1,4 +1,4 @@
-/** Which key versions a compromise has harmed, who depends on them, and whether they have been replaced. */
+/** Finds the key versions that a compromise affected, their users, and whether they have been replaced. */
 
 import { ENCRYPTING, operationsReturning } from '../../../policy/operations.ts';
 import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
@@ -10,9 +10,12 @@ import type { Resolved } from './suspects.ts';
 type Harm = AffectedKey['harm'];
 type State = NonNullable<AffectedKey['state']>;
 
-/** The worst first. */
+/** Ordered by severity, worst first. */
 const HARMS: readonly Harm[] = ['exposed', 'misused', 'issued', 'data-lost'];
-/** They give the caller no secret and nothing of its own choice. Any other operation harms, also one of a later build. */
+/**
+ * These give the caller no secret and no output over content of its choice. Any other operation counts as harmful,
+ * including ones that later versions add.
+ */
 const HARMLESS = [...operationsReturning('verdict'), 're-encrypt'];
 const LESSER_HARMS = new Map<string, Harm>([
   ['decrypt', 'data-lost'],
@@ -79,7 +82,7 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
       inquiry.gaps.add(
         `keys and ciphertexts that only the predecessor log ${inquiry.missingPredecessor} records are exposed too: add --also DIR with a copy of that log`,
       );
-    // A key is proven on a token before its first use there.
+    // Every key is self-tested on a token before its first use there, so these entries also reveal unused keys.
     const proofs = await inquiry.count(
       [{ kind: 'key-proof', until: window.until }, held],
       ['key', 'version'],
@@ -97,7 +100,10 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
   );
 }
 
-/** By key and version, with the entry since which it holds. Each entry that ends a change of a version has its `settings`. */
+/**
+ * Returns each version's state by key and version, citing the entry that set it. Every entry that completes a change to
+ * a version records its `settings`.
+ */
 async function statesOf(inquiry: Inquiry, key: readonly string[]) {
   const states = new Map<string | undefined, Map<number, State>>(key.map((name) => [name, new Map()]));
   for (const { origin, entry } of (

@@ -1,4 +1,4 @@
-/** The digests by which entries name the certificates in a file. */
+/** Computes the digests that identify a file's certificates in audit entries. */
 
 import { hash, X509Certificate } from 'node:crypto';
 import { pemCertificates } from '../../common/text/pem.ts';
@@ -6,7 +6,12 @@ import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { possibleTwinsOf } from '../../identity/x509/twin.ts';
 import type { Suspect } from './report.ts';
 
-/** Every CA in the file, or the leaf of a chain as a credential. @param file PEM or DER @throws Error when it holds no such thing */
+/**
+ * Returns every CA in the file, or for `credential` every leaf certificate.
+ *
+ * @param file PEM or DER
+ * @throws Error if the file has no certificate of that kind
+ */
 export function suspectsIn(kind: 'ca' | 'credential', file: Buffer): Suspect[] {
   const { blocks, isCutOff } = pemCertificates([file.toString()]);
   if (isCutOff) throw new Error('a certificate is cut off');

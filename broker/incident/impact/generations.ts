@@ -1,4 +1,4 @@
-/** Turns a token, firmware, module or build into the entries that involve it, by what software generations say. */
+/** Uses the logged runtime manifests to find the entries that involve a token, firmware, module or build. */
 
 import { firmwareIs } from '../../../hsm-adapters/firmware.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -24,14 +24,14 @@ export class Generations {
     return new Generations(inquiry, await inquiry.entries([{ kind: 'software-generation' }]));
   }
 
-  /** Leaf indexes of those whose build, lockfile or Node has this SHA-256. */
+  /** Returns the leaf indexes of the manifests whose build, lockfile or Node binary has this SHA-256. */
   running(digest: string): number[] {
     return this.#entries
       .filter(({ detail }) => PROGRAM_DIGESTS.some((part) => detail?.[part] === digest))
       .map(({ leaf }) => leaf);
   }
 
-  /** Its last name in lastmile.yaml; and of a name, every serial that it has stood for. */
+  /** Returns a token's latest name in lastmile.yaml and, for a name, every serial that it has referred to. */
   token(nameOrSerial: string): { readonly name: string; readonly serials: readonly string[] } {
     const tokens = this.#entries
       .flatMap(({ detail }) => (detail?.['tokens'] ?? []) as { name: string; serial?: string }[])
@@ -41,8 +41,9 @@ export class Generations {
   }
 
   /**
-   * `filter`: what a token did while it had this firmware or module. `held`: the proofs of keys that were on it by then.
-   * Where the log does not tell, it had.
+   * Returns `filter`, which matches a token's key uses while it had the suspect firmware or module, and `held`, which
+   * matches the self-tests of the keys that were on it by then. If the log is inconclusive, the token counts as
+   * affected.
    */
   onTokens(
     suspect: Suspect,

@@ -1,6 +1,6 @@
 /**
- * The scope of a compromise, from the log alone. It only asks `Questions`, so it runs in the auditor's process and not in the
- * broker's, a role's scope holds for it, and a copy of the log gives the same report.
+ * Assesses the scope of a compromise from the audit log alone. It uses only `Questions`, so it runs in the auditor's
+ * process, respects the role's scope, and gives the same report for a copy of the log.
  */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -14,22 +14,25 @@ import type { Activity, ImpactQuestion, ImpactReport, Listed, Window } from './r
 import { dataKeysOf, stillValid, useOf } from './results.ts';
 import { describeSuspects, type Resolved, resolveSuspects, unionOf } from './suspects.ts';
 
-/** Counts come from the index. So many decryptions, JWTs and certificates each are also read, unless the limit asks for more. */
+/**
+ * Counts come from the index. This many decryptions, JWTs and certificates are also read individually, or more if the
+ * limit is higher.
+ */
 const EXAMINED = 500;
-/** They go into one question. */
+/** All traced credentials must fit in one query. */
 const MOST_CREDENTIALS = 10_000;
 
 interface Assessed {
   readonly report: ImpactReport;
-  /** Of the entries that it is about. */
+  /** Matches the affected entries. */
   readonly affected: Filter;
 }
 
 /**
- * A report for each log, in which freezes, key states, revocations and the making of data keys are those of all.
+ * Returns one report per log. Freezes, key states, revocations and data key generation are matched across all logs.
  *
- * @param now milliseconds of the Unix epoch, for what has expired
- * @throws what a log throws
+ * @param now Unix milliseconds, used to decide expiry
+ * @throws any error from querying a log
  */
 export async function assessImpact(
   logs: readonly NamedLog[],
@@ -85,7 +88,7 @@ async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: numbe
   const read = async (rows: readonly Activity[], filter: Filter, most: number): Promise<Listed<Entry>> => {
     const count = sumOf(rows);
     const before = rows.reduce((end, { lastLeaf }) => Math.max(end, lastLeaf + 1), 0);
-    // `filter` first: its columns have few values, and where it leaves no row the large ones are not read.
+    // Put `filter` first. Its index columns have few values, and if it matches nothing, the large columns are not read.
     return { count, listed: await inquiry.entries([filter, affected], Math.min(count, most), before) };
   };
   const released = (operation: readonly string[], most = limit) =>
@@ -120,7 +123,10 @@ async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: numbe
   };
 }
 
-/** Not of callers who merely used a compromised key, token or build: they are its victims. */
+/**
+ * Traces the other activity of the affected credentials. Excludes callers that only used a compromised key, token or
+ * build, because they are victims.
+ */
 async function followCredentials(
   inquiry: Inquiry,
   resolved: readonly Resolved[],
@@ -149,7 +155,8 @@ async function followCredentials(
     );
   const followed = newest(credentials, MOST_CREDENTIALS).listed;
   const workload = [...new Set(followed.map((one) => one.workload))];
-  // For speed alone: a credential has one SPIFFE ID, and only votes stand under another name.
+  // This filter is only an optimisation: a credential has one SPIFFE ID, and only votes are logged under another
+  // subject.
   const holders = workload.every((name) => name.startsWith('spiffe:'))
     ? { anyOf: [{ workload }, { kind: 'approval' }] }
     : {};

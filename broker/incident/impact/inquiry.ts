@@ -1,4 +1,4 @@
-/** The log as one report sees it: it ends at one leaf index, however it grows meanwhile. */
+/** Queries an audit log for one impact report, at a fixed log size so that later entries do not affect the result. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { type Gap, logStartOf } from '../../audit/query/completeness.ts';
@@ -19,19 +19,22 @@ import {
 import { inOrderOfTime } from '../../audit/query/several.ts';
 import type { Citation, Span, Window } from './report.ts';
 
-/** Not by `performed`: a result that is handed out again for a repeated request says `no` there. */
+/**
+ * Matches uses whose result reached the caller. It ignores `performed`, which is `no` for a retry that gets a cached
+ * result.
+ */
 export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
-/** A result was released, or the key ran or may have. */
+/** Matches uses whose result was released, or whose operation ran or may have run. */
 export const USED: Filter = {
   kind: 'key-use',
   decision: 'allow',
   anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
 };
 
-/** An entry of any broker's log. */
+/** An entry from any of the queried logs. */
 export interface Found {
   readonly entry: Entry;
-  /** Undefined: of the log that the report is about. */
+  /** Undefined for the report's own log. */
   readonly origin: string | undefined;
 }
 
@@ -40,12 +43,12 @@ export class Inquiry {
   others: ReadonlyMap<string, Inquiry> = new Map();
   readonly #log: Questions;
   readonly coverage: Coverage & { readonly start: LogStart };
-  /** The time of the last entry that the asker sees. */
+  /** Time of the last entry visible to the caller. */
   readonly endsAt: string | undefined;
   /** `gaps` and `notes` of the report. */
   readonly gaps: Set<string> = new Set();
   readonly notes: Set<string> = new Set();
-  /** That nothing in this log matches a name: a gap where that is so in all logs. */
+  /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
   readonly unmatched: Set<string> = new Set();
 
   private constructor(log: Questions, last: Page, start: LogStart) {
@@ -71,7 +74,7 @@ export class Inquiry {
   checkWindow(origin: string, { since = '', until }: Window, gaps: readonly Gap[]): void {
     const { endsAt, coverage, missingPredecessor } = this;
     const isReplaced = [...this.others.values()].some((other) => other.coverage.start.predecessor === origin);
-    // Last week's copy has nothing of yesterday, which must not read as an all-clear.
+    // An outdated copy lacks recent entries, which must not look like an absence of impact.
     if (!isReplaced && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
       this.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
     for (const { message } of gaps) this.gaps.add(message);
@@ -85,14 +88,14 @@ export class Inquiry {
       this.notes.add(`a restore replaced the log ${missingPredecessor}: ${unseen}`);
   }
 
-  /** Entries for which all filters hold, the largest group first. */
+  /** Counts the entries that match all filters, largest group first. */
   async count(allOf: readonly Filter[], by: readonly Dimension[] = []): Promise<Counts> {
     const counts = await countAll(this.#log, { allOf }, by, { before: this.coverage.logSize });
     this.#check(counts);
     return counts;
   }
 
-  /** The newest first. */
+  /** Returns the entries that match all filters, newest first. */
   async entries(
     allOf: readonly Filter[],
     limit: number = Number.POSITIVE_INFINITY,
@@ -108,7 +111,10 @@ export class Inquiry {
     return found.slice(0, limit);
   }
 
-  /** Of all logs, the newest first: a freeze, a rotation or a ciphertext is made at one broker and counts at all. */
+  /**
+   * Returns matching entries from all logs, newest first. A freeze, rotation or ciphertext from one broker applies to
+   * all.
+   */
   async everywhere(allOf: readonly Filter[]): Promise<Found[]> {
     const each: Found[][] = [];
     for (const [origin, inquiry] of [[undefined, this] as const, ...this.others])
@@ -137,7 +143,7 @@ export function cite({ leaf, time }: Pick<Citation, 'leaf' | 'time'>, origin?: s
   return origin === undefined ? { leaf, time } : { origin, leaf, time };
 }
 
-/** Adds up the groups for which `by` gives the same values. */
+/** Merges the groups for which `by` returns the same values. */
 export function regroup(
   groups: readonly Group[],
   by: (values: readonly string[]) => readonly string[],

@@ -1,4 +1,4 @@
-/** The question of `lastmile audit impact`, and its report as `--json` prints it. Times are RFC 3339 in UTC. */
+/** Defines the query of `lastmile audit impact` and its `--json` report, with all times as RFC 3339 in UTC. */
 
 export const SUSPECT_KINDS = [
   'workload',
@@ -16,11 +16,11 @@ export const SUSPECT_KINDS = [
 ] as const;
 export type SuspectKind = (typeof SUSPECT_KINDS)[number];
 
-/** One thing that is taken to be compromised. deploy/audit/impact.md has the form of each kind's name. */
+/** An item that is assumed to be compromised. docs/guides/assess-impact.md gives the name format for each kind. */
 export interface Suspect {
   readonly kind: SuspectKind;
   readonly name: string;
-  /** Of a credential: other fingerprints of the same certificate; undefined: not known. */
+  /** For a credential, the other fingerprints of the same certificate. Undefined if they are unknown. */
   readonly aliases?: readonly string[];
 }
 
@@ -31,21 +31,21 @@ export type Window = {
 };
 
 export interface ImpactQuestion extends Window {
-  /** An entry is affected when any of them is involved. */
+  /** An entry is affected if it involves any of these. */
   readonly suspects: readonly Suspect[];
-  /** Narrows the issuers to evidence that has, for each of these claims, one of its values. */
+  /** Restricts issuer suspects to evidence in which each of these claims has one of the listed values. */
   readonly claims?: ReadonlyMap<string, readonly string[]> | undefined;
-  /** Tells the uses of the one issuer apart by a claim. Those with a known-good value are not affected. */
+  /** Groups the single issuer's uses by a claim. Uses with a known-good value are not affected. */
   readonly split?:
     | { readonly claim: string; readonly knownGood?: ReadonlySet<string> | undefined }
     | undefined;
-  /** Entries in each list. */
+  /** Maximum entries per list. */
   readonly limit: number;
 }
 
-/** The entry that a statement rests on. */
+/** The entry that supports a statement in the report. */
 export interface Citation {
-  /** Where it is of another log than the report. */
+  /** Set if the entry is in another log than the report's. */
   readonly origin?: string;
   readonly leaf: number;
   readonly time: string;
@@ -60,8 +60,10 @@ export interface Span {
 }
 
 /**
- * `released`: the caller was given the result. `unknown`: the token may have run the operation. `failed`: it did, and the caller
- * got an error. `refused`: no key was used.
+ * - `released`: the caller received the result.
+ * - `unknown`: the token may have run the operation.
+ * - `failed`: the token ran it, but the caller received an error.
+ * - `refused`: no key was used.
  */
 export type Outcome = 'released' | 'unknown' | 'failed' | 'refused';
 
@@ -91,35 +93,38 @@ export interface Use extends Citation {
 }
 
 export interface Listed<T> {
-  /** Of all, whatever the limit. */
+  /** The total, regardless of the limit. */
   readonly count: number;
-  /** The newest first. */
+  /** Newest first. */
   readonly listed: readonly T[];
 }
 
 interface DataKey extends Use {
   /** SHA-256, hex, of the wrapped key, which is stored beside the data that it protects. */
   readonly wrapped: string | undefined;
-  /** Where it was unwrapped: its making. */
+  /** For an unwrapped data key, the entry that generated it. */
   readonly generated: (Citation & { readonly workload: string }) | undefined;
-  /** The last time since then that a request which is not affected opened it: its data is still in use. */
+  /** The latest later unwrapping by an unaffected request, which shows that the data is still in use. */
   readonly lastOpened: Citation | undefined;
 }
 
 export interface DataKeys extends Listed<DataKey> {
   readonly generated: number;
-  /** Others' data keys, each once however often it was unwrapped. */
+  /** Distinct data keys that affected requests unwrapped but did not generate. */
   readonly unwrapped: number;
-  /** Decryptions of which each may be one more: beyond those that were examined, or of a ciphertext that no entry made. */
+  /**
+   * Decryptions that may each have exposed another data key: they were not examined, or no entry produced their
+   * ciphertext.
+   */
   readonly untraced: number;
 }
 
-/** JWTs or certificates. `count` is of those that are still valid. */
+/** JWTs or certificates. `count` includes only those that are still valid. */
 export interface Expiring
   extends Listed<Use & { readonly expiresAt: string | undefined; readonly serial: string | undefined }> {
   readonly expired: number;
   readonly revoked: number;
-  /** Each may still be valid. */
+  /** Not checked because of the limit, so each may still be valid. */
   readonly unexamined: number;
 }
 
@@ -127,18 +132,23 @@ export interface AffectedKey {
   readonly key: string;
   readonly version: number;
   /**
-   * `exposed`: the key itself may be in other hands. `misused`: what it made is accepted until it is withdrawn.
-   * `issued`: it signed only JWTs or certificates, which expire. `data-lost`: it gave plaintexts or data keys away, which no rotation undoes.
+   * - `exposed`: the key material may be stolen.
+   * - `misused`: the attacker's outputs are accepted until the version is withdrawn.
+   * - `issued`: it signed only JWTs or certificates, which expire.
+   * - `data-lost`: it disclosed plaintexts or data keys, which rotation cannot undo.
    */
   readonly harm: 'exposed' | 'misused' | 'issued' | 'data-lost';
-  /** `replaced`: a later version is active, and what this one made is still accepted. `retired`: the same without a successor. */
+  /**
+   * `replaced`: a later version is active, but this one's output is still accepted. `retired`: the same, without a
+   * successor.
+   */
   readonly standing: 'in-use' | 'replaced' | 'retired' | 'suspended' | 'withdrawn';
-  /** Its last change of state; undefined: no entry tells of one, and it is taken to be active. */
+  /** The last state change. Undefined if no entry records one; the version then counts as active. */
   readonly state: (Citation & { readonly name: string }) | undefined;
   readonly successor: (Citation & { readonly version: number }) | undefined;
-  /** Who has used it, at any time; the last first. */
+  /** Workloads that have ever used it, most recent first. */
   readonly dependents: readonly (Span & { readonly workload: string })[];
-  /** Data keys and ciphertexts that it has made or opened to encrypt anew, at any time. Whoever has the key opens them all. */
+  /** Data keys and ciphertexts that it ever produced or re-encrypted. An attacker with the key can decrypt them all. */
   readonly ciphertexts: number;
 }
 
@@ -146,36 +156,36 @@ export interface SuspectReport extends Suspect {
   /** Key uses in the window. */
   readonly uses: number;
   readonly firstUse: Citation | undefined;
-  /** Before the window; with a list of known-good values, the last of those before `firstUse`. */
+  /** The last use before the window or, with a known-good list, the last known-good use before `firstUse`. */
   readonly lastGoodUse: Citation | undefined;
-  /** At any time: one after the window means that it is still in use. */
+  /** The latest use at any time. A use after the window means that the item is still in use. */
   readonly lastUse: Citation | undefined;
-  /** The freeze in force that names it. */
+  /** The active freeze on this item. */
   readonly frozen: Citation | undefined;
 }
 
 export interface Split {
   readonly issuer: string;
   readonly claim: string;
-  /** Key uses that the list clears; undefined: there is no list. */
+  /** Key uses that the known-good list clears. Undefined without a list. */
   readonly knownGoodUses: number | undefined;
-  /** The other values, the earliest first, with their entries of all kinds. `''`: the evidence lacks the claim. */
+  /** Unlisted values, earliest first, with their entries of all kinds. `''` stands for evidence without the claim. */
   readonly values: readonly (Span & { readonly value: string; readonly uses: number })[];
 }
 
 export interface ImpactReport extends Window {
-  /** Where several logs were asked, each has a report. */
+  /** Set if several logs were queried, each of which gets its own report. */
   readonly origin?: string;
-  /** The report is about the entries before this leaf index. */
+  /** The report covers the entries before this leaf index. */
   readonly logSize: number;
-  /** The time of the last of them that the asker sees. */
+  /** Time of the last covered entry that is visible to the caller. */
   readonly endsAt: string | undefined;
-  /** Entries before this leaf index are in an archive at best. */
+  /** Entries before this leaf index were pruned, and may be in an archive. */
   readonly prunedBefore: number;
-  /** Why more may be affected than the report says. */
+  /** Reasons why the report may be incomplete. */
   readonly gaps: readonly string[];
   readonly notes: readonly string[];
-  /** Entries of key uses that were not refused. */
+  /** Number of entries for key uses that were not refused. */
   readonly uses: number;
   readonly dataKeys: DataKeys;
   readonly signed: Listed<Use>;
@@ -186,14 +196,14 @@ export interface ImpactReport extends Window {
   readonly certificates: Expiring;
   readonly jwts: Expiring;
   readonly suspects: readonly SuspectReport[];
-  /** As in the question. */
+  /** Copied from the query. */
   readonly claims: Readonly<Record<string, readonly string[]>>;
   readonly split: Split | undefined;
   /** Every affected entry is counted in one row. */
   readonly activity: readonly Activity[];
   readonly credentials: Listed<Span & { readonly credential: string; readonly workload: string }>;
   readonly peers: Listed<Span & { readonly peer: string }>;
-  /** What the same credentials did in entries that are not affected. */
+  /** Activity of the same credentials in unaffected entries. */
   readonly elsewhere: readonly Activity[];
   readonly keys: readonly AffectedKey[];
 }

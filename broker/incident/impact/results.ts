@@ -1,4 +1,4 @@
-/** What affected uses left behind: data keys in other hands, and JWTs and certificates that may still be valid. */
+/** Finds the lasting results of affected uses: exposed data keys, and JWTs and certificates that may still be valid. */
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
@@ -30,7 +30,7 @@ function hex(content: DigestedContent | undefined): string | undefined {
   return content?.sha256 && Buffer.from(content.sha256, 'base64url').toString('hex');
 }
 
-/** A data key is handed out when it is generated, or when its wrapped form is decrypted. */
+/** Finds the data keys that affected requests received, by generating them or by decrypting their wrapped form. */
 export async function dataKeysOf(
   inquiry: Inquiry,
   affected: Filter,
@@ -44,7 +44,7 @@ export async function dataKeysOf(
     const origin = origins.get(entry)?.entry;
     if (origin?.operation === 'generate-data-key') firstUnwrappings.set(origin.output?.sha256, entry);
   }
-  // Those that an affected request has generated are counted already.
+  // Skip data keys that an affected request generated, which are already counted.
   for (const output of batchesOf(
     [...firstUnwrappings.values()].map((entry) => origins.get(entry)?.entry.output),
   ))
@@ -83,13 +83,13 @@ export async function dataKeysOf(
   };
 }
 
-/** For each decryption, the entry in which its plaintext was first encrypted, through any number of re-encryptions. */
+/** Traces each decryption, through any re-encryptions, to the entry that first encrypted its plaintext. */
 async function originsOf(
   inquiry: Inquiry,
   decryptions: readonly Entry[],
 ): Promise<ReadonlyMap<Entry, Found>> {
   const origins = new Map<Entry, Found>();
-  // With the leaf at which the way was last in each log.
+  // `leaves` holds the last leaf index that the trace visited in each log.
   let open = decryptions.map((entry) => ({
     entry,
     at: entry,
@@ -103,7 +103,7 @@ async function originsOf(
     }
     open = open.flatMap(({ entry, at, leaves }) => {
       const maker = makers.get(at.input?.sha256);
-      // Only backwards: a forged copy could lead round in a circle.
+      // Only move backwards in each log, because a forged copy could contain a cycle.
       if (maker === undefined || maker.entry.leaf >= (leaves.get(maker.origin) ?? Number.POSITIVE_INFINITY))
         return [];
       if (maker.entry.operation === 're-encrypt')
@@ -120,7 +120,11 @@ function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generat
   while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUESTION);
 }
 
-/** One whose entry does not say when it expires counts as valid. @param now milliseconds of the Unix epoch */
+/**
+ * Returns the JWTs or certificates that are neither expired nor revoked. One without a recorded expiry counts as valid.
+ *
+ * @param now Unix milliseconds
+ */
 export async function stillValid(
   inquiry: Inquiry,
   made: Listed<Entry>,

@@ -1,4 +1,4 @@
-/** Which entries each compromised thing is involved in, and what has become of it. */
+/** Resolves each compromised item to the entries that involve it, and reports its current status. */
 
 import { claimDimension, isDimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
@@ -8,13 +8,13 @@ import { cite, type Inquiry, RELEASED, spanOf, sumOf, USED } from './inquiry.ts'
 import type { Citation, ImpactQuestion, Split, Suspect, SuspectReport, Window } from './report.ts';
 
 interface Reach {
-  /** Its entries, at any time. */
+  /** Matches the item's entries at any time. */
   readonly filter: Filter;
-  /** Only where key material is exposed: the proofs of the keys, which may never have been used. */
+  /** Set only if key material is exposed. Matches the keys' self-test entries, which also exist for unused keys. */
   readonly held?: Filter;
-  /** What a freeze calls it, where that is not its name. */
+  /** The names under which a freeze would record the item, if they differ from its own. */
   readonly frozenAs?: readonly string[];
-  /** Entries of its issuer that the known-good list clears. */
+  /** Matches the issuer's entries that the known-good list clears. */
   readonly cleared?: Filter;
   readonly split?: Split;
 }
@@ -30,7 +30,7 @@ export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion
   for (const suspect of question.suspects) {
     const reach = await reachOf(suspect, question, generations);
     const { kind, name } = suspect;
-    // A typing error must not read as an all-clear.
+    // A mistyped name must not look like an absence of impact.
     if ((await inquiry.last([{ anyOf: [reach.filter, reach.held ?? { anyOf: [] }] }])) === undefined) {
       const narrowed = kind === 'issuer' && question.claims?.size ? ' with these claims' : '';
       inquiry.unmatched.add(
@@ -46,7 +46,10 @@ export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion
   return resolved;
 }
 
-/** Suspects of one dimension share a condition: a filter may have many values, but few parts. */
+/**
+ * Returns a filter for all suspects. Suspects of one dimension share a condition, because a filter allows many values
+ * but few parts.
+ */
 export function unionOf(resolved: readonly Resolved[]): Filter {
   const filters = resolved.map(({ filter }) => filter);
   const anyOf = [...Map.groupBy(filters, (filter) => Object.keys(filter).join())].flatMap(
@@ -123,7 +126,9 @@ async function noteLimits(
     );
 }
 
-/** A use cites its votes by leaf index, and only they name their approvers. */
+/**
+ * Records a gap if votes were pruned. A use cites votes by leaf index, and only the vote entries name the approvers.
+ */
 async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> {
   const { prunedBefore } = inquiry.coverage;
   if (prunedBefore === 0) return;
@@ -132,7 +137,7 @@ async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> 
     inquiry.gaps.add('entries in the window rest on votes that were pruned: whose they were is not known');
 }
 
-/** Narrowing by a claim leaves out the evidence whose entry lacks it, whatever the token itself said. */
+/** Reports the uses that a claim filter misses because their entries lack the claim, even if the JWT had it. */
 async function noteClaim(
   inquiry: Inquiry,
   issuer: string,
@@ -149,12 +154,12 @@ async function noteClaim(
   const [without] = (await inquiry.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;
   if (without === undefined) return;
   const leftOut = `${without.count} of the uses of ${issuer} in the window have no ${claim} in their entries, and are left out`;
-  // Once it is known to be recorded, its absence is likely the token's own: some claims are optional.
+  // If an earlier entry has the claim, it was being recorded, so these JWTs probably omitted an optional claim.
   if (await inquiry.last([{ issuer, not: lacking }], without.firstLeaf)) inquiry.notes.add(leftOut);
   else inquiry.gaps.add(`${leftOut}: it may not have been recorded yet, so ask without it too`);
 }
 
-/** Selects by the values that are not on the list, so that a thief who shows a known-good token beside his own is not cleared. */
+/** Selects entries by their unlisted values, so that an attacker is not cleared by also presenting a known-good JWT. */
 async function splitByClaim(
   inquiry: Inquiry,
   issuer: string,
@@ -218,7 +223,7 @@ export async function describeSuspects(
   return reports;
 }
 
-/** By kind and name. A freeze that may have been lifted is not reported as one that holds. */
+/** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
 async function freezesInForce(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
   const freezes = new Map<string, Citation>();
   const entries = await inquiry.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);

@@ -1,4 +1,4 @@
-/** `reconciliation` of lastmile.yaml: how often uses are counted, and where each token's own count is. The descriptions are the reference. */
+/** Defines the `reconciliation` section of lastmile.yaml, whose descriptions become the configuration reference. */
 
 import { z } from 'zod';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
@@ -74,7 +74,7 @@ export function checkReconciliation(document: Document, findings: Findings): voi
   }
 }
 
-/** Of a document that `checkReconciliation` has passed. `at` makes a path absolute. */
+/** Converts a document that passed `checkReconciliation`. `at` makes a path absolute. */
 export function toReconciliation(document: Document, at: (path: string) => string): ReconciliationConfig {
   return {
     intervalMs: document.reconciliation.interval,

@@ -1,4 +1,4 @@
-/** How many calls of which object an entry tells of. */
+/** Derives from an audit entry the number of PKCS#11 calls on each key object. */
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -7,23 +7,25 @@ import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
 export type OnCalls = (serial: string, ckaId: string, calls: number) => void;
 type Catalog = Pick<KeyCatalog, 'find'>;
 
-/** Of a `key-use` entry: exact for attempts that went well, and the most that others can have asked for. */
+/** Reports the calls of a `key-use` entry. The count is exact for successful attempts and an upper bound for others. */
 export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, operation, attempts } = entry;
   if (kind !== 'key-use' || key === undefined || version === undefined || attempts === undefined) return;
   const seals = ENCRYPTING.has(operation ?? '');
-  // Re-encryption opens with the ciphertext's version until that has gone well, and then seals with the entry's.
+  // Re-encryption decrypts with the ciphertext's version until an attempt succeeds, then encrypts with the entry's
+  // version.
   let isOpening = operation === 're-encrypt';
   for (const { token, outcome } of attempts) {
     const used = catalog.find(key, isOpening ? Number(entry.inputs?.['pinned'] ?? version) : version);
-    // Before its release a MAC is made again, and what was sealed is opened again; with RSA the sealing needs no token.
+    // Results are checked before release: a MAC is recomputed and a ciphertext is decrypted. RSA encryption needs no
+    // token, so it totals one call.
     const isTwice = operation === 'mac' || (seals && !isOpening && used?.spec.type === 'aes');
     tell(used, token, isTwice ? 2 : 1, onCalls);
     if (outcome === 'ok') isOpening = false;
   }
 }
 
-/** Of a `key-proof` entry. */
+/** Reports the one call of a `key-proof` (self-test) entry. */
 export function callsOfProof(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, detail } = entry;
   if (kind === 'key-proof' && key !== undefined && version !== undefined)

@@ -1,19 +1,19 @@
-/** The arithmetic of both comparisons, for one key version on one token. All numbers are calls. No I/O and no clock. */
+/** Compares the call counts for one key version on one token, without I/O or a clock. */
 
 import type { Tally } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { KeyRow } from './records.ts';
 
-/** The broker's tally just before and just after the token's count was taken. */
+/** Snapshots of the broker's tally from just before and just after the token's count was read. */
 export interface Cut {
   readonly before: Readonly<Tally>;
   readonly after: Readonly<Tally>;
   /** Milliseconds of a monotonic clock. */
   readonly now: number;
-  /** How long after a call the token's count has it, at most. */
+  /** Maximum time until a call appears in the token's count. */
   readonly delayMs: number;
 }
 
-/** What a growing number was at least so long ago. */
+/** Tracks an increasing number, and returns a value that it had at least `lagMs` ago. */
 class Lagged {
   #old = Number.NEGATIVE_INFINITY;
   #next: { readonly value: number; readonly at: number } | undefined;
@@ -29,27 +29,29 @@ class Lagged {
 }
 
 /**
- * Balances are kept for good, not by interval: a call that one side counts later than the other is never a finding, and a use
- * that calls in flight hide at one reading is found at a later one.
+ * Keeps running balances of calls that are never reset per interval. A call that one side counts late is therefore
+ * never a finding, and a bypass that in-flight calls hide in one reading shows in a later one.
  */
 export class KeyAccount {
-  /** Calls that `key-use` entries tell of, since this broker started. */
+  /** Calls recorded in `key-use` entries since this broker started. */
   entries = 0;
-  /** Calls that were done long enough ago and that the token's count lacks. */
+  /** Completed calls that are overdue in the token's count. */
   behind = 0;
   /** The last value of the token's usage counter. */
   counter: number | undefined;
   readonly #tally: Tally;
-  /** What of `entries` stands for no request (attempts that sent none), less the requests that were found to have no entry. */
+  /** Correction to `entries`: attempts that sent no request, minus requests already reported as having no entry. */
   #entriesApart = 0;
   readonly #askedEarlier = new Lagged();
   #differenceFound = 0;
-  /** How much of the tally's `done` the token has counted, and how much of its `doubtful` is used up or has lapsed. */
+  /**
+   * The part of the tally's `done` that the token has counted, and the part of `doubtful` that is spent or has lapsed.
+   */
   #doneCounted = 0;
   #doubtSpent = 0;
   readonly #doneEarlier = new Lagged();
   #rest: { readonly asked: number; readonly since: number } | undefined;
-  /** While the token's count only gives the baseline: the first reading, once there was one. */
+  /** Set while readings only establish a baseline. `first` is the first such reading. */
   #baseline: { first?: Cut } | undefined;
   #token = 0;
   #excused = 0;
@@ -59,7 +61,7 @@ export class KeyAccount {
     this.#tally = tally;
   }
 
-  /** Goes on from what an earlier broker has recorded. */
+  /** Resumes from the balance that an earlier broker process recorded. */
   restore({ due = 0, doubtful = 0, counter, baseline }: KeyRow): void {
     this.#doneCounted -= due;
     this.#doubtSpent -= doubtful;
@@ -67,30 +69,30 @@ export class KeyAccount {
     if (baseline === true) this.takeBaseline();
   }
 
-  /** Calls that another process of this broker has made, or may have. */
+  /** Allows for calls that another process of this broker made, or may have made. */
   allow(calls: number): void {
     this.#doubtSpent -= calls;
   }
 
-  /** What the token has counted so far cannot be held against anything. */
+  /** Restarts from a new baseline, because the token's count so far cannot be compared. */
   takeBaseline(): void {
     this.#baseline ??= {};
   }
 
-  /** The token's count is not going to show what it lacks. */
+  /** Stops waiting for the calls that the token's count lacks. */
   writeOff(): void {
     this.#doneCounted += this.behind;
     this.behind = 0;
   }
 
-  /** @returns by how much the workers' counters have differed from their answers since the last call */
+  /** Returns the new difference between the workers' counters and their responses since the last call. */
   compareWorker(): number {
     const found = this.#tally.difference - this.#differenceFound;
     this.#differenceFound += found;
     return found;
   }
 
-  /** @returns how many more requests are older than `graceMs` and still have no entry */
+  /** Returns the number of newly found requests that are older than `graceMs` and still have no entry. */
   compareEntries(now: number, graceMs: number): number {
     const asked = this.#tally.asked - this.#tally.own;
     this.#entriesApart = Math.max(this.#entriesApart, this.entries - asked);
@@ -101,8 +103,9 @@ export class KeyAccount {
   }
 
   /**
-   * @param counted by the token since the reading before
-   * @returns how many more calls the broker cannot have made
+   * Returns the number of newly found calls that the broker cannot have made.
+   *
+   * @param counted calls that the token counted since the previous reading
    */
   compareToken(counted: number, cut: Cut): number {
     const { before, after, now, delayMs } = cut;
@@ -111,10 +114,10 @@ export class KeyAccount {
     if (this.#baseline !== undefined) {
       this.#baseline.first ??= cut;
       const { first } = this.#baseline;
-      // Calls from before the first reading may show for `delayMs` yet.
+      // Calls from before the first reading can still appear for up to `delayMs`.
       if (now - first.now < delayMs) return 0;
       this.#baseline = undefined;
-      // Of those since then, nobody knows which this reading had.
+      // This reading may or may not include the calls since the first one, so allow for all of them.
       this.#doneCounted = after.done + after.pending;
       this.#doubtSpent = first.before.doubtful - (this.#doneCounted - first.before.done);
     }
@@ -124,25 +127,26 @@ export class KeyAccount {
     this.#excused += excused;
     this.#doneCounted -= excess;
     this.behind = Math.max(0, this.#doneEarlier.update(before.done, now, delayMs) - this.#doneCounted);
-    // Otherwise failed calls that the token did not count could be saved up, and spent on uses around the broker.
+    // Expire the allowance for failed calls that the token never counted. Otherwise it could accumulate and hide a
+    // broker bypass.
     if (this.#isAtRest(cut) && this.#doneCounted === after.done) this.#doubtSpent = after.doubtful;
     return excess - excused;
   }
 
-  /** Whether the token has had the time to count all that it was asked. */
+  /** True if the key has been idle long enough for the token to count every call. */
   #isAtRest({ before, after, now, delayMs }: Cut): boolean {
     if (before.pending > 0 || before.asked !== after.asked) return false;
     if (this.#rest?.asked !== after.asked) this.#rest = { asked: after.asked, since: now };
     return now - this.#rest.since >= delayMs;
   }
 
-  /** Since this broker started. */
+  /** Returns the totals since this broker started. */
   totals() {
     const { own, worker, unreported } = this.#tally;
     return { entries: this.entries, own, worker, unreported, token: this.#token, excused: this.#excused };
   }
 
-  /** What has happened since the last record, and what to call once that is durable. */
+  /** Returns the counts since the last record, and a callback to run once the new record is durable. */
   period(): { readonly counts: Partial<KeyRow>; readonly recorded: () => void } {
     const totals = this.totals();
     const names = Object.keys(totals) as (keyof typeof totals)[];
@@ -155,7 +159,10 @@ export class KeyAccount {
     };
   }
 
-  /** What the next broker needs. It hears no answer to what is pending. */
+  /**
+   * Returns the balance for the next broker process. Pending calls count as doubtful, because it never gets their
+   * responses.
+   */
   balance(): Partial<KeyRow> {
     const { done, doubtful, pending } = this.#tally;
     const { counter } = this;

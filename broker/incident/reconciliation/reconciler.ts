@@ -1,4 +1,7 @@
-/** Runs both comparisons at intervals, puts them on record, and carries the accounts from one broker to the next. */
+/**
+ * Periodically compares the audit log with worker and token counts, records the results, and carries balances across
+ * restarts.
+ */
 
 import type { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -16,17 +19,19 @@ interface ReconcilerOptions {
   readonly audit: Pick<Sequencer, 'append' | 'size' | 'reader'>;
   readonly catalog: Pick<KeyCatalog, 'all' | 'find' | 'versions'>;
   readonly meter: UseMeter;
-  /** Those of lastmile.yaml. `serial` is undefined until one was reached for the first time. */
+  /** The tokens in lastmile.yaml. `serial` is undefined until the token is first reached. */
   readonly tokens: () => readonly { name: string; serial: string | undefined; pause: Pause }[];
-  /** `entryGraceMs`: how long after a request to a worker its entry has come at the latest. */
+  /** `entryGraceMs` is the maximum time between a request to a worker and its audit entry. */
   readonly settings: () => ReconciliationConfig & { readonly entryGraceMs: number };
   /** Name of the key that signs checkpoints. */
   readonly logKey: string;
-  /** Size of the log before `meter` began to count, or was taken over in an upgrade. */
+  /** Size of the log before `meter` began to count, or when this broker took over the log in an upgrade. */
   readonly firstLeaf: number;
-  /** `meter` has the proofs that this broker made while the one before it served. */
+  /**
+   * True after an upgrade. `meter` then includes the self-tests that this broker ran while its predecessor was serving.
+   */
   readonly isSuccessor: boolean;
-  /** Hears of each finding once, also when the log cannot be written. */
+  /** Receives each finding once, even if the audit log cannot be written. */
   readonly onFindings: (findings: readonly Finding[]) => void;
   readonly log: Log;
   /** Milliseconds of a monotonic clock. */
@@ -34,15 +39,18 @@ interface ReconcilerOptions {
 }
 
 const WORKER_MS = 2000;
-/** Requests are held meanwhile in an upgrade. */
+/** Kept short, because an upgrade holds requests while the broker closes. */
 const CLOSING_MS = 100;
-/** State is written again so often: the log then shows that the count is still read, and retention never takes the newest record. */
+/**
+ * Interval for rewriting unchanged state. It shows that the count is still being read, and keeps the newest record from
+ * being pruned.
+ */
 const RENEW_MS = 3_600_000;
 
 export class Reconciler {
   /** Tokens whose worker did not report in the last round. */
   silent: readonly string[] = [];
-  /** Why the earlier brokers' balances and findings are not known. */
+  /** The error that prevented restoring earlier balances and findings, if any. */
   lostState: string | undefined;
   readonly #options: ReconcilerOptions;
   readonly #now: () => number;
@@ -55,11 +63,11 @@ export class Reconciler {
   #timer: NodeJS.Timeout | undefined;
   #upgradeFrom: number | undefined;
   #roundAt: number;
-  /** Of the newest record: when it was written, and its `stateOf`. */
+  /** The time and the `stateOf` value of the newest record. */
   #recorded = { at: Number.NEGATIVE_INFINITY, state: '' };
   #writing: Promise<unknown> | undefined;
 
-  /** Reads the last record in the background: the start does not wait for it. */
+  /** Reads the last record in the background, so that startup does not wait for it. */
   constructor(options: ReconcilerOptions) {
     this.#options = options;
     this.#now = options.now ?? (() => performance.now());
@@ -75,23 +83,26 @@ export class Reconciler {
     this.#turn = this.#restored;
   }
 
-  /** Of the configured tokens, and of earlier ones with findings. */
+  /** The accounts of configured tokens, and of removed tokens that have open findings. */
   get accounts(): readonly TokenAccount[] {
     const configured = this.#configured();
     return [...this.#accounts.values()].filter((one) => configured.has(one) || one.findings.length > 0);
   }
 
-  /** No round has ended for two intervals and a minute. */
+  /** True if no round has finished for two intervals plus a minute. */
   get isOverdue(): boolean {
     return this.#now() - this.#roundAt > 2 * this.#options.settings().intervalMs + 60_000;
   }
 
-  /** To be called with every entry as it gets its place in the log. */
+  /** Must be called for every entry when it is assigned its leaf index. */
   entered(entry: EntryDraft): void {
     callsOfUse(entry, this.#options.catalog, this.#enter);
   }
 
-  /** At the start and when the settings have changed. Resolves when the tokens' counts, if there are any, were read. Never rejects. */
+  /**
+   * Schedules the rounds. Call it at startup and when the settings change. Resolves once any token counts have been
+   * read, and never rejects.
+   */
   async schedule(): Promise<void> {
     const { intervalMs, tokens } = this.#options.settings();
     const round = () =>
@@ -104,7 +115,10 @@ export class Reconciler {
     if (tokens.length > 0 || this.accounts.some(({ source }) => source !== undefined)) await round();
   }
 
-  /** A round that begins after this call; those who ask meanwhile share it. @throws AuditError */
+  /**
+   * Runs a round that starts after this call. Callers that arrive before it starts share it.
+   * @throws AuditError
+   */
   reconcile(): Promise<void> {
     this.#nextRound ??= this.#inTurn(async () => {
       this.#nextRound = undefined;
@@ -112,7 +126,7 @@ export class Reconciler {
       await this.#compareWorkers(WORKER_MS);
       const isAlone = (): boolean => this.#upgradeFrom === undefined;
       const configured = this.#configured();
-      // One at a time: keys with replicas are served by the others meanwhile.
+      // Pause one token at a time, so that the other replicas keep serving.
       for (const account of isAlone() ? [...this.#accounts.values()] : []) {
         const pause = configured.get(account);
         const count = pause && this.#options.settings().tokens.find(({ name }) => name === account.name);
@@ -125,7 +139,10 @@ export class Reconciler {
     return this.#nextRound;
   }
 
-  /** Closes the findings of these tokens, and gives up on what their counts lack. @returns the findings @throws AuditError */
+  /**
+   * Closes and returns these tokens' findings, and writes off the calls that their counts lack.
+   * @throws AuditError
+   */
   acknowledge(accounts: readonly TokenAccount[]): Promise<readonly Finding[]> {
     return this.#inTurn(async () => {
       const findings = accounts.flatMap((account) => account.findings);
@@ -136,10 +153,10 @@ export class Reconciler {
   }
 
   /**
-   * The new broker of an upgrade is about to prove keys, which the tokens count and this broker does not: their counts are left
-   * for it to read.
+   * Stops reading token counts during an upgrade and leaves them to the new broker. Its key self-tests appear in the
+   * tokens' counts but not in this broker's.
    *
-   * @returns to be called when the upgrade was given up, and that broker is gone
+   * @returns a function to call if the upgrade is aborted, once the new broker has exited
    */
   shareTokens(): () => void {
     const from = this.#options.audit.size;
@@ -162,9 +179,10 @@ export class Reconciler {
   }
 
   /**
-   * Before the log is closed, which makes the last record durable. The tokens' counts are left for the next broker.
+   * Appends the final record. Call it before closing the audit log, which makes the record durable. The next broker
+   * reads the token counts.
    *
-   * @param proofsEnded resolves when no key is being proven
+   * @param proofsEnded resolves when no key self-test is running
    */
   async close(proofsEnded: Promise<void>): Promise<void> {
     clearInterval(this.#timer);
@@ -177,7 +195,7 @@ export class Reconciler {
       this.#compareWorkers(CLOSING_MS),
     ]);
     this.#closing.abort();
-    // A record without the earlier balances and findings would be the end of them.
+    // Write nothing before the restore finishes: the record would discard the earlier balances and findings.
     if (isRestored === undefined) return;
     await this.#writing;
     this.#record(isQuiet === true ? 'closed' : 'cut-short').catch((error: unknown) =>
@@ -204,7 +222,7 @@ export class Reconciler {
     const configured = new Map<TokenAccount, Pause>();
     for (const { name, serial, pause } of this.#options.tokens()) {
       const account = serial === undefined ? undefined : this.#account(serial);
-      // Of two tokens with one serial, only the first is used.
+      // If two tokens have the same serial, only the first is used.
       if (account === undefined || configured.has(account)) continue;
       account.name = name;
       configured.set(account, pause);
@@ -230,7 +248,7 @@ export class Reconciler {
       account.compareWorkers(this.#options.settings().entryGraceMs);
   }
 
-  /** Writes nothing where there is nothing to say. */
+  /** Appends the findings and a record, unless there is nothing new to record. */
   async #record(occasion: 'round' | 'closed' | 'cut-short'): Promise<void> {
     const { audit, logKey, onFindings } = this.#options;
     const configured = this.#configured();
@@ -248,7 +266,8 @@ export class Reconciler {
     );
     const rows = records.flatMap(({ keys }) => keys);
     const state = stateOf(records);
-    // Signatures of the log's key wait for the next record: each record is followed by one, and an idle log would never rest.
+    // Checkpoint signatures alone do not trigger a record. Each record causes another checkpoint, so an idle log would
+    // grow forever.
     const isUsed = rows.some(
       ({ key, entries, worker }) =>
         entries !== undefined ||
@@ -269,7 +288,7 @@ export class Reconciler {
     await written;
   }
 
-  /** Takes up the newest record, and allows for the calls that the entries after it tell of. */
+  /** Restores the newest record, and allows for the calls in the entries after it. */
   async #restore(): Promise<void> {
     const { audit, catalog, firstLeaf, isSuccessor, logKey } = this.#options;
     const { signal } = this.#closing;
@@ -288,7 +307,7 @@ export class Reconciler {
       if (leafIndex > last.leafIndex) callsOfUse(entry, catalog, this.#allow);
       if (entry.kind === 'log' && entry.operation === 'log.open') starts += 1;
     }
-    // Checkpoints have no entries. There is at most one for each entry, and one for those before the record.
+    // Checkpoint signatures have no entries. Allow at most one per entry, plus one for the entries before the record.
     for (const { objects, state } of catalog.versions(logKey))
       for (const { tokenSerial, ckaId } of isGivenUp(state) ? [] : objects)
         this.#allow(tokenSerial, ckaId, firstLeaf - last.leafIndex + 1);

@@ -1,4 +1,4 @@
-/** The records of reconciliation as entries. The newest is all the state that there is: the next broker goes on from it. */
+/** Stores reconciliation records as audit entries; the newest record is the only state that survives a restart. */
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
@@ -8,7 +8,7 @@ import type { Cursor } from './token-log.ts';
 
 type Optional<T> = { readonly [Name in keyof T]?: T[Name] | undefined };
 
-/** README.md says what each member is. */
+/** docs/reference/audit-formats.md describes each field under "Reconciliation entries". */
 export type KeyRow = { readonly ckaId: string } & Optional<
   Record<
     'entries' | 'own' | 'worker' | 'unreported' | 'token' | 'excused' | 'due' | 'doubtful' | 'counter',
@@ -21,7 +21,7 @@ export type KeyRow = { readonly ckaId: string } & Optional<
 >;
 
 export type TokenRecord = {
-  /** Serial. */
+  /** The token's serial. */
   readonly token: string;
   readonly name: string;
   readonly keys: readonly KeyRow[];
@@ -34,11 +34,11 @@ export type TokenRecord = {
   interrupted: true;
 }>;
 
-/** What a record says of the broker that wrote it. */
+/** Facts about the broker process that wrote a record. */
 type Circumstances = Optional<{
-  /** It was the broker's last, and no key but the log's was used after it. */
+  /** This was the broker's final record, and only the log's key was used afterwards. */
   closed: true;
-  /** From this leaf index on, the new broker of an upgrade was proving keys. */
+  /** The leaf index from which the new broker of an upgrade was self-testing keys. */
   upgradeFrom: number;
 }>;
 
@@ -46,17 +46,20 @@ export interface Finding {
   readonly kind: FindingKind;
   readonly serial: string;
   readonly token: string;
-  /** Empty: it is about the whole token. */
+  /** Empty if the finding concerns the whole token. */
   readonly ckaId: string;
   readonly key: { readonly name: string; readonly version: number; readonly id: string } | undefined;
   readonly count: number;
 }
 
-/** Leaves a quarter of an entry's `detail` to what is said of the token. */
+/** Leaves a quarter of an entry's `detail` for the token's own fields. */
 const ROWS_BYTES = 18_000;
 const COMMON = { kind: 'token', subject: 'lastmile' } as const;
 
-/** To be appended in one turn of the event loop: they are then neighbours in the log, and durable together. */
+/**
+ * Returns the entries of one record. Append them in one event loop turn, so that they are adjacent and become durable
+ * together.
+ */
 export function recordEntries(tokens: readonly TokenRecord[], circumstances: Circumstances): EntryDraft[] {
   const parts = tokens.flatMap((token) => split(token.keys).map((keys) => ({ ...token, keys })));
   return parts.map((part, i) => ({
@@ -67,7 +70,7 @@ export function recordEntries(tokens: readonly TokenRecord[], circumstances: Cir
   }));
 }
 
-/** `after`: the last comparison that did not find it, RFC 3339. */
+/** `after` is the RFC 3339 time of the last comparison that did not have this finding. */
 export function findingEntry(finding: Finding & { readonly after: string | undefined }): EntryDraft {
   const { kind, serial, token, ckaId, key, count, after } = finding;
   return {
@@ -95,7 +98,10 @@ function split(rows: readonly KeyRow[]): KeyRow[][] {
   return parts;
 }
 
-/** The newest whole record before a leaf index. A token with many keys is in several of `parts`. @throws what reading throws */
+/**
+ * Returns the newest complete record before a leaf index. A token with many keys spans several `parts`.
+ * @throws any error from `reader`
+ */
 export async function lastRecord(
   reader: Pick<LogReader, 'query' | 'getEntry' | 'prunedBefore'>,
   before: number,
@@ -110,9 +116,9 @@ export async function lastRecord(
   if (last === undefined) return undefined;
   const { leafIndex, entry } = last;
   const first = leafIndex + 1 - Number(entry.detail?.['part']);
-  // Only a record without state is pruned while it is the newest.
+  // Retention prunes the newest record only if it has no state.
   if (first < reader.prunedBefore) return undefined;
-  // The log refused the rest of it.
+  // The log rejected the record's remaining parts, so use the previous record.
   if (entry.detail?.['part'] !== entry.detail?.['parts']) return await lastRecord(reader, first, signal);
   const parts: (TokenRecord & Circumstances)[] = [];
   for (let leaf = first; leaf <= leafIndex; leaf++)
@@ -120,7 +126,10 @@ export async function lastRecord(
   return { leafIndex, parts };
 }
 
-/** What is worth a record when it changes, even if no key was used. Empty: no count is read and no finding is open. */
+/**
+ * Returns a summary of the state, whose change requires a new record even if no key was used. It is empty if no count
+ * is read and no finding is open.
+ */
 export function stateOf(records: readonly TokenRecord[]): string {
   return records
     .flatMap(({ token, source, since, problem, interrupted, keys }) => [
@@ -132,7 +141,10 @@ export function stateOf(records: readonly TokenRecord[]): string {
     .join(' ');
 }
 
-/** The first entry that retention has to leave. A record without state holds nothing back: an idle broker never renews it. */
+/**
+ * Returns the first leaf index that retention must keep. A record without state does not block pruning, because an idle
+ * broker never renews it.
+ */
 export async function recordNeededFrom(reader: LogReader): Promise<number> {
   const { size } = reader;
   const last = await lastRecord(reader, size, new AbortController().signal);

@@ -1,4 +1,4 @@
-/** The accounts of all keys on one device: reads the token's own count into them, and keeps what was found. */
+/** Reconciles all keys on one token against its usage count, and tracks the open findings. */
 
 import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
@@ -10,43 +10,46 @@ import type { Finding, KeyRow, TokenRecord } from './records.ts';
 import { type Cursor, TokenLog } from './token-log.ts';
 import { inTime, type Pause, whileQuiet } from './waiting.ts';
 
-/** Each is a round trip to the HSM, during which the worker does nothing else. */
+/** Each counter costs a round trip to the HSM, which blocks the worker. */
 const COUNTERS_AT_ONCE = 16;
 const COUNTERS_MS = 5000;
 const UNUSED = new Tally();
 
 interface Reading {
   readonly pause: Pause;
-  /** Whether the tallies are all that this broker does to the token. A count that is taken while they are not is dropped. */
+  /** False during an upgrade, when another process also uses the token. A count that is read then is discarded. */
   readonly isAlone: () => boolean;
 }
 
 export class TokenAccount {
   readonly serial: string;
   readonly meter: TokenMeter;
-  /** In lastmile.yaml, when it was last there. */
+  /** The token's latest name in lastmile.yaml. */
   name: string;
-  /** `log PATH` or `counter ATTRIBUTE`; undefined: uses around the broker are not observable. */
+  /** `log PATH` or `counter ATTRIBUTE`. Undefined if broker bypass cannot be detected on this token. */
   source: string | undefined;
-  /** The first and the last reading of that count, RFC 3339. */
+  /** RFC 3339 times of the first and the latest reading of `source`. */
   since: string | undefined;
   until: string | undefined;
   /** Findings that have no entry yet. */
   readonly unrecorded: (Finding & { readonly after: string | undefined })[] = [];
   readonly #catalog: Pick<KeyCatalog, 'all'>;
   readonly #now: () => number;
-  /** All three by CKA_ID. */
+  /** These three maps are keyed by CKA_ID. */
   readonly #accounts = new Map<string, KeyAccount>();
   readonly #versions = new Map<string, KeyVersion>();
   readonly #open = new Map<string, Partial<Record<FindingKind, number>>>();
-  /** Objects that were in the catalog at a reading of the log: a clock that goes back does not make them new again. */
+  /**
+   * Objects that were in the catalog at an earlier reading of the HSM's log. A backward clock step must not make them
+   * look new again.
+   */
   readonly #adopted = new Set<string>();
   #cursor: Cursor | undefined;
   #unread: string | undefined;
-  /** When it was learnt that a process of this broker ended without saying what it had asked of the token. */
+  /** When this broker learned that one of its processes exited without recording its calls to the token. */
   #interruptedAt: number | undefined;
 
-  /** `now`: milliseconds of a monotonic clock. */
+  /** `now` returns milliseconds of a monotonic clock. */
   constructor(serial: string, meter: TokenMeter, catalog: Pick<KeyCatalog, 'all'>, now: () => number) {
     this.serial = serial;
     this.name = serial;
@@ -79,7 +82,7 @@ export class TokenAccount {
     this.#interruptedAt = this.#now();
   }
 
-  /** The first comparison, with what the workers have reported so far. `graceMs`: how long a request may be without its entry. */
+  /** Compares entries with the workers' reports so far. `graceMs` is how long a request may lack its entry. */
   compareWorkers(graceMs: number): void {
     this.#listKeys();
     for (const [ckaId, account] of this.#accounts) {
@@ -88,7 +91,10 @@ export class TokenAccount {
     }
   }
 
-  /** The second comparison. A count that cannot be read becomes the `problem`, and the next reading makes up for it. */
+  /**
+   * Compares the broker's calls with the token's own count. A failed reading sets `problem`, and the next reading
+   * catches up.
+   */
   async compareToken(count: OwnCount | undefined, reading: Reading): Promise<void> {
     this.#follow(
       count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
@@ -107,14 +113,14 @@ export class TokenAccount {
     if (began - (this.#interruptedAt ?? began) >= count.delayMs) this.#interruptedAt = undefined;
   }
 
-  /** Why a use around the broker could go unnoticed although the token has a count. */
+  /** The reason why a broker bypass could go undetected despite the token's count, if any. */
   get problem(): string | undefined {
     const behind = [...this.#accounts.values()].reduce((sum, account) => sum + account.behind, 0);
     const lacks = `its count lacks ${behind} of the broker’s own calls, and as many others can hide: it has stopped, was edited, or needs a longer \`delay\``;
     return [this.#unread ?? [], behind === 0 ? [] : lacks].flat().join('; ') || undefined;
   }
 
-  /** Not acknowledged, summed by key and kind. */
+  /** Unacknowledged findings, summed by key and kind. */
   get findings(): readonly Finding[] {
     return [...this.#open].flatMap(([ckaId, open]) =>
       Object.entries(open).map(([kind, count]) => this.#finding(kind as FindingKind, ckaId, count)),
@@ -126,7 +132,7 @@ export class TokenAccount {
     for (const account of this.#accounts.values()) account.writeOff();
   }
 
-  /** Of the keys that were used since this broker started. */
+  /** Returns the totals of the keys that were used since this broker started. */
   totals() {
     return [...this.#accounts]
       .filter(([, account]) => Object.values(account.totals()).some((count) => count > 0))
@@ -137,7 +143,7 @@ export class TokenAccount {
       }));
   }
 
-  /** The record as of this turn of the event loop, and what to call once it is durable. */
+  /** Returns a snapshot record, and a callback to run once it is durable. */
   record(): { readonly record: TokenRecord; readonly recorded: () => void } {
     const { serial: token, name, source, since, until, problem } = this;
     const periods = new Map([...this.#accounts].map(([ckaId, account]) => [ckaId, account.period()]));
@@ -156,7 +162,7 @@ export class TokenAccount {
     };
   }
 
-  /** Another count knows nothing of what the one before has shown. */
+  /** Resets the reading state if the source changed, because counts from different sources are not comparable. */
   #follow(source: string | undefined): void {
     if (source === this.source) return;
     this.source = source;
@@ -172,20 +178,20 @@ export class TokenAccount {
     const take = async () => opened.use(await TokenLog.open(path));
     const { taken: log, cutOf } = await this.#cut(take, () => this.meter.tallies.keys(), delayMs, reading);
     this.#listKeys();
-    // Objects of other applications on the same token are theirs to use.
+    // Count only the broker's objects. Other applications may use their own objects on the same token.
     const counted = new Map([...this.#accounts.keys()].map((ckaId) => [ckaId, 0]));
     const { cursor, isNew, unreadableLines } = await log.read(this.#cursor, this.serial, (ckaId) => {
       const before = counted.get(ckaId);
       if (before !== undefined) counted.set(ckaId, before + 1);
     });
-    // No wait from here on: a record has cursor and balances both from before this reading, or both from after it.
+    // Do not await below. A record must see the cursor and the balances both before this reading, or both after it.
     this.#found('count-broken', '', unreadableLines + Number(isNew && this.#cursor !== undefined));
     if (isNew) this.since = undefined;
     this.#cursor = cursor;
     this.#unread = undefined;
     for (const [ckaId, calls] of counted) {
       const version = this.#versions.get(ckaId);
-      // What others did with an object before it became a key of the broker's is not held against it.
+      // Ignore uses of an object from before the broker imported it.
       const wasForeign =
         version === undefined ||
         (version.provenance === 'bound' &&
@@ -203,7 +209,7 @@ export class TokenAccount {
     const without: string[] = [];
     for (let at = 0; at < wanted.length; at += COUNTERS_AT_ONCE) {
       const ckaIds = wanted.slice(at, at + COUNTERS_AT_ONCE);
-      // The oldest worker: one that is to take over may not have bound every key yet.
+      // Use the oldest worker, because a replacement worker may not have bound every key yet.
       const take = () => inTime(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
       const { taken: counters, cutOf } = await this.#cut(take, () => ckaIds, delayMs, reading);
       if (counters === undefined) throw new Error('no worker answers');
@@ -229,7 +235,7 @@ export class TokenAccount {
     this.#compare(ckaId, Math.max(0, counted), cut);
   }
 
-  /** Takes the token's count between two copies of the tallies. */
+  /** Reads the token's count between two snapshots of the tallies. */
   #cut<T>(take: () => Promise<T>, ckaIds: () => Iterable<string>, delayMs: number, reading: Reading) {
     const copy = () => new Map([...ckaIds()].map((ckaId) => [ckaId, { ...this.meter.of(ckaId) }]));
     return whileQuiet(this.meter, reading.pause, async () => {
@@ -263,7 +269,7 @@ export class TokenAccount {
     return { kind, serial: this.serial, token: this.name, ckaId, key: this.#versions.get(ckaId), count };
   }
 
-  /** Versions in every state: a use of one that was given up is the most suspicious of all. */
+  /** Lists key versions in every state, because use of a retired version is the most suspicious. */
   #listKeys(): void {
     for (const version of this.#catalog.all())
       for (const { tokenSerial, ckaId } of everyObject(version))

@@ -1,9 +1,9 @@
-/** Follows the file in which an HSM logs the uses of its keys: one line for each, `TIME SERIAL CKA_ID`, and anything after that. */
+/** Follows an HSM's usage log, which has one line per key use: `TIME SERIAL CKA_ID`, then optional text. */
 
 import { hash } from 'node:crypto';
 import { constants, type FileHandle, open } from 'node:fs/promises';
 
-/** Where reading goes on. Known by content, so that it is found again after a rename as after a copy. */
+/** The position at which reading resumes. It is identified by content, so it survives rotation by rename or by copy. */
 export type Cursor = {
   readonly offset: number;
   /** SHA-256, base64url, of the `TAIL_BYTES` before `offset`. */
@@ -12,7 +12,7 @@ export type Cursor = {
 
 interface LogReading {
   readonly cursor: Cursor;
-  /** The cursor is not in the file any more, or there was none: nothing was read, and the new one is at the end. */
+  /** True if there was no cursor, or it no longer matches the file. Nothing was read, and `cursor` is at the end. */
   readonly isNew: boolean;
   readonly unreadableLines: number;
 }
@@ -22,16 +22,16 @@ type OnUse = (ckaId: string) => void;
 type OnLine = (line: string) => boolean;
 
 const TAIL_BYTES = 1024;
-/** What one turn of the event loop parses, and the longest line. */
+/** Bytes parsed per event loop turn, and also the maximum line length. */
 const CHUNK_BYTES = 64 * 1024;
-/** A later field of a time that is written with spaces: a clock, an offset, a zone, a month, or a day, year or fraction. */
+/** Matches a later field of a timestamp with spaces: a time of day, offset, zone, month, day, year or fraction. */
 const TIME_PART =
   /^(?:\d\d?:\d\d\S*|[+-]\d\d:?(?:\d\d)?|\d{1,9}(?:z|[+-][\d:]+)?|z|utc|gmt|[a-z]{1,3}[sde]t|[ap]m|jan|feb|mar|apr|may|jun|jul|aug|sep|oct|nov|dec)$/;
 const CKA_ID = /^(?:[0-9a-f]+|[0-9a-f]{2}(?::[0-9a-f]{2})+|-)$/;
 
 const normalised = (field: string): string => field.toLowerCase().replace(/^0x/, '');
 
-/** Reports the use in a line if it is of the token `serial`. @returns false if the line cannot be read */
+/** Calls `onUse` if the line is a use on the token `serial`. Returns false if the line cannot be parsed. */
 function readLine(line: string, serial: string, onUse: OnUse): boolean {
   const fields = (line.match(/[^\s,;"[\]]+/g) ?? []).map(normalised);
   const isBeforeId = (at: number): boolean => CKA_ID.test(fields[at + 1] ?? '');
@@ -51,7 +51,7 @@ function readLine(line: string, serial: string, onUse: OnUse): boolean {
   );
 }
 
-/** The file up to where it ended when it was opened. */
+/** Reads the usage log up to the size that it had when it was opened. */
 export class TokenLog implements AsyncDisposable {
   readonly #path: string;
   readonly #file: FileHandle;
@@ -63,10 +63,10 @@ export class TokenLog implements AsyncDisposable {
     this.#size = size;
   }
 
-  /** @throws when it cannot be opened, or is no regular file */
+  /** @throws if the path cannot be opened or is not a regular file */
   static async open(path: string): Promise<TokenLog> {
     await using opened = new AsyncDisposableStack();
-    // Opening a named pipe would wait for a writer.
+    // O_NONBLOCK prevents a named pipe from blocking until it has a writer.
     const file = opened.use(await open(path, constants.O_RDONLY | constants.O_NONBLOCK));
     const stats = await file.stat();
     if (!stats.isFile()) throw new Error(`${path} is not a regular file`);
@@ -74,7 +74,10 @@ export class TokenLog implements AsyncDisposable {
     return new TokenLog(path, file, stats.size);
   }
 
-  /** Reports the uses of the token `serial` in the whole lines after `from`. Where the file was rotated, the rest of `PATH.1` comes first. */
+  /**
+   * Reports the uses of the token `serial` in the complete lines after `from`. After a rotation, reads the rest of
+   * `PATH.1` first.
+   */
   async read(from: Cursor | undefined, serial: string, onUse: OnUse): Promise<LogReading> {
     const onLine: OnLine = (line) => readLine(line, normalised(serial), onUse);
     if (from === undefined) return await this.#skip();

@@ -1,16 +1,17 @@
-/** The bounded waits of reconciliation: neither a worker nor a file that hangs may hold up key use. */
+/** Bounds the waits of reconciliation, so that a hung worker or file cannot block key use. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 
-/** Gives a token no new key use. @returns ends that; may be called twice */
+/** Stops sending new key uses to a token. Returns an idempotent function that resumes them. */
 export type Pause = () => () => void;
 
 const MAX_PAUSE_MS = 100;
 
 /**
- * Runs `read` once the token has answered what it has. A call in flight may or may not be in its count yet: without a pause, a key
- * that is always busy would always have a few that hide as many uses around the broker. A pause that ends early costs only that precision.
+ * Pauses the token, waits for its in-flight calls, and runs `read`. An in-flight call may or may not be in the token's
+ * count yet, so without a pause a busy key could always hide that many bypasses. If the pause times out, only that
+ * precision is lost.
  */
 export async function whileQuiet<T>(meter: TokenMeter, pause: Pause, read: () => Promise<T>): Promise<T> {
   const until = performance.now() + MAX_PAUSE_MS;
@@ -26,7 +27,7 @@ export async function whileQuiet<T>(meter: TokenMeter, pause: Pause, read: () =>
   }
 }
 
-/** Undefined when it takes longer; the work goes on. */
+/** Returns the result of `work`, or undefined after `limitMs`. The work is not cancelled. */
 export async function inTime<T>(limitMs: number, work: Promise<T> | undefined): Promise<T | undefined> {
   const late = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => late.resolve(undefined), limitMs);

@@ -1,4 +1,4 @@
-/** What `status` says of reconciliation. */
+/** Builds the reconciliation warnings that `lastmile status` shows. */
 
 import { AROUND, BETWEEN, describeFinding } from '../../audit/tlog/reconciled/record.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -11,7 +11,7 @@ export function findingText({ kind, count, token, key, ckaId }: Finding): string
   return describeFinding(kind, count, token, key?.id ?? ckaId);
 }
 
-/** What keeps a comparison from being made in full. */
+/** Returns the reasons why a comparison is incomplete. */
 export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconciler): readonly string[] {
   return [
     ...accounts.flatMap(({ name, problem }) =>
@@ -23,7 +23,7 @@ export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconcile
   ];
 }
 
-/** `unobserved`: names of the tokens whose own count is not read. */
+/** `unobserved` names the tokens whose usage count is not read. */
 export function reconciliationWarnings(
   reconciler: Reconciler,
   unobserved: readonly string[],

@@ -1,4 +1,4 @@
-/** `lastmile audit query`: entries by any of their dimensions, page by page or all, and their counts. */
+/** Implements `lastmile audit query`, which lists or counts the entries that match a filter. */
 
 import { type Command, Option } from 'commander';
 import { type Gap, WITH_ALSO } from '../../../audit/query/completeness.ts';
@@ -136,7 +136,7 @@ function pageJson(
   });
 }
 
-/** How many there are, and how to go on: an empty table, or a full one, says neither. */
+/** Returns the footer with the total and the option for the next page, which the table alone does not show. */
 function pageText(shown: number, { total, isTotalExact, rest, logSize }: Page, oldestFirst: boolean): string {
   if (rest === undefined) return `${entriesText(shown)} and no more, in a log of ${logSize}\n`;
   const next = oldestFirst
@@ -175,7 +175,7 @@ async function printCounts(
   requireComplete(gaps);
 }
 
-/** With `--from-leaf`, the query is about this log alone, from that entry on. */
+/** Returns the query's gaps. With `--from-leaf`, only pruning matters, because the query excludes earlier logs. */
 async function gapsOfQuery(log: Questions, answer: Coverage, flags: Flags): Promise<Gap[]> {
   const { fromLeaf } = flags;
   if (fromLeaf !== undefined && fromLeaf >= answer.prunedBefore) return [];

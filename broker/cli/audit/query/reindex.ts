@@ -1,4 +1,4 @@
-/** `lastmile audit reindex`: makes the index that answers questions anew from the entries. */
+/** Implements `lastmile audit reindex`, which rebuilds the query index from the entries. */
 
 import type { Command } from 'commander';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -42,7 +42,7 @@ export function addAuditReindex(audit: Command, context: CliContext): void {
   withLogOptions(command, context);
 }
 
-/** Resolves to the size of the log. */
+/** Returns the size of the log. */
 async function rebuildAtBroker(context: CliContext, client: ControlClient): Promise<number> {
   for (let fromLeaf = 0; ; ) {
     const { continueFrom, logSize } = await client.admin('RebuildAuditIndex', { fromLeaf });

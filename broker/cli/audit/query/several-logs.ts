@@ -1,4 +1,4 @@
-/** Opens the logs of several brokers for one question: `--also`. */
+/** Opens several audit logs for one query, as selected by `--also`. */
 
 import { type Command, Option } from 'commander';
 import type { NamedLog } from '../../../audit/query/several.ts';
@@ -25,7 +25,10 @@ export function alsoOption(): Option {
     .default([], 'none');
 }
 
-/** Runs `ask` while all are open. @throws as `askLog`; CliError when one log is named twice */
+/**
+ * Opens all logs and runs `ask`.
+ * @throws CliError if a log is named twice, or for the same reasons as `askLog`
+ */
 export function askLogs<T>(
   context: CliContext,
   flags: SeveralFlags,
@@ -42,7 +45,8 @@ export function askLogs<T>(
   const open = (logs: readonly NamedLog[]): Promise<T> => {
     const next = all[logs.length];
     if (next === undefined) return ask(logs);
-    // What would change nothing for one of the further logs may be meant for the first.
+    // Check for ineffective options only on the first log. An option that a later log ignores may be meant for the
+    // first.
     return askLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
       const origin =
         next.directory === undefined
@@ -60,7 +64,7 @@ export function askLogs<T>(
   return open([]);
 }
 
-/** The first line of a tree head or a checkpoint. */
+/** Reads the origin, which is the first line of the tree head or checkpoint. */
 async function originIn(context: CliContext, directory: string): Promise<string | undefined> {
   const { read } = publishedIn(context, directory);
   const head = (await read('treehead')) ?? (await read('checkpoint'));

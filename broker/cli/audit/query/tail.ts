@@ -1,4 +1,4 @@
-/** `lastmile audit tail`: the last entries, and then each new one. */
+/** Implements `lastmile audit tail`, which prints recent entries and follows new ones. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
@@ -23,7 +23,7 @@ interface Flags extends ConnectionFlags {
   readonly format: Format;
 }
 
-/** What a restart or an upgrade of the broker looks like. */
+/** Errors that a broker restart or upgrade can cause. */
 const TRANSIENT: ReadonlySet<string> = new Set([
   'BROKER_UNREACHABLE',
   'CONNECTION_LOST',
@@ -31,7 +31,7 @@ const TRANSIENT: ReadonlySet<string> = new Set([
   'BUSY',
   'AUDIT_UNAVAILABLE',
 ]);
-/** Each call is an entry of the log: a tail that has caught up does not ask at once again. */
+/** Pause between polls once caught up, because each poll adds an audit entry. */
 const PAUSE_MS = 500;
 
 export function addAuditTail(audit: Command, context: CliContext): void {

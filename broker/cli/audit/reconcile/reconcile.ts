@@ -1,4 +1,6 @@
-/** `lastmile audit reconcile` and `audit acknowledge`: uses of keys that the log does not have. */
+/**
+ * Implements `lastmile audit reconcile` and `audit acknowledge`, which detect unaudited key use and close the findings.
+ */
 
 import type { Command } from 'commander';
 import { AROUND, BETWEEN, FINDINGS, type FindingKind } from '../../../audit/tlog/reconciled/record.ts';

@@ -1,4 +1,4 @@
-/** `lastmile audit access-review`: who could use which keys, against who did. */
+/** Implements `lastmile audit access-review`, which compares permitted key access with actual use. */
 
 import type { Command } from 'commander';
 import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../../policy/operations.ts';
@@ -55,7 +55,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
     start: _start,
     ...coverage
   } = await countAll(log, {}, ['workload']);
-  /** For each group, its count in the period and its last time ever. */
+  /** Returns each group's count within the period, and its latest use at any time. */
   const activity = async (filter: Filter, by: readonly Dimension[]) => {
     const range = { before: coverage.logSize };
     const recent = await countAll(log, { ...filter, since }, by, range);
@@ -102,7 +102,10 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
   };
 }
 
-/** Of a copy, which has no catalog: every key that was proven or used, for all that its algorithms do where entries name them. */
+/**
+ * Infers key abilities for a copy of the log, which has no catalog. Includes every key that was self-tested or used. If
+ * entries name a key's algorithms, the key is limited to those.
+ */
 async function abilitiesSeen(log: Questions): Promise<KeyAbility[]> {
   const { groups } = await countAll(
     log,

@@ -1,4 +1,4 @@
-/** `lastmile policy blast-radius`: what workloads could do in the next hour if they were taken over. */
+/** Implements `lastmile policy blast-radius`, which bounds the operations available to a compromised workload. */
 
 import type { Command } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
@@ -21,7 +21,7 @@ interface Flags extends ConnectionFlags {
 }
 
 const MAX_SECONDS = 7 * 86_400;
-/** What cannot be taken back comes first: a plaintext or a data key is lost for good. */
+/** Irreversible harm comes first: a disclosed plaintext or data key cannot be revoked. */
 const GRAVEST_FIRST = [
   'decrypt',
   'generate-data-key',

@@ -1,4 +1,4 @@
-/** Certificates in files and directories, by the digest under which the log knows them. */
+/** Reads certificates from files and directories, keyed by the digest that the audit log records. */
 
 import { X509Certificate } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
@@ -12,7 +12,10 @@ import { printable } from '../../shared/output.ts';
 
 const MAX_FILE_BYTES = 256 * 1024 * 1024;
 
-/** DER by `input.sha256`. PEM of other things, such as the keys that lie beside certificates, is passed over. @throws CliError */
+/**
+ * Returns DER certificates by `input.sha256`. Skips other PEM blocks, such as private keys.
+ * @throws CliError
+ */
 export async function certificatesIn(
   context: CliContext,
   paths: readonly string[],

@@ -1,4 +1,4 @@
-/** zlint and pkilint, where they are installed: what they are, and what they find in a certificate. */
+/** Finds zlint and pkilint on the PATH and runs them on certificates. */
 
 import { execFile } from 'node:child_process';
 import { hash } from 'node:crypto';
@@ -17,7 +17,10 @@ export interface LinterFlags {
 }
 
 export interface Linter {
-  /** For the entry. `sha256` is of the program: one that was built from source calls its version `dev-unknown`. */
+  /**
+   * Identifies the linter in the audit entry. `sha256` is the executable's digest, because a source build reports its
+   * version as `dev-unknown`.
+   */
   readonly about: {
     readonly name: string;
     readonly version: string;
@@ -25,7 +28,10 @@ export interface Linter {
     readonly arguments: readonly string[];
     readonly configuration?: string;
   };
-  /** Errors and warnings, as `severity name`. @throws CliError when it gives no verdict */
+  /**
+   * Returns errors and warnings as `severity name`.
+   * @throws CliError if the linter produces no usable result
+   */
   lint(der: Uint8Array): Promise<string[]>;
 }
 
@@ -53,12 +59,15 @@ const PKILINT = z
       .map(({ severity, code }) => `${severity.toLowerCase()} ${code}`),
   );
 
-/** Those on the PATH. @throws CliError */
+/**
+ * Returns the linters that are on the PATH.
+ * @throws CliError
+ */
 export async function installedLinters(
   context: CliContext,
   { zlintSources, zlintConfig }: LinterFlags,
 ): Promise<Linter[]> {
-  // Not the working directory, which may be the store of certificates that somebody else filled.
+  // Skip relative PATH entries: the working directory may be an untrusted certificate store.
   const folders = (context.env['PATH'] ?? '').split(delimiter).filter(isAbsolute);
   const find = (name: string) => folders.map((folder) => join(folder, name)).find((path) => existsSync(path));
   const linters: Linter[] = [];
@@ -76,7 +85,7 @@ export async function installedLinters(
     throw new CliError(EXIT.usage, '--zlint-config is given, and zlint is not on the PATH');
   const pkilint = find('lint_pkix_cert');
   if (pkilint !== undefined) {
-    // It has no option for its version: the Python that it runs on knows.
+    // pkilint has no version option, so query its Python interpreter.
     const [, python] = /^#!(\S*python\S*)/.exec(await readFile(pkilint, 'latin1')) ?? [];
     const version = python === undefined ? '' : (await run(python, ['-c', PKILINT_VERSION])).stdout;
     const args = ['lint', '-s', 'WARNING', '-f', 'JSON', '-'];
@@ -111,14 +120,14 @@ async function linter(
   };
 }
 
-/** Any exit code will do: pkilint's is the number of its findings. */
+/** Runs a program and accepts any exit code, because pkilint exits with its number of findings. */
 function run(
   program: string,
   args: readonly string[],
   input?: Uint8Array,
 ): Promise<{ stdout: string; stderr: string }> {
   return new Promise((done, failed) => {
-    // Python imports from its working directory.
+    // Run in `/`, because Python imports modules from its working directory.
     const child = execFile(program, args, { cwd: '/', timeout: TIMEOUT_MS }, (cause, stdout, stderr) => {
       if (cause === null || typeof cause.code === 'number') done({ stdout, stderr });
       else
@@ -128,7 +137,7 @@ function run(
           }),
         );
     });
-    // One that ends without reading is judged by its output.
+    // Ignore write errors. If the linter exits without reading its input, its output decides the result.
     child.stdin?.on('error', () => undefined).end(input);
   });
 }

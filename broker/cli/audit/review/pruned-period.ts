@@ -1,11 +1,14 @@
-/** Finds out whether the audit log covers the period of a review. */
+/** Checks whether the audit log covers the period of a review. */
 
 import type { Gap, Period } from '../../../audit/query/completeness.ts';
 import { type Coverage, firstEntries, type Questions } from '../../../audit/query/questions.ts';
 import { gapsOfLog } from '../query/completeness.ts';
 
 interface Beginning extends Pick<Coverage, 'prunedBefore'> {
-  /** Time of the oldest entry that the caller sees, RFC 3339; empty: none. Ignores the few entries that retention keeps. */
+  /**
+   * RFC 3339 time of the oldest entry visible to the caller, or empty. Ignores the few pruned-range entries that
+   * retention keeps.
+   */
   readonly logBegins: string;
   readonly isPeriodPruned: boolean;
   readonly gaps: readonly Gap[];

@@ -1,4 +1,7 @@
-/** `lastmile audit relint`: which JWTs, certificates and DSSE envelopes of a period would not be signed today. */
+/**
+ * Implements `lastmile audit relint`, which finds past JWTs, certificates and DSSE envelopes that would be denied
+ * today.
+ */
 
 import { hash as digest } from 'node:crypto';
 import type { Command } from 'commander';
@@ -76,7 +79,7 @@ export function addRelint(audit: Command, context: CliContext): void {
 }
 
 async function run(context: CliContext, flags: Flags, log: Questions, client: ControlClient | undefined) {
-  // They bring the ASN.1 libraries, which would slow down the start of every other command.
+  // Import lazily: these modules load the ASN.1 libraries, which would slow the start of other commands.
   const [{ relint }, { certificatesIn }] = await Promise.all([
     import('./relinting.ts'),
     import('./certificate-files.ts'),

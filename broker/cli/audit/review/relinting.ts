@@ -1,4 +1,6 @@
-/** Holds the typed signatures of a period against a policy, its profiles and linters, and groups what is found. */
+/**
+ * Checks a period's typed signatures against a policy, its certificate profiles and linters, and groups the findings.
+ */
 
 import { availableParallelism } from 'node:os';
 import type { PolicySet } from '../../../../policy/decision.ts';
@@ -10,7 +12,7 @@ import { allPages, type Coverage, type Questions } from '../../../audit/query/qu
 import { profileGaps } from '../../../keyuse/certificates/issuance/relint.ts';
 import type { Linter } from './linters.ts';
 
-/** Signatures of one workload, key and operation of which the same is said. */
+/** A group of signatures with the same workload, key, operation and problem. */
 export interface Finding {
   /** `rules`, `profile`, or the name of a linter. */
   readonly by: string;
@@ -20,7 +22,7 @@ export interface Finding {
   readonly operation: string;
   /** Leaf indexes. */
   readonly entries: number[];
-  /** How many of them have not expired, and of certificates their serial numbers. */
+  /** Number of unexpired signatures. `serials` lists the unexpired certificates among them. */
   unexpired: number;
   readonly serials: string[];
 }
@@ -31,7 +33,7 @@ interface Relinted extends Coverage {
   readonly certificates: number;
   readonly linted: number;
   readonly findings: readonly Finding[];
-  /** What could not be judged, and why. */
+  /** Signatures that could not be checked, with the reason. */
   readonly unchecked: readonly Finding[];
 }
 
@@ -49,7 +51,10 @@ type Remark = Pick<Finding, 'by' | 'what'>;
 const UNRECORDED = 'the content was too large for its entry, or had personal claims';
 const NO_FILE = 'the certificate is not among the files';
 
-/** Also attempts whose outcome nobody knows: the token may have signed. @throws CliError when a linter gives no verdict */
+/**
+ * Checks the period's typed signatures, including attempts with an unknown outcome, which the token may have signed.
+ * @throws CliError if a linter produces no usable result
+ */
 export async function relint(
   log: Questions,
   period: { readonly since: string; readonly until?: string | undefined },
@@ -83,7 +88,7 @@ export async function relint(
     oldestFirst: true,
   })) {
     coverage ??= { logSize, prunedBefore, scoped };
-    // Linters are processes: as many run at a time as there are processors.
+    // Each lint starts a process, so run at most one per CPU.
     const waiting = entries.values();
     await Promise.all(
       Array.from({ length: availableParallelism() }, async () => {
@@ -109,7 +114,8 @@ function isUnchecked({ what }: Remark): boolean {
 }
 
 function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
-  // A request that was made again is no new decision, but its entry may be the only one with the signature.
+  // Clear `repeats` so that retries are checked too. A retry is not a new decision, but its entry may be the only one
+  // with the signature.
   const recorded = readRecordedEntry({ ...entry, repeats: undefined });
   if (recorded.kind !== 'request') return [{ by: 'rules', what: UNRECORDED }];
   const { question, isAsked } = recorded.request;
@@ -138,7 +144,7 @@ function note(groups: Map<string, Finding>, remark: Remark, entry: Entry, now: n
   const group = groups.get(id) ?? { ...kind, entries: [], unexpired: 0, serials: [] };
   groups.set(id, group);
   group.entries.push(entry.leaf);
-  // What has no expiry, as a DSSE envelope, is NaN here and never expires.
+  // A signature without an expiry, such as a DSSE envelope, gives NaN here and counts as unexpired.
   if (Number(entry.inputs?.['expires']) <= now) return;
   group.unexpired++;
   const { serial } = (entry.detail?.['certificate'] ?? {}) as { readonly serial?: string };

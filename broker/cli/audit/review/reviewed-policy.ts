@@ -1,4 +1,4 @@
-/** What the reviews share: the policy that they go by, and how they print a list. */
+/** Provides the policy loading and table formatting that the review commands share. */
 
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
@@ -10,7 +10,10 @@ import { table } from '../../shared/output.ts';
 
 export type Access = GetAccessResponse__Output;
 
-/** That of `--policy`, or else the one in force. @throws CliError */
+/**
+ * Loads the `--policy` file if given, otherwise the active policy.
+ * @throws CliError
+ */
 export async function reviewedPolicy(
   context: CliContext,
   file: string | undefined,
@@ -26,7 +29,7 @@ export async function reviewedPolicy(
 
 const SHOWN = 50;
 
-/** Empty without rows. */
+/** Formats a titled table. Returns an empty string if there are no rows. */
 export function section<Row>(
   title: string,
   head: readonly string[],

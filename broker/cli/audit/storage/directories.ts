@@ -1,4 +1,4 @@
-/** Opens a log's directory and its archive for the commands that work on their files. */
+/** Opens an audit log's directory and archive for commands that work directly on the files. */
 
 import { resolve } from 'node:path';
 import { AuditError } from '../../../audit/entry/entry.ts';
@@ -17,7 +17,12 @@ export interface DirectoryFlags {
   readonly json?: boolean;
 }
 
-/** @param access `write` holds the lock, so no broker can run on the directory meanwhile @throws CliError */
+/**
+ * Runs `work` on the log's storage and its archive, if given.
+ *
+ * @param access `write` locks the directory, so that no broker can run on it meanwhile
+ * @throws CliError
+ */
 export async function inDirectories<T>(
   context: CliContext,
   flags: DirectoryFlags,

@@ -1,4 +1,4 @@
-/** `lastmile audit fsck`: checks, and where it can repairs, the files of a log. */
+/** Implements `lastmile audit fsck`, which checks an audit log's files and repairs hash tiles. */
 
 import type { Command } from 'commander';
 import { type FsckReport, fsck, fsckAndRepair } from '../../../audit/fsck/fsck.ts';

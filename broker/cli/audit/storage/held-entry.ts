@@ -1,4 +1,6 @@
-/** A receipt for an entry that somebody has kept, made of hashes alone: the broker need not have the entry any more. */
+/**
+ * Builds a receipt for an entry stored outside the broker, using only hashes so that it also works for pruned entries.
+ */
 
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
@@ -10,7 +12,11 @@ import { readTextFile } from '../../input/files.ts';
 import { newestCheckpoint } from '../../input/verifier-key.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-/** Answers as `Audit.GetEntry` does; the caller checks the receipt. @param file the entry, with or without a final line break */
+/**
+ * Returns the same shape as `Audit.GetEntry`. The caller must verify the receipt.
+ *
+ * @param file contains the entry, with or without a final newline
+ */
 export async function withReceipt(
   context: CliContext,
   client: ControlClient,

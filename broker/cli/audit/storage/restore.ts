@@ -1,4 +1,4 @@
-/** `lastmile audit restore`: puts archived entries back into a copy of the log. */
+/** Implements `lastmile audit restore`, which adds archived entries to a copy of the audit log. */
 
 import type { Command } from 'commander';
 import { restoreArchived } from '../../../audit/retention/restore.ts';
