@@ -22,16 +22,19 @@ const SIGNED = {
 export function addBackup(program: Command, context: CliContext): void {
   const backup = program
     .command('backup')
-    .description('Backups of the state and the log. They hold no key and no PIN: see deploy/backup.md.');
+    .description(
+      'Create and verify backups of the state and the audit log. Backups contain no keys or PINs. See docs/guides/backup-restore.md.',
+    );
 
   const create = backup
     .command('create')
+    .summary('back up the state and the audit log')
     .description(
-      "Copies state and log into a new directory while the broker serves, and verifies the copy. Run it on the broker's machine, as a user who can read both. For operators.",
+      "Copy the state and the audit log to a new directory while the broker runs, and verify the copy. Run it on the broker's host, as a user who can read both. For operators.",
     )
-    .argument('<directory>', 'is made; its parent exists')
-    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
-    .option('--stopped', 'no broker runs, and none is asked; none can start meanwhile')
+    .argument('<directory>', 'directory to create; its parent must exist')
+    .option('--config <file>', "configuration file; default: the instance's lastmile.yaml")
+    .option('--stopped', 'back up a stopped broker, which cannot start until the backup ends')
     .addHelpText('after', '\nExample:\n  lastmile backup create sunday.backup\n')
     .action(
       async (
@@ -43,7 +46,7 @@ export function addBackup(program: Command, context: CliContext): void {
           refuseGiven(
             asGiven,
             ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
-            'with --stopped no broker is asked',
+            '--stopped does not contact a broker',
           );
         const snapshot = async () => {
           const { file, log } = await atControl(context, flags, (client) =>
@@ -63,12 +66,15 @@ export function addBackup(program: Command, context: CliContext): void {
 
   backup
     .command('verify')
+    .summary('verify a backup')
     .description(
-      'Checks a backup without restoring it: every file against the manifest, the log from its entries, and the state against the entry that has its digest. Needs no broker, and writes nothing. Exit code 4 when something has changed, 5 when something is missing.',
+      'Verify a backup without restoring it: check the files against the manifest, recompute the audit log from its entries, and compare the state with its digest in the log. Needs no broker and writes nothing. Exit code 4 if anything was modified, 5 if anything is missing.',
     )
-    .argument('<directory>', 'the backup')
+    .argument('<directory>', 'the backup directory')
     .addOption(
-      verifierKeyOption('a key of the log, or @FILE: without one damage is found, and forgery is not'),
+      verifierKeyOption(
+        'verifier key of the log, or @FILE; without it, damage is detected but forgery is not',
+      ),
     )
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile backup verify sunday.backup\n')
@@ -78,7 +84,7 @@ export function addBackup(program: Command, context: CliContext): void {
       const text = fields([
         ...rowsOf(directory, report),
         ['signed', SIGNED[report.signed]],
-        ['result', 'sound'],
+        ['result', 'valid'],
       ]);
       await write(context.stdout, flags.json === true ? json(report) : text);
     });
@@ -88,7 +94,7 @@ function rowsOf(directory: string, report: BackupReport): (readonly [string, str
   const { origin, createdAt, entries, prunedBefore, files, bytes } = report;
   return [
     ['backup', directory],
-    ['made', createdAt],
+    ['created', createdAt],
     ['log', `${origin}, ${entries} entries`],
     ['pruned', prunedBefore === 0 ? '' : `${prunedBefore} of them, which only the archive has`],
     ['files', `${files}, ${bytes} bytes`],

@@ -27,22 +27,25 @@ export function addRestore(program: Command, context: CliContext): void {
   program
     .command('restore')
     .description(
-      "Makes a state from a backup, and begins a new log that names the old one. Nobody knows what was used since: approvals are void, budgets spent, rules with guards frozen, and AES keys only decrypt until they are rotated. Run it as the broker's user while no broker runs. See deploy/backup.md.",
+      "Restore the state from a backup, and start a new audit log that names the old one as its predecessor. Key uses since the backup are unknown, so approvals are voided, budgets are exhausted, rules with guards are frozen, and AES keys can only decrypt until they are rotated. Run it as the broker's user, with the broker stopped. See docs/guides/backup-restore.md.",
     )
-    .argument('<backup>', `a directory that ${commandName('backup create')} has made`)
-    .requiredOption('--reason <text>', 'why, for the record')
+    .argument('<backup>', `a directory created by ${commandName('backup create')}`)
+    .requiredOption('--reason <text>', 'reason, recorded in the audit log')
     .addOption(instanceOption(context))
-    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
-    .addOption(verifierKeyOption('a key of the old log, or @FILE, that must have signed the backup'))
+    .option('--config <file>', "configuration file; default: the instance's lastmile.yaml")
+    .addOption(verifierKeyOption('verifier key of the old log, or @FILE; it must have signed the backup'))
     .option(
       '--entries <file>',
-      "a sink's JSON lines: what they shut out after the backup stays shut out; nothing signs them",
+      "replay later freezes and revocations from a sink's JSON Lines export (not authenticated)",
     )
-    .option('--log <dir>', 'a newer copy of the old log, to the same end')
-    .option('--state <dir>', 'a state that has survived, moved aside: it is taken in place of the older one')
+    .option('--log <dir>', 'replay later freezes and revocations from a newer copy of the old log')
+    .option(
+      '--state <dir>',
+      "use this surviving state directory, moved aside, instead of the backup's older state",
+    )
     .option(
       '--keep-log',
-      'only the state is lost: the log in audit.directory goes on, and puts the state right',
+      'restore only the state: keep the log in audit.directory, and update the state from it',
     )
     .addOption(jsonOption())
     .addHelpText(
@@ -50,9 +53,14 @@ export function addRestore(program: Command, context: CliContext): void {
       "\nExample:\n  lastmile restore sunday.backup --entries audit.jsonl --reason 'machine lost, INC-77'\n",
     )
     .action(async (backup: string, flags: Flags, asGiven: Command) => {
-      if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
+      if (flags.config !== undefined)
+        refuseGiven(asGiven, ['instance'], '--config already selects the instance');
       if (flags.keepLog === true)
-        refuseGiven(asGiven, ['entries', 'log', 'state'], 'with --keep-log the log in its place tells all');
+        refuseGiven(
+          asGiven,
+          ['entries', 'log', 'state'],
+          '--keep-log recovers everything from the existing log',
+        );
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
       const report = await tasks.restore({
         configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
@@ -71,8 +79,11 @@ export function addRestore(program: Command, context: CliContext): void {
 function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
   if (newLog === undefined)
     return fields([
-      ['log', `${origin} goes on; the restore is its entry ${leafIndex}`],
-      ['next', `start the broker: it puts the state right from the log, and ${lastmile`status`} says how`],
+      ['log', `${origin} continues; the restore is its entry ${leafIndex}`],
+      [
+        'next',
+        `start the broker: it updates the state from the log, and ${lastmile`status`} shows the changes`,
+      ],
     ]);
   const { knownUntil, gaps } = newLog;
   const summary = fields([
@@ -81,7 +92,7 @@ function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
     ['follows', newLog.predecessor],
     ['known until', `entry ${knownUntil.leafIndex}, of ${knownUntil.time}`],
     ['not read', gaps.map(([first, last]) => `entries ${first} to ${last}`)],
-    ['freezes', `${newLog.freezes} in force`],
+    ['freezes', `${newLog.freezes} active`],
     ['approvals', `${newLog.voidApprovals} void`],
     ['budgets spent', newLog.spentRules],
     ['rules frozen', newLog.frozenRules],
@@ -92,38 +103,38 @@ function reportText({ origin, leafIndex, newLog }: RestoreReport): string {
     ['not in the state', newLog.lostVersions],
   ]);
   const steps = stepsAfter(origin, newLog).map((step, i) => `${i + 1}. ${printable(step)}\n`);
-  return `${summary}\nWhat is left to do:\n${steps.join('')}`;
+  return `${summary}\nRemaining steps:\n${steps.join('')}`;
 }
 
 function stepsAfter(origin: string, done: NonNullable<RestoreReport['newLog']>): readonly string[] {
   const where = (names: readonly string[] | string, step: string) => (names.length === 0 ? [] : [step]);
   return [
     `Set audit.origin to ${origin} in lastmile.yaml, and start the broker.`,
-    'Before workloads reach it, do again what was done after the last known entry or in those not read: freezes, keys given up, revocations, changes of the policy. The broker cannot know of them.',
+    'Before workloads connect, repeat any freezes, key retirements, revocations and policy changes from after the last known entry or in the entries not read. The broker has no record of them.',
     ...where(
       done.lostPolicy,
-      `The policy ${done.lostPolicy} was activated last, and its text is not here: put it into force again.`,
+      `The policy ${done.lostPolicy} was activated last, but its text is missing: apply it again.`,
     ),
-    `Versions of keys that were made after the backup are on the tokens alone. Bind them before their key rotates or is given up (the policy rotates none for a week), oldest first: ${commandName('keys import')} with --label 'KEY#VERSION', and --next from version 2 on.`,
-    ...where(done.pausedRotations, `Resume or roll back each of ${lastmile`keys rotation list`}.`),
-    ...where(done.pausedPlans, `Resume or cancel each of ${lastmile`rotate status`}.`),
+    `Key versions created after the backup exist only on the tokens. Import them, oldest first, before their key is rotated or retired (scheduled rotation is suspended for a week): ${commandName('keys import')} with --label 'KEY#VERSION', and --next from version 2 on.`,
+    ...where(done.pausedRotations, `Resume or roll back each rotation in ${lastmile`keys rotation list`}.`),
+    ...where(done.pausedPlans, `Resume or cancel each plan in ${lastmile`rotate status`}.`),
     ...where(
       done.decryptOnly,
-      `Encrypt again: ${lastmile`rotate start algorithm=A256GCM --reason '…'`}, and once more if ${commandName('status')} still names keys then.`,
+      `Re-enable encryption: run ${lastmile`rotate start algorithm=A256GCM --reason '…'`}, and repeat it if ${commandName('status')} still lists keys afterwards.`,
     ),
     ...where(
       done.spentRules,
-      'Give each rule with a spent budget a new id, and as `max` what you know to be left. Under a new id it is not frozen, and its guards know no value.',
+      'Give each rule with a spent budget a new id, and set `max` to the amount that you know remains. A rule with a new id is not frozen, and its guards have no history.',
     ),
     ...where(
       done.frozenRules,
-      `Make sure that callers repeat no guarded value, then ${lastmile`unfreeze rule ${done.frozenRules[0] ?? ''} --reason '…'`}, and so on.`,
+      `Make sure that callers will not repeat a guarded value, then unfreeze each rule, starting with ${lastmile`unfreeze rule ${done.frozenRules[0] ?? ''} --reason '…'`}.`,
     ),
     ...where(
       done.delayedDestructions,
-      `The time until keys are destroyed begins anew: ${commandName('keys resume')} takes back what was taken back before.`,
+      `The waiting period before keys are destroyed restarts. Use ${commandName('keys resume')} to cancel any destruction that you had already cancelled.`,
     ),
-    `Shut the old machine out of the HSM: ${commandName('tokens change-pin')}.`,
-    'Give the new verifier key to witnesses, monitors and auditors. Keep this backup: later ones do not have the old log.',
+    `Lock the old machine out of the HSM: ${commandName('tokens change-pin')}.`,
+    'Give the new verifier key to witnesses, monitors and auditors. Keep this backup: later backups do not include the old log.',
   ];
 }

@@ -5,13 +5,14 @@ import { parseDuration } from '../../../policy/names/duration.ts';
 
 export function positiveInteger(text: string): number {
   const value = Number(text);
-  if (!/^\d{1,15}$/.test(text) || value < 1) throw new InvalidArgumentError('Give a whole number from 1 on.');
+  if (!/^\d{1,15}$/.test(text) || value < 1)
+    throw new InvalidArgumentError('Give a whole number, 1 or greater.');
   return value;
 }
 
 /** Parses a non-negative integer. */
 export function count(text: string): number {
-  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('Give a whole number from 0 on.');
+  if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('Give a whole number, 0 or greater.');
   return Number(text);
 }
 
@@ -54,6 +55,6 @@ export function plainSeconds(text: string): number {
 export function requestId(text: string): string {
   const bytes = Buffer.byteLength(text);
   if (bytes < 16 || bytes > 64)
-    throw new InvalidArgumentError('Give 16 to 64 bytes, another for each request, such as a UUID.');
+    throw new InvalidArgumentError('Give 16 to 64 bytes that are unique to this request, such as a UUID.');
   return text;
 }

@@ -18,24 +18,24 @@ export interface AskingFlags {
 export function withRequestId(command: Command): Command {
   return command.option(
     '--request-id <id>',
-    'names this request, 16 to 64 bytes: made again under the same id it has the same result, and uses up nothing twice',
+    'idempotency key of 16 to 64 bytes: a retry with the same ID returns the same result and is not charged twice',
     requestId,
   );
 }
 
 /** The broker needs about this long to respond, so a shorter wait is pointless. */
-const WORTH_WAITING_MS = 500;
+const MIN_WAIT_MS = 500;
 /** Added to the deadline, so that the response to the last wait can arrive. */
-const ANSWER_MS = 1000;
+const RESPONSE_MARGIN_MS = 1000;
 
 export function withAsking(command: Command): Command {
   return withRequestId(command)
     .option(
       '--wait-for-approval <duration>',
-      'where people must agree: wait for them so long, such as 15m',
+      'if the request needs approval, wait up to this long, such as 15m',
       seconds,
     )
-    .option('--emergency', 'break-glass: ask under a rule for emergencies; everybody is told');
+    .option('--emergency', 'break-glass: use an emergency rule, which triggers notifications');
 }
 
 /**
@@ -69,8 +69,8 @@ export async function askFor<T>(
     await write(context.stderr, `waiting for the approval ${printable(approval)}\n`);
   }
   // Let the last call finish. If a local deadline cancelled it, its outcome would be unknown.
-  while (until - performance.now() >= WORTH_WAITING_MS) {
-    const deadlineMs = until - performance.now() + ANSWER_MS;
+  while (until - performance.now() >= MIN_WAIT_MS) {
+    const deadlineMs = until - performance.now() + RESPONSE_MARGIN_MS;
     try {
       return await call({ ...options, waitForApproval: true, deadlineMs });
     } catch (error) {

@@ -3,7 +3,7 @@ export class ByteSource {
   readonly #chunks: AsyncIterator<Uint8Array | string>;
   #buffered: Buffer[] = [];
   #bufferedBytes = 0;
-  #isOver = false;
+  #hasEnded = false;
 
   constructor(stream: AsyncIterable<Uint8Array | string>) {
     this.#chunks = stream[Symbol.asyncIterator]();
@@ -32,10 +32,10 @@ export class ByteSource {
   }
 
   async #fill(size: number): Promise<void> {
-    while (!this.#isOver && this.#bufferedBytes < size) {
+    while (!this.#hasEnded && this.#bufferedBytes < size) {
       const next = await this.#chunks.next();
       if (next.done === true) {
-        this.#isOver = true;
+        this.#hasEnded = true;
       } else {
         const chunk = typeof next.value === 'string' ? Buffer.from(next.value) : Buffer.from(next.value);
         this.#buffered.push(chunk);

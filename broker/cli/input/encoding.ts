@@ -6,12 +6,9 @@ import type { CliContext } from '../shared/context.ts';
 export type Encoding = 'binary' | 'base64' | 'base64url' | 'hex';
 
 export function encodingOption(): Option {
-  return new Option('--encoding <name>', 'of the result; default: binary, base64 on a terminal').choices([
-    'binary',
-    'base64',
-    'base64url',
-    'hex',
-  ]);
+  return new Option('--encoding <name>', 'output encoding; default: binary, or base64 on a terminal').choices(
+    ['binary', 'base64', 'base64url', 'hex'],
+  );
 }
 
 /** Encodes a result for output. A terminal receives raw bytes only with an explicit `--encoding binary`. */

@@ -84,7 +84,7 @@ export async function rewrappedHeader(
   rewrap: (wrapped: Uint8Array) => Promise<Uint8Array>,
 ): Promise<Buffer> {
   if (magic.equals(MAGIC_V1))
-    throw new EnvelopeError('it was made by an earlier version: decrypt it and encrypt it again');
+    throw new EnvelopeError('it was created by an earlier version: decrypt it and encrypt it again');
   return headerBytes(await rewrap(wrapped));
 }
 
@@ -122,7 +122,8 @@ export async function* openEnvelope(
   const bound = digestOf(magic.equals(MAGIC_V1) ? bytes : magic);
   const dataKey = await unwrap(wrapped);
   try {
-    if (dataKey.length !== DATA_KEY_BYTES) throw new EnvelopeError('the wrapped key is not one of 32 bytes');
+    if (dataKey.length !== DATA_KEY_BYTES)
+      throw new EnvelopeError('the unwrapped data key is not 32 bytes long');
     for (let index = 0; ; index++) {
       const frame = await source.read(FRAME_BYTES + TAG_BYTES);
       const isLast = (await source.peek(1)).length === 0;

@@ -181,7 +181,7 @@ async function overwrite(path: string, old: Stats, source: FileHandle, size: num
 }
 
 /** Describes a replacement for the first `length` bytes of a file. */
-interface Beginning {
+interface HeaderReplacement {
   readonly length: number;
   /**
    * Produces the new bytes. This is irreversible, so it runs only after the copy has shown that the directory is
@@ -203,7 +203,7 @@ interface Beginning {
  */
 export async function rewriteBeginning(
   path: string,
-  look: (file: FileHandle) => Promise<Beginning | undefined>,
+  look: (file: FileHandle) => Promise<HeaderReplacement | undefined>,
 ): Promise<boolean> {
   const file = await open(path);
   try {
@@ -215,25 +215,25 @@ export async function rewriteBeginning(
         EXIT.failed,
         `it has ${before.nlink} hard links, and the others would keep the old content`,
         {
-          advice: `\`find -samefile\` lists them: replace them by copies or symbolic links, then run this again`,
+          advice: `\`find -samefile\` lists them: replace them with copies or symbolic links, then run this again`,
         },
       );
     const assertSame = async (): Promise<void> => {
       const now = await stat(path, { bigint: true }).catch(() => undefined);
       if (now?.ino !== before.ino || now.size !== before.size || now.mtimeNs !== before.mtimeNs)
-        throw new CliError(EXIT.failed, 'somebody else has written or moved it meanwhile: run this again');
+        throw new CliError(EXIT.failed, 'another process modified or moved it: run this again');
     };
     await withTemporary(path, OWNER_ONLY, async (written, temporary) => {
       await copyAt(file, 0, written, 0);
       await copyAttributes(file, written, Number(before.mode) & 0o7777);
       await written.sync();
       await assertSame();
-      const anew = await beginning.make();
-      await writeAt(written, anew, 0);
-      if (anew.length !== beginning.length) {
+      const replacement = await beginning.make();
+      await writeAt(written, replacement, 0);
+      if (replacement.length !== beginning.length) {
         // The length differs if the new wrapping key is an RSA key of another size.
-        await written.truncate(anew.length);
-        await copyAt(file, beginning.length, written, anew.length);
+        await written.truncate(replacement.length);
+        await copyAt(file, beginning.length, written, replacement.length);
       }
       await written.sync();
       await assertSame();

@@ -32,7 +32,7 @@ export function withListOptions(command: Command): Command {
     .addOption(
       new Option(
         '--list-format <name>',
-        'for an ambiguous list: each whole line is one value, or each separated field is one',
+        'how to read an ambiguous list: one value per line, or one per separated field',
       )
         .choices(['lines', 'values'])
         .conflicts('column'),
@@ -140,7 +140,7 @@ class ListParser {
       const arrays = members.filter(([name, value]) => Array.isArray(value) && name !== 'errors');
       if (arrays.length === 1 && members.every(([name]) => columnKey(name) !== 'id')) return arrays[0]![1];
       if (members.some(([name]) => /^(?:message|errors?|detail)$/.test(name)))
-        throw this.#refusal(`${this.#file} is JSON, but no array: it looks like an error response`);
+        throw this.#usageError(`${this.#file} is JSON but not an array: it looks like an error response`);
       return [document];
     });
     let soleName: string | undefined;
@@ -148,7 +148,7 @@ class ListParser {
       const where = `${this.#file}, item ${index + 1}`;
       if (typeof item === 'string') return [{ value: item, where }];
       if (typeof item !== 'object' || item === null)
-        throw this.#refusal(`${where} is neither a string, a number nor an object`);
+        throw this.#usageError(`${where} is neither a string, a number nor an object`);
       const [names, values] = [Object.keys(item), Object.values(item)];
       let at = this.#columnIn(names, where);
       if (at < 0 && names.length === 1 && this.#flags?.column === undefined) {
@@ -159,7 +159,7 @@ class ListParser {
       const label: unknown = values[names.findIndex((name) => LABEL.test(columnKey(name)))];
       return [values[at]].flat().map((value: unknown) => {
         if (typeof value !== 'string')
-          throw this.#refusal(`${where}: \`${names[at]}\` is neither a string nor a number`);
+          throw this.#usageError(`${where}: \`${names[at]}\` is neither a string nor a number`);
         return { value, where, label: typeof label === 'string' ? label : undefined };
       });
     });
@@ -182,7 +182,7 @@ class ListParser {
       items = this.#column(rows, Number(column) - 1, -1);
     } else {
       if (wide !== undefined && listFormat === undefined && !(rows.length === 1 && this.#isSeries(wide)))
-        throw this.#refusal(
+        throw this.#usageError(
           `${wide.where} has several fields (${preview(wide.cells)}), so the list is ambiguous`,
           'choose one with --column NAME or --column NUMBER; or give --list-format values to use every field, or --list-format lines to use whole lines',
         );
@@ -192,7 +192,7 @@ class ListParser {
     }
     const rounded = items.find(({ value }) => /^\d(?:[.,]\d+)?E\+\d+$/i.test(value));
     if (rounded !== undefined)
-      throw this.#refusal(
+      throw this.#usageError(
         `${rounded.where}: a spreadsheet has rounded a number to ${rounded.value}: export the column as text`,
       );
     // The header of a single column, or a header that is repeated on each page.
@@ -236,7 +236,7 @@ class ListParser {
             ? words
             : [bare];
       if (fields.some((field) => /^["“]/.test(field.trim())))
-        throw this.#refusal(`${where} has an unbalanced quotation mark`);
+        throw this.#usageError(`${where} has an unbalanced quotation mark`);
       const isQuoted = fields.every((field) => /^\0?$/.test(field.trim()));
       let next = 0;
       const cells = fields.map((field) => field.replaceAll('\0', () => quoted[next++]!).trim());
@@ -260,7 +260,7 @@ class ListParser {
   #column(rows: readonly Row[], at: number, labelAt: number): ListItem[] {
     return rows.map(({ cells, where }) => {
       const value = cells[at];
-      if (!value) throw this.#refusal(`${where} has no value in column ${at + 1}`);
+      if (!value) throw this.#usageError(`${where} has no value in column ${at + 1}`);
       return { value, where, label: cells[labelAt] };
     });
   }
@@ -282,13 +282,13 @@ class ListParser {
     const column = this.#flags?.column;
     const cause =
       column === undefined ? 'it is ambiguous which holds the values' : `no single one is \`${column}\``;
-    return this.#refusal(
+    return this.#usageError(
       `${where} has the fields ${preview(names)}, and ${cause}`,
       'choose one with --column NAME',
     );
   }
 
-  #refusal(message: string, options?: string): CliError {
+  #usageError(message: string, options?: string): CliError {
     if (options === undefined) return new CliError(EXIT.usage, message);
     return new CliError(EXIT.usage, message, {
       advice: this.#flags === undefined ? 'save the list with one value per line' : options,

@@ -46,7 +46,7 @@ export function publishedBy(client: ControlClient): ReadableEntries {
         throw error;
       }
     },
-    ifMissing: 'the broker lacks what it published: keep everything as it is, and call the security team',
+    ifMissing: 'the broker has lost files that it published: preserve all files, and call the security team',
     // Request a fresh checkpoint, which makes the broker publish all entries so far.
     treeSize: async () => {
       try {
@@ -91,7 +91,7 @@ export function publishedIn(context: CliContext, directory: string): ReadableEnt
   return {
     read,
     ifMissing:
-      'copy checkpoint and treehead first and tile/ after them, then try again; if the log of the broker lacks it too, keep everything as it is and call the security team',
+      "copy checkpoint and treehead first and tile/ after them, then try again; if the broker's own log lacks it too, preserve all files and call the security team",
     list: async (path) => (await unlessAbsent(path, readdir(join(root, path)))) ?? [],
     treeSize: async () => {
       const head = await read('treehead');
@@ -109,7 +109,7 @@ function sizeOf(checkpoint: string): number {
 }
 
 /** Number of entry bundles to prefetch. */
-const AHEAD = 4;
+const PREFETCH_BUNDLES = 4;
 
 /**
  * Yields the parsed, published entries from `since` onwards, oldest first. Only a few bundles of 256 entries are in
@@ -154,7 +154,7 @@ async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<u
   let next = await firstBundle(bundle, oldest, bundles, since);
   try {
     while (next < bundles || reading.length > 0) {
-      while (next < bundles && reading.length < AHEAD) reading.push(bundle(next++));
+      while (next < bundles && reading.length < PREFETCH_BUNDLES) reading.push(bundle(next++));
       for (const entry of await reading.shift()!) if (timeOf(entry) >= since) yield entry;
     }
   } finally {

@@ -37,7 +37,7 @@ export async function givenOrigins(
   const keys = await givenVerifierKeys(context, flags.originsKey);
   if (flags.origins === undefined && keys === undefined) return undefined;
   if (flags.origins === undefined || keys === undefined)
-    throw new CliError(EXIT.usage, '--origins and --origins-key go together');
+    throw new CliError(EXIT.usage, '--origins and --origins-key must be given together');
   const note = `${(await readTextFile(context, flags.origins, MAX_LIST_BYTES)).trim()}\n`;
   try {
     return { ...verifyOriginList(note, keys.map(parseVerifierKey)), note };

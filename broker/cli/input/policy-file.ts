@@ -35,5 +35,5 @@ export function loadedPolicy(
   if (loaded.issues.length === 0)
     return { loaded, hash: `sha256:${createHash('sha256').update(bytes).digest('hex')}` };
   const cause = new PolicyError(loaded.issues);
-  throw new CliError(EXIT.failed, `the policy is refused whole:\n${cause.message}`, { cause });
+  throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });
 }

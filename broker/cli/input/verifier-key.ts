@@ -30,7 +30,7 @@ export function verifierKeyOption(description: string): Option {
 export function earlierKeyOption(): Option {
   return new Option(
     '--earlier-key <vkey>',
-    'a key that the log had before and has lost, or @FILE: it vouches for the --checkpoint files that it signed, and for nothing newer',
+    'a lost earlier key of the log, or @FILE; trusted only for the --checkpoint files that it signed',
   )
     .argParser(collect)
     .default([], 'none');

@@ -26,7 +26,7 @@ interface GivenTrust {
 export function witnessPolicyOption(): Option {
   return new Option(
     '--witness-policy <file>',
-    'the witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines stand in for --verifier-key',
+    'witnesses that must have cosigned (c2sp.org/tlog-policy); its log lines can replace --verifier-key',
   );
 }
 

@@ -73,10 +73,12 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
 
   for (const { suspect, filter, held } of resolved) {
     if (held === undefined) continue;
-    inquiry.notes.add('whoever has a key or a token uses it without the broker: such uses are in no entry');
+    inquiry.notes.add(
+      'an attacker who holds a key or token can use it without the broker: such uses have no audit entry',
+    );
     if (inquiry.coverage.prunedBefore > 0)
       inquiry.gaps.add(
-        'keys and ciphertexts that only pruned entries tell of are exposed too, and are not listed',
+        'keys and ciphertexts that appear only in pruned entries are also exposed, but are not listed',
       );
     if (inquiry.missingPredecessor !== undefined)
       inquiry.gaps.add(

@@ -52,19 +52,19 @@ export class Generations {
     const { kind, name } = suspect;
     const had = ({ firmware, module }: TokenFacts) =>
       kind === 'firmware' ? firmwareIs(firmware, name) : module === '' ? undefined : module === name;
-    const doubt = (token: string) =>
+    const noteUnknown = (token: string) =>
       this.#inquiry.notes.add(
-        `the log does not tell whether ${token} had ${kind} ${name}: it is taken to have`,
+        `the log does not show whether ${token} had ${kind} ${name}: the report assumes that it did`,
       );
     const { sayings } = this.#history;
     if (sayings.size === 0) {
-      doubt('a token');
+      noteUnknown('a token');
       return { filter: { kind: 'key-use', not: { token: '' } }, held: {} };
     }
     const used: Filter[] = [];
     const held: Filter[] = [];
     for (const [token, said] of sayings) {
-      if (said.some((facts) => had(facts) === undefined)) doubt(`token ${token}`);
+      if (said.some((facts) => had(facts) === undefined)) noteUnknown(`token ${token}`);
       const clean = this.#entries
         .map(({ leaf }) => leaf)
         .filter((leaf) => had(this.#history.usedOn(token, leaf)) === false);

@@ -18,9 +18,9 @@ import { describeSuspects, type Resolved, resolveSuspects, unionOf } from './sus
  * Counts come from the index. This many decryptions, JWTs and certificates are also read individually, or more if the
  * limit is higher.
  */
-const EXAMINED = 500;
+const MIN_EXAMINED = 500;
 /** All traced credentials must fit in one query. */
-const MOST_CREDENTIALS = 10_000;
+const MAX_CREDENTIALS = 10_000;
 
 interface Assessed {
   readonly report: ImpactReport;
@@ -54,7 +54,7 @@ export async function assessImpact(
   const missing = leftOut([...byOrigin.keys()], coverages);
   if (missing.length > 0)
     ofAll.push(
-      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not in it: name each with --also`,
+      `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
     );
   const { since, until } = question;
   return findings.map(({ affected, ...found }, i) => {
@@ -63,7 +63,7 @@ export async function assessImpact(
     const isAlone = logs.length === 1;
     if (!isAlone)
       notes.add(
-        'a data key that was handed out at several brokers counts at each; who still uses it, and who depends on a key, is said by each log for itself',
+        'a data key that several brokers handed out counts once for each; current users of data keys and keys are reported per log',
       );
     const head = {
       ...(isAlone ? {} : { origin: logs[i]!.origin }),
@@ -97,7 +97,7 @@ async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: numbe
       { ...RELEASED, operation },
       most,
     );
-  const examined = (operation: string) => released([operation], Math.max(limit, EXAMINED));
+  const examined = (operation: string) => released([operation], Math.max(limit, MIN_EXAMINED));
   const shown = ({ count, listed }: Listed<Entry>) => ({ count, listed: listed.slice(0, limit).map(useOf) });
 
   const signing = new Set(uses.map(({ operation }) => operation).filter((name) => name.startsWith('sign')));
@@ -149,11 +149,11 @@ async function followCredentials(
     count: all.length,
     listed: all.toSorted((one, other) => other.lastLeaf - one.lastLeaf).slice(0, most),
   });
-  if (credentials.length > MOST_CREDENTIALS)
+  if (credentials.length > MAX_CREDENTIALS)
     inquiry.gaps.add(
-      `of ${credentials.length} credentials, only the last ${MOST_CREDENTIALS} were followed to what else they did`,
+      `of ${credentials.length} credentials, only the last ${MAX_CREDENTIALS} were traced for other activity`,
     );
-  const followed = newest(credentials, MOST_CREDENTIALS).listed;
+  const followed = newest(credentials, MAX_CREDENTIALS).listed;
   const workload = [...new Set(followed.map((one) => one.workload))];
   // This filter is only an optimisation: a credential has one SPIFFE ID, and only votes are logged under another
   // subject.

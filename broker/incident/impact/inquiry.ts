@@ -76,10 +76,10 @@ export class Inquiry {
     const isReplaced = [...this.others.values()].some((other) => other.coverage.start.predecessor === origin);
     // An outdated copy lacks recent entries, which must not look like an absence of impact.
     if (!isReplaced && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
-      this.gaps.add(`the log ends at ${endsAt}, and the window reaches beyond that`);
+      this.gaps.add(`the log ends at ${endsAt}, but the window extends beyond that`);
     for (const { message } of gaps) this.gaps.add(message);
     if (gaps.length > 0) return;
-    const unseen = 'the window is whole, but earlier uses, freezes and changes of keys are not seen';
+    const unseen = 'the window is fully covered, but earlier uses, freezes and key changes are not visible';
     if (coverage.prunedBefore > 0)
       this.notes.add(
         `entries before #${coverage.prunedBefore} (${coverage.start.retainedSince}) were pruned: ${unseen}`,
@@ -132,10 +132,10 @@ export class Inquiry {
   #check({ scoped, prunedBefore }: Coverage): void {
     if (scoped)
       this.gaps.add(
-        'your role sees only a part of the log: uses, freezes and rotations outside it are left out',
+        'your role can read only part of the log: uses, freezes and rotations outside it are omitted',
       );
     if (prunedBefore !== this.coverage.prunedBefore)
-      this.gaps.add('entries were pruned while the report was made');
+      this.gaps.add('entries were pruned while the report was being generated');
   }
 }
 

@@ -8,7 +8,7 @@ import type { CertificateSummary, Revocation } from '../../state/tables/certific
 import { cite, type Found, type Inquiry, RELEASED } from './inquiry.ts';
 import type { Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
 
-const DIGESTS_PER_QUESTION = 1000;
+const DIGESTS_PER_QUERY = 1000;
 
 export function useOf(entry: Entry): Use {
   const { subject: workload, attested, credential, peer, operation, key, version, rule, repeats } = entry;
@@ -117,7 +117,7 @@ async function originsOf(
 
 function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generator<string[]> {
   const digests = [...new Set(contents.flatMap((content) => content?.sha256 ?? []))];
-  while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUESTION);
+  while (digests.length > 0) yield digests.splice(0, DIGESTS_PER_QUERY);
 }
 
 /**

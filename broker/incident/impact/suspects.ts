@@ -7,7 +7,7 @@ import { Generations } from './generations.ts';
 import { cite, type Inquiry, RELEASED, spanOf, sumOf, USED } from './inquiry.ts';
 import type { Citation, ImpactQuestion, Split, Suspect, SuspectReport, Window } from './report.ts';
 
-interface Reach {
+interface SuspectFilters {
   /** Matches the item's entries at any time. */
   readonly filter: Filter;
   /** Set only if key material is exposed. Matches the keys' self-test entries, which also exist for unused keys. */
@@ -19,7 +19,7 @@ interface Reach {
   readonly split?: Split;
 }
 
-export interface Resolved extends Reach {
+export interface Resolved extends SuspectFilters {
   readonly suspect: Suspect;
 }
 
@@ -28,14 +28,12 @@ export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion
   const generations = () => (reading ??= Generations.read(inquiry));
   const resolved: Resolved[] = [];
   for (const suspect of question.suspects) {
-    const reach = await reachOf(suspect, question, generations);
+    const reach = await filtersOf(suspect, question, generations);
     const { kind, name } = suspect;
     // A mistyped name must not look like an absence of impact.
     if ((await inquiry.last([{ anyOf: [reach.filter, reach.held ?? { anyOf: [] }] }])) === undefined) {
       const narrowed = kind === 'issuer' && question.claims?.size ? ' with these claims' : '';
-      inquiry.unmatched.add(
-        `no entry, at any time, involves ${kind} ${name}${narrowed}: check how it is written`,
-      );
+      inquiry.unmatched.add(`no entry, at any time, involves ${kind} ${name}${narrowed}: check the spelling`);
     }
     await noteLimits(inquiry, suspect, question);
     resolved.push({
@@ -59,11 +57,11 @@ export function unionOf(resolved: readonly Resolved[]): Filter {
   return anyOf.length === 1 ? anyOf[0]! : { anyOf };
 }
 
-async function reachOf(
+async function filtersOf(
   suspect: Suspect,
   question: ImpactQuestion,
   generations: () => Promise<Generations>,
-): Promise<Reach> {
+): Promise<SuspectFilters> {
   const { kind, name, aliases = [] } = suspect;
   switch (kind) {
     case 'workload':
@@ -110,7 +108,7 @@ async function noteLimits(
 ): Promise<void> {
   if (kind === 'credential' && aliases === undefined)
     inquiry.notes.add(
-      'the thief of an X.509-SVID from an ECDSA authority can give it a second fingerprint: name its file to find both',
+      'an attacker can give an ECDSA-signed X.509-SVID a second fingerprint: pass the certificate file to find both',
     );
   if (kind === 'approver') await notePrunedVotes(inquiry, { since, until });
   if (kind === 'issuer')
@@ -122,7 +120,7 @@ async function noteLimits(
   ]);
   if (total > 0)
     inquiry.gaps.add(
-      `an earlier build did not record the CA of ${total} of the uses in the window: ask by workload too`,
+      `an earlier build did not record the CA of ${total} of the uses in the window: query by workload too`,
     );
 }
 
@@ -134,7 +132,7 @@ async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> 
   if (prunedBefore === 0) return;
   const { groups } = await inquiry.count([{ ...window, not: { vote: '' } }], ['vote']);
   if (groups.some(({ values }) => Number(values[0]) < prunedBefore))
-    inquiry.gaps.add('entries in the window rest on votes that were pruned: whose they were is not known');
+    inquiry.gaps.add('entries in the window cite votes that were pruned, so their approvers are unknown');
 }
 
 /** Reports the uses that a claim filter misses because their entries lack the claim, even if the JWT had it. */
@@ -148,7 +146,7 @@ async function noteClaim(
   if (values.length > 1) {
     const { groups } = await inquiry.count([{ [dimension]: values }], [dimension]);
     for (const value of new Set(values).difference(new Set(groups.map((group) => group.values[0]))))
-      inquiry.unmatched.add(`no entry, at any time, has ${claim} ${value}: check how it is written`);
+      inquiry.unmatched.add(`no entry, at any time, has ${claim} ${value}: check the spelling`);
   }
   const lacking: Filter = { [dimension]: '' };
   const [without] = (await inquiry.count([{ ...window, issuer }, lacking, USED], ['kind'])).groups;
@@ -156,7 +154,7 @@ async function noteClaim(
   const leftOut = `${without.count} of the uses of ${issuer} in the window have no ${claim} in their entries, and are left out`;
   // If an earlier entry has the claim, it was being recorded, so these JWTs probably omitted an optional claim.
   if (await inquiry.last([{ issuer, not: lacking }], without.firstLeaf)) inquiry.notes.add(leftOut);
-  else inquiry.gaps.add(`${leftOut}: it may not have been recorded yet, so ask without it too`);
+  else inquiry.gaps.add(`${leftOut}: it may not have been recorded yet, so query without it too`);
 }
 
 /** Selects entries by their unlisted values, so that an attacker is not cleared by also presenting a known-good JWT. */
@@ -165,7 +163,7 @@ async function splitByClaim(
   issuer: string,
   all: Filter,
   { split, since, until }: ImpactQuestion,
-): Promise<Reach> {
+): Promise<SuspectFilters> {
   if (split === undefined) return { filter: all };
   const { claim, knownGood } = split;
   const dimension = claimDimension(issuer, claim);
@@ -191,7 +189,7 @@ async function splitByClaim(
     return { filter: all, split: { issuer, claim, knownGoodUses: 0, values } };
   }
   inquiry.notes.add(
-    `the list clears whatever has a known-good ${claim}, also a token that was stolen from there`,
+    `the list clears all evidence with a known-good ${claim}, including a JWT stolen from that source`,
   );
   const cleared = { allOf: [all], not: unlisted };
   const knownGoodUses = (await inquiry.count([...inWindow, USED])).total - used.total;
@@ -204,7 +202,7 @@ export async function describeSuspects(
   all: Tally,
   window: Window,
 ): Promise<SuspectReport[]> {
-  const freezes = await freezesInForce(inquiry);
+  const freezes = await activeFreezes(inquiry);
   const reports: SuspectReport[] = [];
   for (const { suspect, filter, cleared, frozenAs = [suspect.name] } of resolved) {
     const { uses } = resolved.length === 1 ? all : await tally(inquiry, [filter, window]);
@@ -224,7 +222,7 @@ export async function describeSuspects(
 }
 
 /** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
-async function freezesInForce(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
+async function activeFreezes(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
   const freezes = new Map<string, Citation>();
   const entries = await inquiry.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
   const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${entry.detail?.['begun']}`));

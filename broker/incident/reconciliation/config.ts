@@ -6,45 +6,47 @@ import type { Findings } from '../../common/config/file-checks.ts';
 import { leadsTo } from '../../common/config/paths.ts';
 import { duration } from '../../common/config/values.ts';
 
-const ownCount = z.strictObject({
-  name: z.string().min(1).max(63).describe('One of `tokens`.'),
+const usageSource = z.strictObject({
+  name: z.string().min(1).max(63).describe('Name of a token in `tokens`.'),
   log: leadsTo('token-log', z.string().min(1).max(1024))
     .optional()
-    .describe('The file in which the HSM’s log has a line `TIME SERIAL CKA_ID` for each use of a key.'),
+    .describe('Path of the HSM’s usage log, with one `TIME SERIAL CKA_ID` line per key use.'),
   counter: z
     .int()
     .min(0x8000_0000)
     .max(0xffff_ffff)
     .optional()
     .describe(
-      'In place of `log`: the vendor’s attribute in which a key counts its uses, such as 0x80000101. Without either, the one that the token’s profile knows.',
+      'Vendor attribute that holds each key’s usage counter, such as 0x80000101. Use instead of `log`. If neither is set, the HSM profile’s counter is used.',
     ),
   without_other_brokers: z
     .boolean()
     .default(false)
     .describe(
-      'The count has no uses of other brokers of the cluster. In a cluster it is not compared otherwise.',
+      'Confirms that the count excludes uses by other brokers. In a cluster, the count is compared only if this is true.',
     ),
   delay: duration({ min: '0s', max: '1h' })
     .prefault('0s')
-    .describe('How long after a use the count has it, at most: more than 0s for a log that is shipped.'),
+    .describe(
+      'Maximum time until a key use appears in the count. Set it above 0s for a log that is shipped from another host.',
+    ),
 });
 
 export const reconciliationSchema = z
   .strictObject({
     interval: duration({ min: '1s', max: '1h' })
       .prefault('5m')
-      .describe('How often the workers’ counters and the tokens’ own counts are compared with the log.'),
+      .describe('How often worker counters and token usage counts are compared with the audit log.'),
     tokens: z
-      .array(ownCount)
+      .array(usageSource)
       .max(64)
       .default([])
       .describe(
-        'Tokens that count uses themselves. On all others, uses around the broker are not observable.',
+        'Tokens that have a usage log or usage counters. Broker bypass cannot be detected on other tokens.',
       ),
   })
   .prefault({})
-  .describe('Finds uses of keys that the log does not have.');
+  .describe('Detects key uses that are missing from the audit log.');
 
 export type OwnCount = {
   readonly name: string;
@@ -70,7 +72,7 @@ export function checkReconciliation(document: Document, findings: Findings): voi
     else if (counts.findIndex((count) => count.name === name) < i) refuse('name', 'is listed twice');
     else if (log !== undefined && counter !== undefined) refuse('counter', 'cannot be given with `log`');
     else if ((log ?? counter ?? counterOfProfile(document, name)) === undefined)
-      refuse('name', 'has a profile that knows no usage counter: give `log` or `counter`');
+      refuse('name', 'has an HSM profile without a usage counter: set `log` or `counter`');
   }
 }
 

@@ -20,7 +20,7 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
     // Results are checked before release: a MAC is recomputed and a ciphertext is decrypted. RSA encryption needs no
     // token, so it totals one call.
     const isTwice = operation === 'mac' || (seals && !isOpening && used?.spec.type === 'aes');
-    tell(used, token, isTwice ? 2 : 1, onCalls);
+    reportCalls(used, token, isTwice ? 2 : 1, onCalls);
     if (outcome === 'ok') isOpening = false;
   }
 }
@@ -29,10 +29,10 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
 export function callsOfProof(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, detail } = entry;
   if (kind === 'key-proof' && key !== undefined && version !== undefined)
-    tell(catalog.find(key, version), String(detail?.['token']), 1, onCalls);
+    reportCalls(catalog.find(key, version), String(detail?.['token']), 1, onCalls);
 }
 
-function tell(version: KeyVersion | undefined, serial: string, calls: number, onCalls: OnCalls): void {
+function reportCalls(version: KeyVersion | undefined, serial: string, calls: number, onCalls: OnCalls): void {
   if (version === undefined) return;
   for (const { tokenSerial, ckaId } of version.objects)
     if (tokenSerial === serial) onCalls(serial, ckaId, calls);

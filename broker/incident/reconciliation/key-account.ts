@@ -41,7 +41,7 @@ export class KeyAccount {
   counter: number | undefined;
   readonly #tally: Tally;
   /** Correction to `entries`: attempts that sent no request, minus requests already reported as having no entry. */
-  #entriesApart = 0;
+  #entriesOffset = 0;
   readonly #askedEarlier = new Lagged();
   #differenceFound = 0;
   /**
@@ -50,7 +50,7 @@ export class KeyAccount {
   #doneCounted = 0;
   #doubtSpent = 0;
   readonly #doneEarlier = new Lagged();
-  #rest: { readonly asked: number; readonly since: number } | undefined;
+  #idle: { readonly asked: number; readonly since: number } | undefined;
   /** Set while readings only establish a baseline. `first` is the first such reading. */
   #baseline: { first?: Cut } | undefined;
   #token = 0;
@@ -95,10 +95,10 @@ export class KeyAccount {
   /** Returns the number of newly found requests that are older than `graceMs` and still have no entry. */
   compareEntries(now: number, graceMs: number): number {
     const asked = this.#tally.asked - this.#tally.own;
-    this.#entriesApart = Math.max(this.#entriesApart, this.entries - asked);
-    const entered = this.entries - this.#entriesApart;
+    this.#entriesOffset = Math.max(this.#entriesOffset, this.entries - asked);
+    const entered = this.entries - this.#entriesOffset;
     const found = Math.max(0, this.#askedEarlier.update(asked, now, graceMs) - entered);
-    this.#entriesApart -= found;
+    this.#entriesOffset -= found;
     return found;
   }
 
@@ -129,15 +129,15 @@ export class KeyAccount {
     this.behind = Math.max(0, this.#doneEarlier.update(before.done, now, delayMs) - this.#doneCounted);
     // Expire the allowance for failed calls that the token never counted. Otherwise it could accumulate and hide a
     // broker bypass.
-    if (this.#isAtRest(cut) && this.#doneCounted === after.done) this.#doubtSpent = after.doubtful;
+    if (this.#isSettled(cut) && this.#doneCounted === after.done) this.#doubtSpent = after.doubtful;
     return excess - excused;
   }
 
   /** True if the key has been idle long enough for the token to count every call. */
-  #isAtRest({ before, after, now, delayMs }: Cut): boolean {
+  #isSettled({ before, after, now, delayMs }: Cut): boolean {
     if (before.pending > 0 || before.asked !== after.asked) return false;
-    if (this.#rest?.asked !== after.asked) this.#rest = { asked: after.asked, since: now };
-    return now - this.#rest.since >= delayMs;
+    if (this.#idle?.asked !== after.asked) this.#idle = { asked: after.asked, since: now };
+    return now - this.#idle.since >= delayMs;
   }
 
   /** Returns the totals since this broker started. */

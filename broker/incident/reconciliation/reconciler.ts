@@ -57,8 +57,8 @@ export class Reconciler {
   readonly #accounts = new Map<string, TokenAccount>();
   readonly #closing = new AbortController();
   readonly #restored: Promise<true>;
-  readonly #told = new WeakSet<Finding>();
-  #turn: Promise<unknown>;
+  readonly #reported = new WeakSet<Finding>();
+  #queue: Promise<unknown>;
   #nextRound: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
   #upgradeFrom: number | undefined;
@@ -77,10 +77,10 @@ export class Reconciler {
         if (this.#closing.signal.aborted) return;
         this.lostState = String(error);
         for (const account of this.#accounts.values()) account.interrupt();
-        options.log('error', 'reconciliation cannot go on from its last record', { error: this.lostState });
+        options.log('error', 'reconciliation cannot resume from its last record', { error: this.lostState });
       })
       .then(() => true);
-    this.#turn = this.#restored;
+    this.#queue = this.#restored;
   }
 
   /** The accounts of configured tokens, and of removed tokens that have open findings. */
@@ -107,7 +107,7 @@ export class Reconciler {
     const { intervalMs, tokens } = this.#options.settings();
     const round = () =>
       this.reconcile().catch((error: unknown) =>
-        this.#options.log('error', 'reconciliation is not on record', { error: String(error) }),
+        this.#options.log('error', 'cannot record reconciliation in the audit log', { error: String(error) }),
       );
     clearInterval(this.#timer);
     this.#timer = setInterval(round, intervalMs).unref();
@@ -120,7 +120,7 @@ export class Reconciler {
    * @throws AuditError
    */
   reconcile(): Promise<void> {
-    this.#nextRound ??= this.#inTurn(async () => {
+    this.#nextRound ??= this.#enqueue(async () => {
       this.#nextRound = undefined;
       if (this.#closing.signal.aborted) return;
       await this.#compareWorkers(WORKER_MS);
@@ -144,7 +144,7 @@ export class Reconciler {
    * @throws AuditError
    */
   acknowledge(accounts: readonly TokenAccount[]): Promise<readonly Finding[]> {
-    return this.#inTurn(async () => {
+    return this.#enqueue(async () => {
       const findings = accounts.flatMap((account) => account.findings);
       for (const account of accounts) account.acknowledge();
       await this.#record('round');
@@ -162,7 +162,7 @@ export class Reconciler {
     const from = this.#options.audit.size;
     this.#upgradeFrom = from;
     return () =>
-      void this.#inTurn(async () => {
+      void this.#enqueue(async () => {
         const { audit, catalog } = this.#options;
         try {
           if (this.#options.settings().tokens.length === 0) return;
@@ -172,7 +172,7 @@ export class Reconciler {
           if (this.#upgradeFrom === from) this.#upgradeFrom = undefined;
         }
       }).catch((error: unknown) =>
-        this.#options.log('warn', 'the proofs of a failed upgrade cannot be counted', {
+        this.#options.log('warn', 'cannot count the key self-tests of a failed upgrade', {
           error: String(error),
         }),
       );
@@ -199,7 +199,9 @@ export class Reconciler {
     if (isRestored === undefined) return;
     await this.#writing;
     this.#record(isQuiet === true ? 'closed' : 'cut-short').catch((error: unknown) =>
-      this.#options.log('warn', 'the last reconciliation is not on record', { error: String(error) }),
+      this.#options.log('warn', 'cannot record the final reconciliation in the audit log', {
+        error: String(error),
+      }),
     );
   }
 
@@ -230,9 +232,9 @@ export class Reconciler {
     return configured;
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const done = this.#turn.then(work);
-    this.#turn = Promise.allSettled([done]);
+  #enqueue<T>(work: () => Promise<T>): Promise<T> {
+    const done = this.#queue.then(work);
+    this.#queue = Promise.allSettled([done]);
     return done;
   }
 
@@ -254,8 +256,8 @@ export class Reconciler {
     const configured = this.#configured();
     const accounts = [...this.#accounts.values()];
     const findings = accounts.flatMap(({ unrecorded }) => unrecorded);
-    onFindings(findings.filter((finding) => !this.#told.has(finding)));
-    for (const finding of findings) this.#told.add(finding);
+    onFindings(findings.filter((finding) => !this.#reported.has(finding)));
+    for (const finding of findings) this.#reported.add(finding);
     const made = accounts.map((account) => ({
       account,
       found: account.unrecorded.length,

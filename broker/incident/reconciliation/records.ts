@@ -35,7 +35,7 @@ export type TokenRecord = {
 }>;
 
 /** Facts about the broker process that wrote a record. */
-type Circumstances = Optional<{
+type WriterState = Optional<{
   /** This was the broker's final record, and only the log's key was used afterwards. */
   closed: true;
   /** The leaf index from which the new broker of an upgrade was self-testing keys. */
@@ -60,7 +60,7 @@ const COMMON = { kind: 'token', subject: 'lastmile' } as const;
  * Returns the entries of one record. Append them in one event loop turn, so that they are adjacent and become durable
  * together.
  */
-export function recordEntries(tokens: readonly TokenRecord[], circumstances: Circumstances): EntryDraft[] {
+export function recordEntries(tokens: readonly TokenRecord[], circumstances: WriterState): EntryDraft[] {
   const parts = tokens.flatMap((token) => split(token.keys).map((keys) => ({ ...token, keys })));
   return parts.map((part, i) => ({
     ...COMMON,
@@ -107,7 +107,7 @@ export async function lastRecord(
   before: number,
   signal: AbortSignal,
 ): Promise<
-  { readonly leafIndex: number; readonly parts: readonly (TokenRecord & Circumstances)[] } | undefined
+  { readonly leafIndex: number; readonly parts: readonly (TokenRecord & WriterState)[] } | undefined
 > {
   const [last] = await reader.query(
     { kind: COMMON.kind, operation: RECORD_OPERATION, before, limit: 1 },
@@ -120,7 +120,7 @@ export async function lastRecord(
   if (first < reader.prunedBefore) return undefined;
   // The log rejected the record's remaining parts, so use the previous record.
   if (entry.detail?.['part'] !== entry.detail?.['parts']) return await lastRecord(reader, first, signal);
-  const parts: (TokenRecord & Circumstances)[] = [];
+  const parts: (TokenRecord & WriterState)[] = [];
   for (let leaf = first; leaf <= leafIndex; leaf++)
     parts.push(parseEntry((await reader.getEntry(leaf))!).detail as TokenRecord);
   return { leafIndex, parts };

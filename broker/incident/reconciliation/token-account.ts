@@ -11,7 +11,7 @@ import { type Cursor, TokenLog } from './token-log.ts';
 import { inTime, type Pause, whileQuiet } from './waiting.ts';
 
 /** Each counter costs a round trip to the HSM, which blocks the worker. */
-const COUNTERS_AT_ONCE = 16;
+const COUNTERS_PER_BATCH = 16;
 const COUNTERS_MS = 5000;
 const UNUSED = new Tally();
 
@@ -45,7 +45,7 @@ export class TokenAccount {
    */
   readonly #adopted = new Set<string>();
   #cursor: Cursor | undefined;
-  #unread: string | undefined;
+  #readProblem: string | undefined;
   /** When this broker learned that one of its processes exited without recording its calls to the token. */
   #interruptedAt: number | undefined;
 
@@ -96,7 +96,7 @@ export class TokenAccount {
    * catches up.
    */
   async compareToken(count: OwnCount | undefined, reading: Reading): Promise<void> {
-    this.#follow(
+    this.#setSource(
       count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
     );
     if (count === undefined) return;
@@ -105,7 +105,7 @@ export class TokenAccount {
       if (count.log === undefined) await this.#readCounters(count.counter, count.delayMs, reading);
       else await this.#readLog(count.log, count.delayMs, reading);
     } catch (error) {
-      this.#unread = `its count cannot be read: ${(error instanceof Error ? error.message : String(error)).slice(0, 256)}`;
+      this.#readProblem = `its count cannot be read: ${(error instanceof Error ? error.message : String(error)).slice(0, 256)}`;
       return;
     }
     this.since ??= time;
@@ -116,8 +116,8 @@ export class TokenAccount {
   /** The reason why a broker bypass could go undetected despite the token's count, if any. */
   get problem(): string | undefined {
     const behind = [...this.#accounts.values()].reduce((sum, account) => sum + account.behind, 0);
-    const lacks = `its count lacks ${behind} of the broker’s own calls, and as many others can hide: it has stopped, was edited, or needs a longer \`delay\``;
-    return [this.#unread ?? [], behind === 0 ? [] : lacks].flat().join('; ') || undefined;
+    const lacks = `its count lacks ${behind} of the broker’s own calls, which can hide as many bypasses: the count has stopped, was edited, or needs a longer \`delay\``;
+    return [this.#readProblem ?? [], behind === 0 ? [] : lacks].flat().join('; ') || undefined;
   }
 
   /** Unacknowledged findings, summed by key and kind. */
@@ -163,10 +163,10 @@ export class TokenAccount {
   }
 
   /** Resets the reading state if the source changed, because counts from different sources are not comparable. */
-  #follow(source: string | undefined): void {
+  #setSource(source: string | undefined): void {
     if (source === this.source) return;
     this.source = source;
-    this.since = this.until = this.#cursor = this.#unread = undefined;
+    this.since = this.until = this.#cursor = this.#readProblem = undefined;
     for (const account of this.#accounts.values()) {
       account.counter = undefined;
       account.writeOff();
@@ -188,7 +188,7 @@ export class TokenAccount {
     this.#found('count-broken', '', unreadableLines + Number(isNew && this.#cursor !== undefined));
     if (isNew) this.since = undefined;
     this.#cursor = cursor;
-    this.#unread = undefined;
+    this.#readProblem = undefined;
     for (const [ckaId, calls] of counted) {
       const version = this.#versions.get(ckaId);
       // Ignore uses of an object from before the broker imported it.
@@ -207,23 +207,23 @@ export class TokenAccount {
     this.#listKeys();
     const wanted = [...this.#versions].filter(([, { state }]) => !isGivenUp(state)).map(([ckaId]) => ckaId);
     const without: string[] = [];
-    for (let at = 0; at < wanted.length; at += COUNTERS_AT_ONCE) {
-      const ckaIds = wanted.slice(at, at + COUNTERS_AT_ONCE);
+    for (let at = 0; at < wanted.length; at += COUNTERS_PER_BATCH) {
+      const ckaIds = wanted.slice(at, at + COUNTERS_PER_BATCH);
       // Use the oldest worker, because a replacement worker may not have bound every key yet.
       const take = () => inTime(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
       const { taken: counters, cutOf } = await this.#cut(take, () => ckaIds, delayMs, reading);
-      if (counters === undefined) throw new Error('no worker answers');
+      if (counters === undefined) throw new Error('no worker responds');
       for (const ckaId of ckaIds) {
         const counter = counters.get(ckaId);
         if (counter === undefined) without.push(this.#versions.get(ckaId)!.id);
         else this.#compareCounter(ckaId, counter, cutOf(ckaId));
       }
     }
-    if (without.length > 0 && without.length === wanted.length) throw new Error('no key shows that counter');
-    this.#unread =
+    if (without.length > 0 && without.length === wanted.length) throw new Error('no key has that counter');
+    this.#readProblem =
       without.length === 0
         ? undefined
-        : `not observable for keys that show no counter: ${without.length}, such as ${without[0]}`;
+        : `not observable for keys without a counter: ${without.length}, such as ${without[0]}`;
   }
 
   #compareCounter(ckaId: string, counter: number, cut: Cut): void {

@@ -18,8 +18,10 @@ export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconcile
       problem === undefined ? [] : `${AROUND}: token ${name}: ${problem}`,
     ),
     ...silent.map((name) => `${BETWEEN}: the worker of token ${name} did not report its counters`),
-    ...(lostState === undefined ? [] : [`reconciliation could not go on from its last record: ${lostState}`]),
-    ...(isOverdue ? ['reconciliation is overdue: a token’s log or the audit log does not answer'] : []),
+    ...(lostState === undefined
+      ? []
+      : [`reconciliation could not resume from its last record: ${lostState}`]),
+    ...(isOverdue ? ['reconciliation is overdue: a token’s log or the audit log is not responding'] : []),
   ];
 }
 
@@ -33,7 +35,7 @@ export function reconciliationWarnings(
     ...findings.slice(0, SHOWN_FINDINGS).map(findingText),
     ...(findings.length === 0
       ? []
-      : [`open findings of reconciliation: ${findings.length}; ${lastmile`audit reconcile`} lists them`]),
+      : [`open reconciliation findings: ${findings.length}; ${lastmile`audit reconcile`} lists them`]),
     ...problemsOf(reconciler),
     ...(unobserved.length === 0 ? [] : [`${AROUND}: not observable on token ${unobserved.join(', ')}`]),
   ];

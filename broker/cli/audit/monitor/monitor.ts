@@ -142,12 +142,12 @@ function eventPrinter(
   };
 }
 
-function eventText(told: MonitorEvent): string {
-  if (told.event === 'forgotten') return 'forgotten: the next run reads it from its beginning';
-  if (told.event === 'cleared') return `cleared ${told.kind}`;
-  if (told.event !== 'checked')
-    return `${told.event === 'alarm' ? 'ALARM' : told.event} ${told.kind}: ${told.message}`;
-  const { entries, unread, witnessed, subjects, commitments, alarms } = told;
+function eventText(item: MonitorEvent): string {
+  if (item.event === 'forgotten') return 'forgotten: the next run reads it from its beginning';
+  if (item.event === 'cleared') return `cleared ${item.kind}`;
+  if (item.event !== 'checked')
+    return `${item.event === 'alarm' ? 'ALARM' : item.event} ${item.kind}: ${item.message}`;
+  const { entries, unread, witnessed, subjects, commitments, alarms } = item;
   const pruned = unread === 0 ? '' : `, ${unread} pruned and not read`;
   const activeAlarms = alarms.length === 0 ? 'no alarm' : `alarms: ${alarms.join(', ')}`;
   return `checked ${entries} entries (${witnessed} known as witnessed${pruned}), ${subjects} subjects, ${commitments} log.heads; ${activeAlarms}`;

@@ -48,26 +48,32 @@ Examples:
 export function addAuditQuery(audit: Command, context: CliContext): void {
   const command = audit
     .command('query')
+    .summary('list or count entries')
     .alias('list')
     .description(
-      'Entries, newest first, or their counts. How many there are is said on standard error. Exit code 5 when the period reaches back before the start of the log.',
+      'List matching audit entries, newest first, or count them. The total goes to standard error. Exit code 5 if the period starts before the log does.',
     )
-    .option('--since <time>', 'RFC 3339 with its offset, or how long ago: 15m, 2h, 7d', moment)
-    .option('--until <time>', 'likewise', moment)
-    .option('--limit <n>', 'how many entries to show', positiveInteger, DEFAULT_LIMIT)
-    .addOption(new Option('--all', 'every page, for an export with --format').conflicts(['limit', 'json']))
-    .option('--before <leaf>', 'only entries before this one', positiveInteger)
-    .option('--from-leaf <leaf>', 'only entries from this one on', count)
-    .option('--oldest-first', 'in the order of the log')
-    .option('--count', 'the exact number instead of the entries')
+    .option('--since <time>', 'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d', moment)
+    .option('--until <time>', 'end of the period, exclusive; same formats as --since', moment)
+    .option('--limit <n>', 'maximum number of entries to show', positiveInteger, DEFAULT_LIMIT)
+    .addOption(
+      new Option('--all', 'show all matching entries, for example to export them with --format').conflicts([
+        'limit',
+        'json',
+      ]),
+    )
+    .option('--before <leaf>', 'show only entries before this leaf index', positiveInteger)
+    .option('--from-leaf <leaf>', 'show only entries from this leaf index onwards', count)
+    .option('--oldest-first', 'show the oldest entries first')
+    .option('--count', 'print the exact count instead of the entries')
     .option(
       '--count-by <names>',
-      'numbers by the names of any filters, day, hour or claim:ISSUER:NAME, with commas between',
+      'group counts by a comma-separated list of filter names, day, hour or claim:ISSUER:NAME',
       dimensionList,
     )
     .option(
       '--users',
-      'who used a key: count only key uses that ran, by workload and key unless --count-by is given',
+      'show the users of a key: count only key uses that ran, by workload and key unless --count-by is given',
     )
     .addOption(formatOption())
     .addOption(alsoOption())
@@ -76,7 +82,10 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
       const flags: Flags = given.users ? { countBy: ['workload', 'key'], ...given } : given;
       requireRange(flags);
       if (flags.before !== undefined && (flags.fromLeaf ?? 0) >= flags.before)
-        throw new CliError(EXIT.usage, `no entry lies from ${flags.fromLeaf} on and before ${flags.before}`);
+        throw new CliError(
+          EXIT.usage,
+          `--from-leaf ${flags.fromLeaf} must be less than --before ${flags.before}`,
+        );
       const { since, until, users } = flags;
       const filter = { ...givenFilter(command), since, until, ...(users && { allOf: [USED] }) };
       const isCount = flags.count === true || flags.countBy !== undefined;
@@ -85,7 +94,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
         refuseGiven(
           command,
           ['before', 'fromLeaf'],
-          'each log has its own leaves, and --since and --until hold for all',
+          'leaf indexes differ between logs, so use --since and --until',
         );
         const print = isCount ? printCountsOfAll : printEntriesOfAll;
         return await askLogs(context, flags, command, (logs) => print(context, logs, filter, flags));
@@ -140,8 +149,8 @@ function pageJson(
 function pageText(shown: number, { total, isTotalExact, rest, logSize }: Page, oldestFirst: boolean): string {
   if (rest === undefined) return `${entriesText(shown)} and no more, in a log of ${logSize}\n`;
   const next = oldestFirst
-    ? `newer ones the same with --from-leaf ${rest.from}`
-    : `older ones the same with --before ${rest.before}`;
+    ? `newer entries, repeat with --from-leaf ${rest.from}`
+    : `older entries, repeat with --before ${rest.before}`;
   const all = isTotalExact ? entriesText(total) : `at least ${entriesText(total)} (--count has the number)`;
   return `${shown} of ${all}, in a log of ${logSize}; for ${next}, or --all\n`;
 }
@@ -166,7 +175,7 @@ async function printCounts(
   else {
     await write(stdout, countsText(rows, by, { format, total: counts.total, hasLeaves: true }));
     const isOverlapping = rows.reduce((sum, row) => sum + row.count, 0) > counts.total;
-    const overlap = isOverlapping ? '; one with several values counts under each' : '';
+    const overlap = isOverlapping ? '; an entry with several values counts under each' : '';
     await write(
       stderr,
       `${entriesText(counts.total)} in a log of ${counts.logSize}${overlap}\n${coverageText(counts)}`,

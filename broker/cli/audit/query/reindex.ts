@@ -10,9 +10,9 @@ import { type LogFlags, withLog, withLogOptions } from './asked-log.ts';
 export function addAuditReindex(audit: Command, context: CliContext): void {
   const command = audit
     .command('reindex')
-    .summary('rebuild the index of questions')
+    .summary('rebuild the query index')
     .description(
-      "Rebuilds the index of questions from the log: the broker's, while it serves and answers (for operators), or that of a copy.",
+      "Rebuild the query index from the audit log. Operators can rebuild a broker's index while it keeps serving requests and queries. With --directory, rebuild the index of a copy.",
     )
     .addHelpText(
       'after',
@@ -20,9 +20,13 @@ export function addAuditReindex(audit: Command, context: CliContext): void {
     )
     .action(async (flags: LogFlags) => {
       if (flags.directory !== undefined && flags.index === undefined)
-        throw new CliError(EXIT.usage, 'the index of a copy needs a file: nothing is written into the copy', {
-          advice: 'give --index FILE',
-        });
+        throw new CliError(
+          EXIT.usage,
+          'the index of a copy needs its own file, because the copy is never modified',
+          {
+            advice: 'give --index FILE',
+          },
+        );
       const begun = performance.now();
       const logSize = await withLog(context, flags, command, {
         broker: (client) => rebuildAtBroker(context, client),

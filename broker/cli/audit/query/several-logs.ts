@@ -19,7 +19,7 @@ export interface SeveralFlags extends LogFlags {
 export function alsoOption(): Option {
   return new Option(
     '--also <log>',
-    "another broker's log, or the log from before a restore: host:port of its control listener, a profile, or the directory of a copy, with a slash in it; may be given several times",
+    "another log to include, such as another broker's or one from before a restore: host:port of a control listener, a client profile, or a directory (must contain a slash); repeatable",
   )
     .argParser(collect)
     .default([], 'none');

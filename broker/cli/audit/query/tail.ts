@@ -37,15 +37,15 @@ const PAUSE_MS = 500;
 export function addAuditTail(audit: Command, context: CliContext): void {
   const command = audit
     .command('tail')
-    .summary('follow the log')
+    .summary('follow new entries')
     .description(
-      'Prints the last entries and then each new one, until interrupted. None is skipped or repeated, also across a restart of the broker; only the records of tails themselves are left out. --json prints JSON lines.',
+      "Print the latest entries, then each new one, until interrupted. No entry is skipped or repeated, even across a broker restart, except that the entries for tail's own calls are hidden. --json prints JSON Lines.",
     )
-    .option('--last <n>', 'begin with so many earlier entries', count, 10)
+    .option('--last <n>', 'number of earlier entries to print first', count, 10)
     .addOption(
-      new Option('--from-leaf <leaf>', 'begin at this entry instead').argParser(count).conflicts('last'),
+      new Option('--from-leaf <leaf>', 'start at this leaf index instead').argParser(count).conflicts('last'),
     )
-    .option('--limit <n>', 'end after so many entries', positiveInteger)
+    .option('--limit <n>', 'exit after this many entries', positiveInteger)
     .addOption(formatOption())
     .addHelpText('after', '\nExample:\n  lastmile audit tail --kind key-use --last 5 --limit 1\n')
     .action(async (flags: Flags) => {
@@ -91,24 +91,24 @@ async function* follow(
   filter: Filter,
   from: number,
 ): AsyncGenerator<readonly LoggedEntry[]> {
-  let isAway = false;
+  let isUnreachable = false;
   for (let fromLeaf = from; ; ) {
     try {
       const { entries, continueFrom, prunedBefore, logSize } = await client.audit('Tail', {
         filter: filterMessage(filter),
         fromLeaf,
       });
-      if (isAway) await write(stderr, 'the broker answers again\n');
-      isAway = false;
+      if (isUnreachable) await write(stderr, 'the broker is reachable again\n');
+      isUnreachable = false;
       if (prunedBefore > fromLeaf) await write(stderr, coverageText({ prunedBefore, scoped: false }));
       if (entries.length > 0) yield entries.map(loggedEntry);
       fromLeaf = continueFrom;
       if (continueFrom >= logSize) await sleep(PAUSE_MS);
     } catch (error) {
       if (!(error instanceof LastmileError && TRANSIENT.has(error.reason))) throw error;
-      if (!isAway)
-        await write(stderr, `${printable(error.message)}; waiting to go on from entry ${fromLeaf}\n`);
-      isAway = true;
+      if (!isUnreachable)
+        await write(stderr, `${printable(error.message)}; waiting to resume from entry ${fromLeaf}\n`);
+      isUnreachable = true;
       await sleep(PAUSE_MS);
     }
   }

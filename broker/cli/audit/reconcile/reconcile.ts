@@ -11,15 +11,16 @@ import { atControl, type ConnectionFlags, withConnection } from '../../shared/co
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
 
-const LEGEND = `Calls since the broker started. OWN: proofs, canaries, checkpoints. UNREPORTED: by a worker that died. EXCUSED: failed or earlier requests.
-The columns begin and end at different moments, so they may differ; the lines below allow for that.
+const LEGEND = `Calls since the broker started. OWN: self-tests, canaries, checkpoints. UNREPORTED: by a worker that died. EXCUSED: failed or earlier requests.
+The columns cover slightly different periods, so they may differ; the results below account for that.
 `;
 
 export function addAuditReconcile(audit: Command, context: CliContext): void {
   const reconcile = audit
     .command('reconcile')
+    .summary('compare the log with worker and HSM counts')
     .description(
-      'Compares the log now with the workers’ counters, and with the tokens’ own counts where they have any. Exit code 4 while a finding is open, 5 when a count that should be there cannot be compared in full. For auditors without a scope.',
+      'Compare the audit log now with the worker counters, and with each token’s own usage count where available. Exit code 4 if a finding is open, 5 if a configured count cannot be fully compared. Requires an unscoped auditor role.',
     )
     .addHelpText('after', '\nExample:\n  lastmile audit reconcile\n')
     .action(async (flags: ConnectionFlags) => {
@@ -28,20 +29,21 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
       const [first] = answer.findings;
       if (first !== undefined)
         throw new CliError(EXIT.unverified, 'the counts do not agree with the log', {
-          advice: `call the security team; once it is explained, an operator runs ${lastmile`audit acknowledge ${first.token} --reason '…'`}`,
+          advice: `call the security team; once the cause is known, an operator runs ${lastmile`audit acknowledge ${first.token} --reason '…'`}`,
         });
       if (answer.problems.length > 0)
-        throw new CliError(EXIT.incomplete, 'nothing was found, and not everything could be compared');
+        throw new CliError(EXIT.incomplete, 'no findings, but some counts could not be compared');
     });
   withConnection(reconcile, context);
 
   const acknowledge = audit
     .command('acknowledge')
+    .summary("close a token's reconciliation findings")
     .description(
-      'Closes the open findings of reconciliation on a token, and stops waiting for calls that its own count lacks. The findings stay in the log. For operators.',
+      "Close a token's open reconciliation findings, and stop waiting for calls that are missing from its usage count. The findings stay in the audit log. For operators.",
     )
-    .argument('<token>', 'its name or serial')
-    .requiredOption('--reason <text>', 'what explains them; goes into the log')
+    .argument('<token>', 'name or serial of the token')
+    .requiredOption('--reason <text>', 'explanation of the findings, recorded in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile audit acknowledge a --reason "key ceremony, CHG-12"\n')
     .action(async (token: string, flags: ConnectionFlags & { readonly reason: string }) => {
       const answer = await atControl(context, flags, (client) =>

@@ -26,15 +26,12 @@ const USES: Filter = { kind: 'key-use', decision: 'allow', operation: OPERATIONS
 export function addAccessReview(audit: Command, context: CliContext): void {
   const command = audit
     .command('access-review')
+    .summary('find unused rules and permissions')
     .description(
-      'Who could use which keys, by the policy, against who did, by the log: unused permissions first. For those who may read the whole log. Exit code 5 when the period reaches back before the start of the log.',
+      'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first. Requires a role that can read the whole log. Exit code 5 if the period starts before the log does.',
     )
-    .option(
-      '--since <time>',
-      'what counts as used: RFC 3339 with its offset, or how long ago; default 90d',
-      moment,
-    )
-    .option('--policy <file>', 'this policy instead of the one in force; needed with --directory')
+    .option('--since <time>', 'start of the review period: RFC 3339, or a time ago; default 90d', moment)
+    .option('--policy <file>', 'review this policy instead of the active one; required with --directory')
     .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
       const report = await askLog(context, flags, asGiven, async (log, client) =>
@@ -83,7 +80,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
     'rule',
     'workload',
   ]);
-  const permissions = new Permissions(loaded, access?.abilities ?? (await abilitiesSeen(log)));
+  const permissions = new Permissions(loaded, access?.abilities ?? (await inferredAbilities(log)));
   return {
     policy: hash,
     since,
@@ -106,7 +103,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
  * Infers key abilities for a copy of the log, which has no catalog. Includes every key that was self-tested or used. If
  * entries name a key's algorithms, the key is limited to those.
  */
-async function abilitiesSeen(log: Questions): Promise<KeyAbility[]> {
+async function inferredAbilities(log: Questions): Promise<KeyAbility[]> {
   const { groups } = await countAll(
     log,
     { kind: ['key-use', 'key-proof'], decision: 'allow', not: { key: '' } },
@@ -140,16 +137,14 @@ function reviewText(report: Awaited<ReturnType<typeof review>>): string {
   return [
     fields([
       ['policy', report.policy],
-      ['since', logBegins > since ? `${logBegins}, where the log begins (asked for: ${since})` : since],
+      ['since', logBegins > since ? `${logBegins}, where the log begins (requested: ${since})` : since],
       [
         'permissions',
-        `${unused.length} unused, ${used.length} used, ${unrecorded.length} of verify, which leaves no entries`,
+        `${unused.length} unused, ${used.length} used, ${unrecorded.length} for verify, which is not audited`,
       ],
       [
         'keys',
-        report.keysFrom === 'log'
-          ? 'those that the log names, whatever their state'
-          : 'those that can be used now',
+        report.keysFrom === 'log' ? 'all keys named in the log, in any state' : 'currently usable keys',
       ],
     ]),
     coverageText(report),
@@ -160,15 +155,15 @@ function reviewText(report: Awaited<ReturnType<typeof review>>): string {
     ]),
     unusedRules.length === 0
       ? ''
-      : `${commandName('freeze')} suspends a rule until it is unfrozen; \`dormant-after\` in a rule has the broker do that.\n`,
+      : `${commandName('freeze')} suspends a rule until it is unfrozen; set \`dormant-after\` on a rule to freeze it automatically.\n`,
     section('Unused permissions', [...head, 'RULES'], unused, withRules),
     section(
-      'Wildcards, which also admit workloads that are in no list here',
+      'Wildcards, which can also match workloads not listed here',
       ['RULE', 'PATTERN', 'KNOWN WORKLOADS'],
       report.wildcards,
       (one) => [named(one.rule), one.pattern, one.known],
     ),
-    section('Used, and not possible any more', head, report.withdrawn, cells),
+    section('Used, but no longer permitted', head, report.withdrawn, cells),
     section('Used permissions', [...head, 'RULES'], used, withRules),
     section('Roles', ['ROLE', 'MEMBERS', 'CHANGED SOMETHING OR READ THE LOG'], report.roles, (one) => [
       one.role,

@@ -22,7 +22,7 @@ interface Flags extends ConnectionFlags {
 
 const MAX_SECONDS = 7 * 86_400;
 /** Irreversible harm comes first: a disclosed plaintext or data key cannot be revoked. */
-const GRAVEST_FIRST = [
+const BY_SEVERITY = [
   'decrypt',
   'generate-data-key',
   'sign',
@@ -35,12 +35,13 @@ const GRAVEST_FIRST = [
 export function addBlastRadius(policy: Command, context: CliContext): void {
   const command = policy
     .command('blast-radius')
+    .summary('estimate the damage that a compromised workload could do')
     .description(
-      'The most that the thief of a workload could do in the next hour: by the rules, the keys that exist, freezes, and approvals that are given already. For auditors who may read the whole log.',
+      "Show an upper bound on the operations that an attacker with a workload's identity could perform in the next hour. It accounts for rules, existing keys, freezes and granted approvals. Requires a role that can read the whole audit log.",
     )
-    .argument('<workload...>', 'SPIFFE ID')
-    .option('--within <duration>', 'another time than 1h, up to 7d', seconds)
-    .option('--policy <file>', 'under this policy instead of the one in force')
+    .argument('<workload...>', 'SPIFFE ID of each workload')
+    .option('--within <duration>', 'length of the period, up to 7d; default 1h', seconds)
+    .option('--policy <file>', 'evaluate this policy instead of the active one')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy blast-radius spiffe://example.org/ns/payments/sa/api\n',
@@ -55,7 +56,7 @@ export function addBlastRadius(policy: Command, context: CliContext): void {
       const period = { from: Date.parse(access.now), to: Date.parse(access.now) + within * 1000 };
       const workloads = ids.map((id) => radiusOf(id, permissions, access, period));
       const report = { policy: hash, from: access.now, to: new Date(period.to).toISOString(), workloads };
-      const text = `${report.from} to ${report.to}, policy ${hash}\n${workloads.map(radiusText).join('')}\nBounds take counters to be untouched, and the lines of one rule may share a limit.\n`;
+      const text = `${report.from} to ${report.to}, policy ${hash}\n${workloads.map(radiusText).join('')}\nThe bounds assume that all limits are unused. Rows with the same rule may share a limit.\n`;
       await write(context.stdout, flags.json === true ? json(report) : text);
     });
   withConnection(command, context);
@@ -69,7 +70,7 @@ function workloadId(text: string): SpiffeId {
 }
 
 function radiusOf(id: SpiffeId, permissions: Permissions, access: Access, period: Period) {
-  const rank = (operation: string): number => [...GRAVEST_FIRST, operation].indexOf(operation);
+  const rank = (operation: string): number => [...BY_SEVERITY, operation].indexOf(operation);
   const reaches = [...permissions.of(id.id)]
     .map((permission) => {
       const reach = reachOf(permission, period);
@@ -80,7 +81,7 @@ function radiusOf(id: SpiffeId, permissions: Permissions, access: Access, period
         rule: reach.rule,
       };
       const frozen = access.frozen.find(({ kind, subject }) => named[kind] === subject);
-      const closed = reach.openMs === 0 ? 'closed for all of the time' : '';
+      const closed = reach.openMs === 0 ? 'closed for the whole period' : '';
       return { ...reach, stoppedBy: frozen === undefined ? closed : `the ${frozen.kind} is frozen` };
     })
     .sort((a, b) => rank(a.operation) - rank(b.operation));
@@ -127,8 +128,11 @@ function radiusText({
     [quorum, ...terms].filter(Boolean).join('; '),
   ];
   const sections = [
-    section('By its roles', ['ROLE', 'METHODS'], roles, ({ role, methods }) => [role, methods.join(', ')]),
-    section('Without asking anybody', head, alone, cells),
+    section('Through its roles', ['ROLE', 'METHODS'], roles, ({ role, methods }) => [
+      role,
+      methods.join(', '),
+    ]),
+    section('Without approval', head, alone, cells),
     section(
       'Approved already',
       ['OPERATION', 'KEY', 'AT MOST', 'CONTENT', 'UNTIL', 'APPROVAL'],
@@ -142,8 +146,8 @@ function radiusText({
         one.id,
       ],
     ),
-    section('If approvers agree', head, withApprovers, cells),
-    section('Not in this time', ['OPERATION', 'KEY', 'RULE', 'WHY'], stopped, (one) => [
+    section('With approval', head, withApprovers, cells),
+    section('Blocked in this period', ['OPERATION', 'KEY', 'RULE', 'WHY'], stopped, (one) => [
       one.operation,
       one.key || '-',
       one.rule,

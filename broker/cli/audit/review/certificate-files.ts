@@ -32,7 +32,7 @@ export async function certificatesIn(
       try {
         for (const { raw } of all.map((one) => new X509Certificate(one))) found.set(signedDigest(raw), raw);
       } catch (cause) {
-        throw new CliError(EXIT.usage, `${printable(file)} is no certificate in PEM or DER`, { cause });
+        throw new CliError(EXIT.usage, `${printable(file)} is not a PEM or DER certificate`, { cause });
       }
     }
   }

@@ -82,7 +82,7 @@ export async function installedLinters(
     };
     linters.push(await linter(zlint, { name: 'zlint', version, arguments: args, ...configured }, ZLINT));
   } else if (zlintConfig !== undefined)
-    throw new CliError(EXIT.usage, '--zlint-config is given, and zlint is not on the PATH');
+    throw new CliError(EXIT.usage, '--zlint-config is given, but zlint is not on the PATH');
   const pkilint = find('lint_pkix_cert');
   if (pkilint !== undefined) {
     // pkilint has no version option, so query its Python interpreter.
@@ -112,7 +112,7 @@ async function linter(
       } catch (cause) {
         throw new CliError(
           EXIT.failed,
-          `${about.name} gave no verdict: ${printable(stderr.trim().slice(-500))}`,
+          `${about.name} produced no usable result: ${printable(stderr.trim().slice(-500))}`,
           { cause },
         );
       }
@@ -132,7 +132,7 @@ function run(
       if (cause === null || typeof cause.code === 'number') done({ stdout, stderr });
       else
         failed(
-          new CliError(EXIT.failed, `${program} does not run to its end: ${cause.code ?? cause.signal}`, {
+          new CliError(EXIT.failed, `${program} did not finish: ${cause.code ?? cause.signal}`, {
             cause,
           }),
         );

@@ -32,27 +32,32 @@ interface Flags extends LogFlags, LinterFlags {
 export function addRelint(audit: Command, context: CliContext): void {
   const command = audit
     .command('relint')
+    .summary('recheck past signatures against the current policy')
     .description(
-      "Holds the JWTs, certificates and DSSE envelopes of a period against today's rules and profiles, and certificates against zlint and pkilint. A broker puts the run on record. Exit code 4 with findings, 5 when something could not be checked.",
+      "Check a period's JWTs, certificates and DSSE envelopes against the current rules and certificate profiles, and run zlint and pkilint on the certificates. A run against a broker is recorded in the audit log. Exit code 4 if there are findings, 5 if anything could not be checked.",
     )
-    .requiredOption('--since <time>', 'RFC 3339 with its offset, or how long ago: 12h, 90d', moment)
-    .option('--until <time>', 'likewise', moment)
+    .requiredOption(
+      '--since <time>',
+      'start of the period: RFC 3339, or a time ago such as 12h or 90d',
+      moment,
+    )
+    .option('--until <time>', 'end of the period, exclusive; same formats as --since', moment)
     .option(
       '--policy <file>',
-      'this policy instead of the one in force; needed with --directory, and for a role with a scope',
+      'check against this policy instead of the active one; required with --directory or a scoped role',
     )
     .option(
       '--certificates <path>',
-      'a file or directory with the issued certificates, for the linters that are on the PATH; may be repeated',
+      'file or directory of issued certificates to pass to the linters on the PATH; repeatable',
       collect,
       [],
     )
     .option(
       '--zlint-sources <list>',
-      "zlint's -includeSources; add CABF_BR for a public CA",
+      "value for zlint's -includeSources; add CABF_BR for a public CA",
       'RFC5280,RFC5480,RFC5891',
     )
-    .option('--zlint-config <file>', "zlint's -config")
+    .option('--zlint-config <file>', "configuration file for zlint's -config")
     .addHelpText('after', '\nExample:\n  lastmile audit relint --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
       requireRange(flags);
@@ -62,7 +67,7 @@ export function addRelint(audit: Command, context: CliContext): void {
       )
         throw new CliError(
           EXIT.usage,
-          'zlint needs the certificates, of which the log has digests: give them with --certificates',
+          'zlint needs the certificates, but the log has only their digests: give them with --certificates',
         );
       const report = await askLog(context, flags, asGiven, (log, client) => run(context, flags, log, client));
       await write(context.stdout, flags.json === true ? json(report) : reportText(report));
@@ -73,7 +78,7 @@ export function addRelint(audit: Command, context: CliContext): void {
         );
       requireComplete(report.gaps);
       if (report.unchecked.length > 0)
-        throw new CliError(EXIT.incomplete, 'nothing was found, and not everything could be checked');
+        throw new CliError(EXIT.incomplete, 'no findings, but some signatures could not be checked');
     });
   withLogOptions(command, context);
 }
@@ -90,7 +95,7 @@ async function run(context: CliContext, flags: Flags, log: Questions, client: Co
   if (flags.certificates.length > 0 && linters.length === 0)
     throw new CliError(
       EXIT.usage,
-      "--certificates is for linters, and neither zlint nor pkilint's lint_pkix_cert is on the PATH",
+      "--certificates needs a linter, but neither zlint nor pkilint's lint_pkix_cert is on the PATH",
     );
   const now = Date.now();
   const period = { since: flags.since, until: flags.until };
@@ -128,7 +133,7 @@ function reportText(report: Awaited<ReturnType<typeof run>>): string {
       ['policy', report.policy],
       [
         'signatures',
-        `${report.signatures}: ${report.withFindings} with findings, ${report.notChecked} not checked whole`,
+        `${report.signatures}: ${report.withFindings} with findings, ${report.notChecked} not fully checked`,
       ],
       [
         'linters',
@@ -136,7 +141,7 @@ function reportText(report: Awaited<ReturnType<typeof run>>): string {
           ? 'none ran: they need --certificates'
           : `${linters} on ${report.linted} of ${report.certificates} certificates`,
       ],
-      ['on record', report.leafIndex === undefined ? 'no: this is a copy' : `entry ${report.leafIndex}`],
+      ['audited', report.leafIndex === undefined ? 'no: this is a copy' : `entry ${report.leafIndex}`],
     ]),
     coverageText(report),
     section('Findings', head, report.findings, cells),

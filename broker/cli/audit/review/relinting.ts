@@ -82,7 +82,7 @@ export async function relint(
     }
     counts.signatures++;
     if (!remarks.every(isUnchecked)) counts.withFindings++;
-    for (const remark of remarks) note(groups, remark, entry, standards.now);
+    for (const remark of remarks) addToGroup(groups, remark, entry, standards.now);
   };
   for await (const { entries, logSize, prunedBefore, scoped } of allPages(log, filter, {
     oldestFirst: true,
@@ -138,7 +138,7 @@ function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
   return [...remarks, ...[...new Set(gaps)].map((what) => ({ by: 'profile', what }))];
 }
 
-function note(groups: Map<string, Finding>, remark: Remark, entry: Entry, now: number): void {
+function addToGroup(groups: Map<string, Finding>, remark: Remark, entry: Entry, now: number): void {
   const kind = { ...remark, workload: entry.subject, key: entry.key ?? '', operation: entry.operation };
   const id = JSON.stringify(kind);
   const group = groups.get(id) ?? { ...kind, entries: [], unexpired: 0, serials: [] };

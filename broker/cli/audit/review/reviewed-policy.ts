@@ -23,11 +23,11 @@ export async function reviewedPolicy(
   if (file !== undefined)
     return loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file, administrators });
   if (access === undefined)
-    throw new CliError(EXIT.usage, 'a copy of the log does not have the policy: give it with --policy');
-  return loadedPolicy(access.policy, { file: 'the policy in force', administrators, isInForce: true });
+    throw new CliError(EXIT.usage, 'a copy of the log does not include the policy: give it with --policy');
+  return loadedPolicy(access.policy, { file: 'the active policy', administrators, isInForce: true });
 }
 
-const SHOWN = 50;
+const MAX_ROWS = 50;
 
 /** Formats a titled table. Returns an empty string if there are no rows. */
 export function section<Row>(
@@ -37,6 +37,6 @@ export function section<Row>(
   cells: (row: Row) => readonly (string | number)[],
 ): string {
   if (rows.length === 0) return '';
-  const more = rows.length > SHOWN ? `and ${rows.length - SHOWN} more: --json has all\n` : '';
-  return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, SHOWN).map(cells))}${more}`;
+  const more = rows.length > MAX_ROWS ? `and ${rows.length - MAX_ROWS} more: --json has all\n` : '';
+  return `\n${title} (${rows.length}):\n${table(head, rows.slice(0, MAX_ROWS).map(cells))}${more}`;
 }

@@ -17,16 +17,17 @@ const RESULTS = {
 export function addAuditFsck(audit: Command, context: CliContext): void {
   audit
     .command('fsck')
+    .summary("check the log's files for damage")
     .description(
-      'Checks the files of a log: derives every tile again from the entries, and reads write-ahead segments, snapshots, evidence and the archive. Needs no broker and no key, and so checks no signature. The log may grow meanwhile. Exit code 4 when a file is damaged, 5 when one is missing.',
+      "Check an audit log's files: recompute every tile from the entries, and read the write-ahead segments, snapshots, evidence and archive. Needs no broker or key, and checks no signatures. The log may grow during the check. Exit code 4 if a file is damaged, 5 if one is missing.",
     )
-    .requiredOption('--directory <dir>', 'the directory of the broker, or a copy')
-    .option('--archive <dir>', 'its archive, which is held against the tree')
+    .requiredOption('--directory <dir>', "the broker's audit directory, or a copy")
+    .option('--archive <dir>', "the log's archive, to check against the Merkle tree")
     .option(
       '--repair',
-      'write wrong or missing tiles of hashes anew, if the entries make the root of the checkpoint; the broker must not run',
+      "regenerate wrong or missing hash tiles, if the entries match the checkpoint's root; stop the broker first",
     )
-    .option('--json', 'for machines')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile audit fsck --directory /var/lib/lastmile/log --archive /mnt/archive\n',
@@ -40,7 +41,7 @@ export function addAuditFsck(audit: Command, context: CliContext): void {
       if (report.verdict === 'sound') return;
       const advice = report.isRepairable
         ? `the entries are intact: stop the broker, keep a copy, and run this again with --repair`
-        : `keep a copy as it is, bring back what is named from a backup, and run ${lastmile`audit verify`}`;
+        : `keep an unmodified copy, restore the listed files from a backup, and run ${lastmile`audit verify`}`;
       throw report.verdict === 'changed'
         ? new CliError(EXIT.unverified, 'files of the log are damaged', { advice })
         : new CliError(EXIT.incomplete, 'files of the log are missing', { advice });
@@ -59,7 +60,7 @@ function reportText(
     ['pruned', report.prunedBefore === 0 ? 'none' : `${report.prunedBefore} entries; ${inArchive}`],
     [
       'tiles',
-      `${report.tiles} derived again${report.repaired === undefined ? '' : `, ${report.repaired} repaired`}`,
+      `${report.tiles} recomputed${report.repaired === undefined ? '' : `, ${report.repaired} repaired`}`,
     ],
     ['result', RESULTS[report.verdict]],
   ]);

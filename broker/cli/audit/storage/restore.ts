@@ -11,13 +11,14 @@ import { type DirectoryFlags, inDirectories } from './directories.ts';
 export function addAuditRestore(audit: Command, context: CliContext): void {
   audit
     .command('restore')
+    .summary('restore pruned entries from the archive')
     .description(
-      'Puts pruned entries back from the archive, each held against the tree, so that questions and verifiers can read them. No broker may run on the directory: work on a copy. Exit code 4 when the archive has other entries than were logged, 5 when it lacks some.',
+      'Restore pruned entries from the archive, so that queries and verifiers can read them. Each entry is checked against the Merkle tree. No broker may be running on the directory, so work on a copy. Exit code 4 if the archive differs from the log, 5 if it lacks entries.',
     )
     .requiredOption('--directory <dir>', 'a copy of the log')
-    .requiredOption('--archive <dir>', 'its archive')
-    .option('--since <time>', 'only as far back as this: RFC 3339, or so long ago, such as 400d', moment)
-    .option('--json', 'for machines')
+    .requiredOption('--archive <dir>', "the log's archive")
+    .option('--since <time>', 'restore only back to this time: RFC 3339, or a time ago such as 400d', moment)
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile audit restore --directory copy/ --archive /mnt/archive --since 2026-01-01T00:00:00Z\n',
