@@ -54,6 +54,14 @@ interface CheckpointFlags extends ConnectionFlags {
   readonly out?: string;
 }
 
+/** The headings of `lastmile audit --help`. Commander orders headings and commands by registration, not by this table. */
+const HELP_GROUPS: Readonly<Record<string, readonly string[]>> = {
+  'Read entries:': ['query', 'find', 'tail', 'show', 'evidence', 'mine'],
+  'Investigate and review:': ['impact', 'access-review', 'relint', 'reconcile', 'acknowledge'],
+  'Export and verify:': ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key'],
+  'Maintain the log:': ['reindex', 'rotate-key', 'fsck', 'restore', 'accept'],
+};
+
 export function addAudit(program: Command, context: CliContext): void {
   const audit = program
     .command('audit')
@@ -81,6 +89,9 @@ export function addAudit(program: Command, context: CliContext): void {
   addAuditFsck(audit, context);
   addAuditRestore(audit, context);
   addAuditAccept(audit, context);
+  for (const [heading, names] of Object.entries(HELP_GROUPS))
+    for (const command of audit.commands) if (names.includes(command.name())) command.helpGroup(heading);
+  audit.commandsGroup('Help:').helpCommand(true);
 }
 
 interface ProvenEntry {

@@ -1,0 +1,19 @@
+import { expect, it, onTestFinished } from 'vitest';
+import { CommandLine } from '../../../../test/fakes/command-line.ts';
+
+it('lists every audit command under a heading', async () => {
+  const shell = await CommandLine.start();
+  onTestFinished(() => shell.stop());
+  const { code, out } = await shell.run(['audit', '--help']);
+  const sections = [...out.matchAll(/^(\S.*):\n((?: .*\n)+)/gm)]
+    .filter(([, heading]) => heading !== 'Options')
+    .map(([, heading, rows]) => [heading, rows!.match(/(?<=^ {2})[a-z-]+/gm)]);
+  expect(code).toBe(0);
+  expect(sections).toEqual([
+    ['Read entries', ['query', 'find', 'tail', 'show', 'evidence', 'mine']],
+    ['Investigate and review', ['impact', 'access-review', 'relint', 'reconcile', 'acknowledge']],
+    ['Export and verify', ['bundle', 'verify', 'checkpoint', 'monitor', 'origins', 'verifier-key']],
+    ['Maintain the log', ['reindex', 'rotate-key', 'fsck', 'restore', 'accept']],
+    ['Help', ['help']],
+  ]);
+});
