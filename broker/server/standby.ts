@@ -216,26 +216,26 @@ async function readLog(
 async function compilePolicy(
   config: LastmileConfig,
   store: StateStore,
-  inForce: Offer,
+  offer: Offer,
 ): Promise<CompiledPolicy> {
   const { policy: file, administrators, trustDomain } = config;
   // In a cluster, the replicated policy overrides the file.
   const bytes =
-    (await sharedText(portOf(ActivatedRows, store), inForce.policyHash)) ?? (await readPolicyFile(file));
-  if (policyHash(bytes) !== inForce.policyHash)
+    (await sharedText(portOf(ActivatedRows, store), offer.policyHash)) ?? (await readPolicyFile(file));
+  if (policyHash(bytes) !== offer.policyHash)
     throw new Error(
       `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,
     );
   const compiled = compileInForce(bytes, { file, administrators, trustDomain });
   // Apply the same restriction as a reload. The new broker checks it, because its reading of lastmile.yaml becomes the
   // active one.
-  const added = administrators.filter((id) => !inForce.administrators.includes(id));
+  const added = administrators.filter((id) => !offer.administrators.includes(id));
   if (added.length > 0 && compiled.policy.governance !== undefined)
     throw new Error(
       `administrators: the policy has \`governance\`, so ${added.join(', ')} cannot be added by an upgrade: remove them from lastmile.yaml, and give them a role with ${commandName('policy propose')}`,
     );
-  if (compiled.policy.governance !== undefined && inForce.authentication !== undefined) {
-    const reasons = checkGovernedSettings(inForce.authentication, config);
+  if (compiled.policy.governance !== undefined && offer.authentication !== undefined) {
+    const reasons = checkGovernedSettings(offer.authentication, config);
     if (reasons.length > 0) throw new Error(reasons.join('; '));
   }
   return compiled;

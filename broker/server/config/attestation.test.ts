@@ -34,7 +34,7 @@ test('GitHub needs only an owner', () => {
 });
 
 test.each([
-  [{ require: { repository_owner: ['acme'] } }, 'name yours under `require`'],
+  [{ require: { repository_owner: ['acme'] } }, 'restrict it to yours under `require`'],
   [{ type: 'oidc' }, 'needs `issuer`'],
   [{ jwks_url: 'https://a.example' }, 'exactly one of'],
   [url('http://a.example'), 'must begin with https://'],

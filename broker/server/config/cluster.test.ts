@@ -59,19 +59,19 @@ test('in production a fail-over that may lose spends has to be accepted by name'
 });
 
 test.each<[string, object, object?]>([
-  ['lacks this broker', { members: [OTHER] }],
+  ['does not list this broker', { members: [OTHER] }],
   ['is listed twice', { members: [OWN, { ...OTHER, origin: OWN.origin }] }],
   ['is listed twice', { members: [OWN, { ...OTHER, public_key: KEY }] }],
   ['32 bytes of an Ed25519 public key', { members: [{ ...OWN, public_key: 'AAAA' }] }],
   ['exactly one of `file` and `credential`', {}, { password: {} }],
-  ['is no loopback address', {}, { tls: 'none' }],
-  ['is of no use with `tls: none`', {}, { hosts: ['127.0.0.1'], tls: 'none', ca: 'ca.pem' }],
+  ['is not a loopback address', {}, { tls: 'none' }],
+  ['has no effect with `tls: none`', {}, { hosts: ['127.0.0.1'], tls: 'none', ca: 'ca.pem' }],
   ['`verify-ca` needs `ca`', {}, { tls: 'verify-ca' }],
   ['is not checked with `tls: verify-ca`', {}, { tls: 'verify-ca', ca: 'ca.pem', server_name: 'db' }],
   ['needs both `certificate` and `key`', {}, { certificate: 'client.pem' }],
   ['needs `password`, `certificate` or both', {}, { password: undefined }],
-  ['is no address and port', {}, { hosts: ['db:70000'] }],
-  ['must be a name or an IP address', {}, { hosts: ['postgres://me:secret@db'] }],
+  ['is not a valid address and port', {}, { hosts: ['db:70000'] }],
+  ['must be a host name or an IP address', {}, { hosts: ['postgres://me:secret@db'] }],
 ])('refused: %s', (why, cluster, database) => {
   expect(() => parse(cluster, database)).toThrow(why);
 });

@@ -217,7 +217,7 @@ describe('refusals, each where it stands', () => {
       'state and log in one directory',
       /directory: audit/,
       'directory: ./state/',
-      'is the directory of `state` too',
+      'is the same directory as `state`',
     ],
     ['user ids up to nobody', /^policy:/m, 'isolation: { uid_base: 65500 }\npolicy:', '7:24: '],
   ])('%s', (_, line, by, expected) => {
@@ -236,7 +236,7 @@ describe('refusals, each where it stands', () => {
       expect.stringContaining('needs one too'),
     ]);
     expect(refusals(() => parsed(withToken))).toEqual([
-      expect.stringContaining('needs `region` of the broker'),
+      expect.stringContaining('needs the broker’s `region`'),
     ]);
     expect(parsed(`${withToken}region: eu\n`)).toMatchObject({ region: 'eu', tokens: [{ region: 'us' }] });
   });

@@ -28,7 +28,7 @@ it.each([
   ['otlp: { url: "https://me:secret@otel.example" }', 'holds a secret'],
   ['otlp: { url: "https://otel.example", key: a }', 'go together'],
   ['otlp: { url: "http://127.0.0.1:4318", ca: a }', 'only for https://'],
-  ['otlp: { url: "https://otel.example", metrics: false }', 'would be sent nothing'],
+  ['otlp: { url: "https://otel.example", metrics: false }', 'has nothing to export'],
   ['otlp: { url: "https://otel.example" }, traces: { ratio: 10 }', 'ratio'],
 ])('refuses %s', (telemetry, why) => {
   expect(() => read(telemetry)).toThrow(why);

@@ -19,7 +19,7 @@ it('a sink is not mandatory and gets the whole log, unless it says otherwise', (
 
 it.each([
   ['format: jsonl', 'exactly one of `url` and `file`'],
-  ['format: syslog, url: "udp://127.0.0.1:514"', 'UDP loses'],
+  ['format: syslog, url: "udp://127.0.0.1:514"', 'UDP silently drops'],
   ['format: syslog, url: "tcp://siem.example:514"', 'only for loopback'],
   ['format: otlp, url: "http://10.0.0.1:4318"', 'only for loopback'],
   ['format: syslog, url: "tls://siem.example"', 'HOST:PORT'],

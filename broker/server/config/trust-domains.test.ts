@@ -51,7 +51,7 @@ test.each<[object, string]>([
 test('no partner’s server supplies the bundle that administrators are verified with', () => {
   const own = at({ profile: 'https_spiffe', spiffe_id: 'spiffe://partner.org/s' }, 'example.org');
   const trust_domains = [...own.trust_domains, { name: 'partner.org', bundle_file: 'p' }];
-  expect(() => read({ trust_bundle: undefined, trust_domains })).toThrow('the server must be of example.org');
+  expect(() => read({ trust_bundle: undefined, trust_domains })).toThrow('the server must be in example.org');
 });
 
 test('production finds a development root in a SPIFFE bundle too', async () => {

@@ -55,7 +55,7 @@ describe('N14: client add', () => {
     ['spiffe://example.com/human/alice', 'is of example.com'],
     ['spiffe://example.org', 'needs a path'],
     ['alice', 'is none'],
-    ['spiffe://example.org/lastmile/broker', 'could pose as the broker'],
+    ['spiffe://example.org/lastmile/broker', 'could impersonate the broker'],
   ])('N14: %s is nobody here', async (spiffeId, why) => {
     await expect(addClientTo({ directory, name: 'alice', spiffeId })).rejects.toThrow(why);
     expect(readdirSync(join(directory, 'pki'))).not.toContain('alice.key');

@@ -88,7 +88,7 @@ describe('a program that serves', () => {
       },
       emitWarning: (warning) => warnings.push(warning),
     });
-    expect(warnings).toEqual(['the heap is not kept modest: execve failed: ENOENT']);
+    expect(warnings).toEqual(['the memory-saving heap flags could not be applied: execve failed: ENOENT']);
     expect(env).toEqual({});
   });
 

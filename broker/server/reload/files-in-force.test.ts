@@ -40,7 +40,7 @@ describe('F4: what is read once, and changes in the field', () => {
     expect(await files.warnings()).toEqual([]);
     const stale = filesInForce('module', Date.now() - HOUR_MS);
     expect(await stale.files.warnings()).toEqual([
-      `module: ${path} has changed since the worker of token b read it: \`lastmile tokens swap-module b --reason '…'\` takes it up`,
+      `module: ${path} has changed since the worker of token b read it: \`lastmile tokens swap-module b --reason '…'\` loads it`,
     ]);
   });
 

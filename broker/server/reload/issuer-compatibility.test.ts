@@ -90,7 +90,7 @@ describe('extra_audiences and extra_headers', async () => {
   test.each([
     [{ extra_headers: ['crit'] }, 'must be none of'],
     [{ extra_headers: ['jku'] }, 'must be none of'],
-    [{ extra_audiences: [AUDIENCE] }, 'only other audiences'],
+    [{ extra_audiences: [AUDIENCE] }, 'must not include the broker’s own audience'],
     [{ issuer: 'https://login.example.org', audience: 'b', extra_audiences: [AUDIENCE] }, 'neither may list'],
   ])('refuse %j', (settings, why) => expect(() => configWith({ gitlab: settings })).toThrow(why));
 });

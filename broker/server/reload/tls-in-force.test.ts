@@ -92,7 +92,7 @@ describe('F4: certificate and key of the broker', () => {
     expect(await having(() => putPair(third))).toEqual([]);
     expect(tls.material('workload')).toMatchObject({ certificate: third.certificatePem, key: third.keyPem });
     expect(changes).toEqual([{ isBundleNew: false }]);
-    expect(lines).toEqual(['info a file came into force broker.certificate ']);
+    expect(lines).toEqual(['info a file was reloaded broker.certificate ']);
   });
 
   test('are said to be in force when new connections get them, not before', async () => {
@@ -138,7 +138,7 @@ describe('F4: certificate and key of the broker', () => {
     const third = await old.issue({ spiffeId: ID });
     const found = await having(() => put('broker.pem', third.certificatePem));
     expect(found).toEqual([
-      'broker.certificate: the file is not in force, the one before it is: /broker.pem: the certificate is of another key: the two files do not belong together',
+      'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate is of another key: the two files do not belong together',
     ]);
     expect(tls.material('workload').certificate).toBe(first.certificatePem);
     expect(tls.files().map(({ place, refusal }) => [place.key, refusal !== ''])).toEqual([
@@ -158,7 +158,7 @@ describe('F4: certificate and key of the broker', () => {
     await having(() => put('broker.pem', 'hello'));
     expect(warnings()[0]).toContain('holds no PEM certificate');
     expect(await having(() => put('broker.pem', first.certificatePem))).toEqual([]);
-    expect(lines.at(-1)).toContain('info a file is what is in force again');
+    expect(lines.at(-1)).toContain('info a file matches the active version again');
     expect(changes).toEqual([]);
   });
 
@@ -189,7 +189,7 @@ describe('F4: certificate and key of the broker', () => {
     [
       'that has ended',
       async () => putPair(await old.issue({ spiffeId: ID, notAfter: new Date(now - HOUR / 2) })),
-      'has ended at 20',
+      'expired at 20',
     ],
     [
       'too weak for TLS',
@@ -232,9 +232,9 @@ describe('F4: certificate and key of the broker', () => {
     await putPair(await old.issue({ spiffeId: ID, notAfter: new Date(now - 120_000) }));
     await open();
     expect(tls.hasEnded).toBe(true);
-    expect(lines).toEqual(['error a certificate has ended broker.certificate 2 minutes ago']);
+    expect(lines).toEqual(['error a certificate has expired broker.certificate 2 minutes ago']);
     expect(warnings()[0]).toMatch(
-      /^broker\.certificate: the certificate has ended .*, 2 minutes ago \(\/broker\.pem\)/,
+      /^broker\.certificate: the certificate expired .*, 2 minutes ago \(\/broker\.pem\)/,
     );
     expect(await having(() => putPair(first))).toEqual([]);
     expect(tls.hasEnded).toBe(false);
@@ -300,7 +300,7 @@ describe('F4: the trust bundle', () => {
           'bundle.pem',
           (await createTestPki({ trustDomain: 'example.org', notAfter: new Date(now - 60_000) })).rootPem,
         ),
-      'every root of it has ended',
+      'all of its roots have expired',
     ],
   ])('is refused when it is %s, and the old one stays', async (_what, change, why) => {
     await open();
@@ -331,13 +331,13 @@ describe('F4: what ends soon', () => {
     );
     for (let minute = 0; minute < 20; minute++) await look(1);
     expect(lines).toEqual([
-      expect.stringMatching(/^warn a certificate is near its end.* broker\.certificate in 3\d minutes$/),
-      expect.stringMatching(/^warn a certificate is near its end.* broker\.certificate in 19 minutes$/),
+      expect.stringMatching(/^warn a certificate expires soon.* broker\.certificate in 3\d minutes$/),
+      expect.stringMatching(/^warn a certificate expires soon.* broker\.certificate in 19 minutes$/),
     ]);
     expect((await look(20))[0]).toMatch(
-      /^broker\.certificate: the certificate has ended .*, 1 minute ago \(\/broker\.pem\)/,
+      /^broker\.certificate: the certificate expired .*, 1 minute ago \(\/broker\.pem\)/,
     );
-    expect(lines.at(-1)).toBe('error a certificate has ended broker.certificate 1 minute ago');
+    expect(lines.at(-1)).toBe('error a certificate has expired broker.certificate 1 minute ago');
   });
 
   test('is, of roots, the last one to end, and those that connections rest on', async () => {

@@ -153,13 +153,13 @@ export class TrustSources {
     }
   }
 
-  /** Closes the sources, except those that `successor` reuses. */
-  async close(successor?: TrustSources): Promise<void> {
+  /** Closes the sources, except those that `replacement` reuses. */
+  async close(replacement?: TrustSources): Promise<void> {
     for (const domain of this.domains) {
-      if (successor?.domains.includes(domain) === true) domain.bundleOf = successor.bundleOf;
+      if (replacement?.domains.includes(domain) === true) domain.bundleOf = replacement.bundleOf;
       else domain.endpoint?.close();
     }
-    if (this.agent !== successor?.agent) await this.agent?.process.stop();
+    if (this.agent !== replacement?.agent) await this.agent?.process.stop();
   }
 }
 

@@ -69,10 +69,10 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
   [
     'no database',
     [{ obstacle: 'it is away', unsentCount: 2 }],
-    [/spent or changed: it is away/, /here alone.*: 2/],
+    [/cannot be changed.*cannot be used: it is away/, /only on this broker.*: 2/],
   ],
   ['a loss that is accepted', [{ durability: 'asynchronous' }], [/fail-over may lose spends/]],
-  ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b is silent for 7 s/]],
+  ['a silent broker', [{}, 0, [{ isLive: false, silentMs: 7000 }]], [/b has been silent for 7 s/]],
   ["another's clock", [{}, 0, [{ skewMs: 90_000 }, {}]], [/the clock of b is 90 s ahead of this broker's/]],
   [
     'the own clock',

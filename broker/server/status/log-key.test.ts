@@ -29,7 +29,7 @@ describe('N3: the key of the log', () => {
     expect(warnings()).toBe('');
     fixture.token.setState('down');
     expect(warnings()).toBe(
-      'the log is not signed now: token one is down; its entries are written, and are signed when its key is back; if that is gone for good: deploy/runbooks/log-key-lost.md',
+      'the log is not signed now: token one is down; entries are still written, and will be signed when the key is available again; if it is permanently lost, see docs/runbooks/log-key-lost.md',
     );
     const again = await failureOf(fixture.create(LOG_KEY, 'Ed25519', { tokens: ['two'] }));
     expect(again.message).toContain('exists already; another takes its place only when');

@@ -31,7 +31,7 @@ describe('L2: absence does not look like health', () => {
     expect(states('app/both')).toEqual(['one live', 'two away']);
     expect(warnings()).toContain('no token can use: app/there#1; ');
     expect(warnings()).toMatch(
-      /token two is blocked: .*serial-new; a replica less have: app\/both#1, app\/there#1/,
+      /token two is blocked: .*serial-new; keys that are missing a replica: app\/both#1, app\/there#1/,
     );
     expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
 
@@ -40,16 +40,16 @@ describe('L2: absence does not look like health', () => {
     expect(states('app/both')).toEqual(['one live', 'serial-two gone']);
     expect(warnings()).toContain('token two holds no key');
     expect(warnings()).toContain(
-      'no configured token has serial serial-two; a replica there had: app/both#1',
+      'no configured token has serial serial-two, which held replicas of: app/both#1',
     );
     expect(warnings()).toContain("`lastmile keys take-off serial-two --reason '…'`");
 
     await fixture.administration.takeOff('serial-two', []);
     expect(states('app/both')).toEqual(['one live', 'serial-two taken-off']);
-    expect(warnings()).toContain('fewer replicas than they were made with have: app/both#1 (1 of 2)');
+    expect(warnings()).toContain('keys with fewer replicas than they were created with: app/both#1 (1 of 2)');
     expect(warnings()).toContain('no token can use: app/there#1; ');
     expect(warnings()).toContain(
-      'no configured token has serial serial-two; a replica there had: app/there#1;',
+      'no configured token has serial serial-two, which held replicas of: app/there#1;',
     );
     expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
   });

@@ -28,6 +28,8 @@ it.each([STATE_SCHEMA, STATE_SCHEMA - 1])(
   async (schema) => {
     const file = join(logDirectory, 'format');
     writeFileSync(file, readFileSync(file, 'utf8').replace(' freeze:rule', ''));
-    expect(await from(schema)).toMatch(/cannot read the log any more.*stay on this build/);
+    expect(await from(schema)).toMatch(
+      /cannot read the log, which now has a newer format.*stay on this build/,
+    );
   },
 );
