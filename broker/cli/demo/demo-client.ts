@@ -1,6 +1,6 @@
 /**
- * The demonstration's client: a process of its own, that knows of the broker what any client knows. Every step is
- * checked with something that is not ours where there is such a thing; exit code 1 when one did not hold.
+ * Runs the demo's client as a separate process, with only the access that an ordinary client has. It checks results
+ * with an independent tool where one exists, and exits with code 1 if any check fails.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -40,8 +40,8 @@ function profile(name: string): { target: string; control: string; options: Omit
 }
 
 /**
- * The key that this log is verified with offline: whoever has it once holds the log to it. It is written once, and
- * compared from then on: writing it anew would make any other log look right.
+ * Pins the audit log's verifier key for offline verification. The first run writes the file and later runs compare
+ * against it. Overwriting it would let a substituted log pass verification.
  */
 function keepVerifierKey(vkey: string, verifierKey: string): void {
   try {
@@ -131,7 +131,7 @@ try {
   const { receipt, entry } = await client.getReceipt(signed.log.leafIndex);
   const { verifierKey = '' } = await audit.audit('GetCheckpoint', { fresh: false });
   const proof = parseTlogProof(receipt);
-  // Throws when the proof does not lead to the checkpoint, or the log's key did not sign that.
+  // Throws if the inclusion proof or the checkpoint's signature is invalid.
   const head = verifyTlogProof(proof, entry, [parseVerifierKey(verifierKey)]);
   show(
     proof.leafIndex === signed.log.leafIndex && head.treeSize > proof.leafIndex,

@@ -1,4 +1,4 @@
-/** `npm start`: makes and serves a development instance, and shows what it does with a client of its own. */
+/** Implements `npm start`, which creates a development instance, serves it and runs the demo client against it. */
 
 import { once } from 'node:events';
 import { join, relative } from 'node:path';
@@ -23,10 +23,10 @@ interface DemoOptions {
 }
 
 /**
- * `npm start`: makes a development instance if there is none, serves it, and has a client of its own show what it
- * is for. With `once` it stops after that.
+ * Creates a development instance if none exists, starts the broker and runs the demo client. Keeps serving afterwards
+ * unless `options.once` is set.
  *
- * @throws CliError when a step of the demonstration did not hold
+ * @throws CliError if a demo step fails
  */
 export async function demonstrate(
   options: DemoOptions,
@@ -36,7 +36,7 @@ export async function demonstrate(
   const log = warningsOnly();
   const { directory } = options;
   const shown = visible(relative(process.cwd(), directory)) || '.';
-  // From here on, so that whoever ends the start is told the same as whoever ends the service.
+  // Install the handlers now, so that a signal during startup gives the same message as a later one.
   const stopped = signalled(['SIGTERM', 'SIGINT', 'SIGHUP']);
   let isStopped = false;
   void stopped.then(() => {
@@ -77,7 +77,7 @@ export async function demonstrate(
     throw new CliError(EXIT.failed, isStopped ? 'the demonstration was cut off' : 'the demonstration failed');
 }
 
-/** @returns whether every step held */
+/** Runs the demo client and returns true if all its checks pass. */
 async function showClient(
   directory: string,
   stdout: NodeJS.WritableStream,
@@ -96,7 +96,10 @@ async function showClient(
   return code === 0;
 }
 
-/** Two instances that are started at once can find the same port free: the slower one looks again. */
+/**
+ * Starts the broker on free ports. Retries on EADDRINUSE, because two instances that start together can pick the same
+ * port.
+ */
 async function startOnOwnPorts(
   configPath: string,
   log: Log,

@@ -1,4 +1,4 @@
-/** `lastmile init`: makes a development instance with two SoftHSM2 tokens and keys on both. */
+/** Implements `lastmile init` for development instances. */
 
 import { join } from 'node:path';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
@@ -17,7 +17,7 @@ interface DevelopmentOptions {
   readonly controlPort: number;
 }
 
-/** `lastmile init`: files and certificates, two SoftHSM2 tokens, and the keys of the demonstration on both. */
+/** Creates the configuration, the certificates and two SoftHSM2 tokens, with the demo keys on both. */
 export async function makeDevelopmentInstance(
   options: DevelopmentOptions,
   log: Log = warningsOnly(),
@@ -26,14 +26,14 @@ export async function makeDevelopmentInstance(
   await createInstance({
     ...options,
     tokens: TOKENS.map((name, number) => ({ name, owner: users.worker(number) })),
-    // The files belong to the worker's user.
+    // Run as the worker's user, which must own the token's files.
     initialiseToken: ({ owner, ...token }) =>
       initialiseToken({ ...token, user: owner === undefined ? undefined : { ...owner, groups: [] } }),
     createKeys: ({ directory }) => createKeys(directory, log),
   });
 }
 
-/** The log's own key first, so that the creation of all others is under a signed checkpoint. */
+/** Creates the log key first, so that a signed checkpoint covers the creation of the other keys. */
 async function createKeys(directory: string, log: Log): Promise<void> {
   const core = await openCore(loadConfig(join(directory, 'lastmile.yaml')), log);
   try {

@@ -1,4 +1,4 @@
-/** The ports of a development instance: those of lastmile.yaml, or the next free ones where another program has them. */
+/** Moves a development instance's listeners to the next free ports if the configured ones are in use. */
 
 import { createServer } from 'node:net';
 import { parseYamlSource } from '../../../policy/source/source.ts';
@@ -11,17 +11,17 @@ import { openState } from '../../state/open-state.ts';
 
 const LAST_PORT = 65_535;
 
-/** A listener that has moved because somebody else has its port. */
+/** A listener's old and new address, after a port conflict. */
 interface Move {
   readonly from: string;
   readonly to: string;
 }
 
 /**
- * Has lastmile.yaml name ports that are free now, so that they are the same at the next start: clients keep addresses.
- * Port 0, another one at every start, is what `npm start` once wrote.
+ * Writes free ports to lastmile.yaml. Clients store the broker's address, so the ports must survive a restart. Also
+ * replaces port 0 (ephemeral), which older versions of `npm start` wrote.
  *
- * @throws StateError when it is a broker of this very instance that has them
+ * @throws StateError if a running broker of this instance is using the ports
  */
 export async function settlePorts(configPath: string): Promise<readonly Move[]> {
   const { listen, state } = loadConfig(configPath);
@@ -39,14 +39,14 @@ export async function settlePorts(configPath: string): Promise<readonly Move[]> 
   if (moved.length === 0) return [];
   (await openState(state)).close();
   const bytes = await readBytes(configPath);
-  // The file keeps its encoding, byte-order mark and line ends.
+  // Preserve the file's encoding, byte-order mark and line endings.
   const encoding = bytes[0] === 0xff || bytes[0] === 0xfe ? 'utf16le' : 'utf8';
   const ordered = (content: Buffer) => (bytes[0] === 0xfe ? Buffer.from(content).swap16() : content);
   const text = moved.reduce(
     (before, { listener, port }) => withPort(before, listener, listen[listener].port, port),
     ordered(bytes).toString(encoding),
   );
-  // Edited in this very moment: that edit counts, and the start says what does not fit.
+  // A concurrent edit wins. Broker startup reports any port conflict that remains.
   if (!(await replaceFile(configPath, ordered(Buffer.from(text, encoding)), { expected: bytes }))) return [];
   return moved.flatMap(({ listener, port }) => {
     const { host, port: before } = listen[listener];
@@ -58,7 +58,7 @@ export async function settlePorts(configPath: string): Promise<readonly Move[]> 
 
 type Listener = keyof Pick<LastmileConfig['listen'], 'workloads' | 'control'>;
 
-/** Changes the number and nothing else of the file, which belongs to whoever edits it. */
+/** Replaces only the port number, which preserves the user's comments and formatting. */
 function withPort(text: string, listener: Listener, from: number, to: number): string {
   const parsed = parseYamlSource(text);
   if (!parsed.ok) throw new Error('lastmile.yaml was accepted a moment ago');
@@ -79,7 +79,7 @@ async function nextFreePort(
   return first;
 }
 
-/** Whatever else keeps us from a port is for the broker to say: it says so when it listens. */
+/** False only for EADDRINUSE. The broker reports other errors itself when it tries to listen. */
 function isFree(host: string, port: number): Promise<boolean> {
   return new Promise((resolve) => {
     const server = createServer();

@@ -1,4 +1,4 @@
-/** What an examination comes to: lines for lastmile.yaml, and what to know before the module holds keys. */
+/** Turns the results of `lastmile doctor` into a recommended token configuration and a list of findings. */
 
 import type { PinReference } from '../../../hsm-adapters/adapter.ts';
 import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
@@ -6,7 +6,7 @@ import { productionObjection } from '../../../hsm-adapters/profiles/profiles.ts'
 import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination } from '../shared/doctor-report.ts';
 
-/** How the module was examined, as lastmile.yaml is to have it. */
+/** The settings that the module was tested with. They are copied into the recommended configuration. */
 export interface TokenSettings {
   readonly module: string;
   readonly pin: PinReference | undefined;
@@ -15,12 +15,14 @@ export interface TokenSettings {
   readonly groups: readonly string[];
 }
 
-/** One for the anchor, one for key administration. */
+/** One for the anchor session, which keeps the token logged in, and one for key administration. */
 const RESERVED_SESSIONS = 2;
-/** More sessions than this share of the best buys only latency. */
+/** Fraction of peak throughput that is good enough. Sessions beyond that point only add latency. */
 const ENOUGH = 0.9;
 
-/** The fewest sessions that reach nearly what the most reach. Undefined without a measurement. */
+/**
+ * Returns the fewest sessions that reach near-peak throughput for every algorithm, or undefined if none was measured.
+ */
 function bestSessions(loads: readonly LoadFinding[]): number | undefined {
   const good = loads.filter(({ wrong, failed }) => wrong === 0 && failed === 0);
   const needed = [...new Set(good.map(({ algorithm }) => algorithm))].map((algorithm) => {
@@ -33,7 +35,7 @@ function bestSessions(loads: readonly LoadFinding[]): number | undefined {
 
 const DEFAULT_SESSIONS = 8;
 
-/** The token's lines for lastmile.yaml: as many sessions as the measurement calls for and the token grants. */
+/** Returns the token's section for lastmile.yaml, with the best measured session count that the token allows. */
 export function recommendation(
   settings: TokenSettings,
   profile: Profile,
@@ -47,7 +49,7 @@ export function recommendation(
     examined?.sessions?.opened ?? Number.POSITIVE_INFINITY,
   );
   const sessions = Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
-  // A serial that several tokens share, or that says nothing, does not tell them apart.
+  // A duplicate, blank or all-zero serial number does not identify the token.
   const isSerial =
     /[^0 ]/.test(token.serial) &&
     inventory.tokens.filter(({ serial }) => serial === token.serial).length === 1;
@@ -78,7 +80,7 @@ export function recommendation(
   return `${lines.join('\n')}\n`;
 }
 
-/** A YAML string in double quotes is a JSON string. */
+/** Quotes a YAML scalar if necessary. A JSON string is a valid double-quoted YAML string. */
 function quoted(text: string): string {
   return /^[A-Za-z0-9/][A-Za-z0-9/._-]*$/.test(text) && /[^0-9.]/.test(text) ? text : JSON.stringify(text);
 }
@@ -88,7 +90,7 @@ export const LET_IN =
 export const INITIALISE =
   'initialise one with --initialise LABEL, --so-pin-file and --pin-file; an HSM’s token is made with its vendor’s tools';
 
-/** The worst first. */
+/** Returns the report's findings, most serious first. */
 export function findingsOf(
   profile: Profile,
   { tokens, silentSlots }: Inventory,

@@ -1,5 +1,5 @@
 /**
- * Runs one part of an examination in a process of its own, and says how that ended: nothing that a module does ends the
+ * Runs each phase of `lastmile doctor` in a child process, so that a module that crashes or hangs cannot stop the
  * command.
  */
 
@@ -17,7 +17,7 @@ import {
 } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination, DoctorOptions } from '../shared/doctor-report.ts';
 
-/** Where a module runs, and as whom. */
+/** The module's path, and the directory, environment and user that it runs with. */
 export interface ModulePlace {
   readonly module: string;
   readonly directory: string;
@@ -28,15 +28,15 @@ export interface ModulePlace {
 interface Ending {
   readonly findings: readonly DoctorFinding[];
   readonly end: DoctorExamination['end'];
-  /** Why it failed, where it hung or what it crashed of; undefined when it is done. */
+  /** The error message, or the step that hung or crashed. Undefined on success. */
   readonly detail: string | undefined;
 }
 
 const STARTING = 'starting';
-/** A process of ours on a busy machine: until it has said what it does, no module hangs. */
+/** Minimum timeout until the child reports its first step. A slow start on a busy machine is not a hung module. */
 const START_LIMIT_MS = 30_000;
 
-/** A module that fails, hangs or crashes is an ending and no error: it comes with what was found until then. */
+/** Runs one phase. If the module fails, hangs or crashes, the promise still resolves, with the findings so far. */
 export function carryOut(
   place: ModulePlace,
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
@@ -91,7 +91,7 @@ export function carryOut(
             .stop()
             .then(() => resolve({ findings, ...endingOf(findings, exit, isHung, step, lastWord) }));
         },
-        // Modules talk, and nobody asked; of one that crashed, the last word may say why.
+        // Discard the module's own output except for the last line, which may explain a crash.
         log: (line) => {
           lastWord = line;
         },
@@ -102,8 +102,8 @@ export function carryOut(
 }
 
 /**
- * An examination, and then, in another process, the removal of keys that it could make on the token alone. `left` may still
- * be there, by CKA_ID: a key is told before it is made, whatever becomes of the process.
+ * Tests the token, then uses a second process to remove any test keys that had to be created as token objects. `left`
+ * lists the CKA_IDs of keys that may remain. The child reports each key before creating it, so a crash cannot hide one.
  */
 export async function examineAndRemove(
   place: ModulePlace,

@@ -1,4 +1,4 @@
-/** `lastmile doctor`: examines a PKCS#11 module and says how lastmile.yaml is to have it. */
+/** Implements `lastmile doctor`, which tests a PKCS#11 module and recommends a configuration for it. */
 
 import type { PinReference } from '../../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
@@ -15,8 +15,8 @@ import { carryOut, examineAndRemove } from './doctor-part.ts';
 import { asWhom, likelyProfile, type Patient, patientOf } from './patient.ts';
 
 /**
- * Looks at a module from outside: each part runs in a process of its own, isolated as a token worker is, and is killed
- * when it is done or has not said anything for too long.
+ * Tests a module without loading it into this process. Each phase runs in a child process with the isolation of a token
+ * worker. The child is killed when it finishes or exceeds the hang limit.
  */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
   const patient = await patientOf(options);
@@ -63,7 +63,7 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
   };
 }
 
-/** What the module takes for empty, or fails of, because its user may not read it. */
+/** Describes the paths that the module's user cannot read. The module may treat them as empty, or fail. */
 async function closedTo(patient: Patient, profile: string): Promise<readonly string[]> {
   const obstacles = await obstaclesTo({ ...patient, profile }, patient.user);
   return obstacles.filter(({ is }) => is === 'closed').map(({ says }) => says);
@@ -154,7 +154,7 @@ async function examineToken(
   };
 }
 
-/** A profile that knows nothing about the module expects nothing. */
+/** True if the result contradicts the HSM profile. The profile for unknown modules predicts no results. */
 function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): boolean {
   return profile.tested !== 'unknown module' && works === profile.lacks.includes(algorithm);
 }

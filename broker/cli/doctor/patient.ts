@@ -1,4 +1,4 @@
-/** What `lastmile doctor` looks at, and as whom: from the command line, or a token of lastmile.yaml as `serve` has it. */
+/** Resolves the module, token and user for `lastmile doctor`, from its options or from a token in lastmile.yaml. */
 
 import { readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,7 +20,7 @@ import type { TokenSettings } from './doctor-advice.ts';
 import type { ModulePlace } from './doctor-part.ts';
 
 export interface Patient extends ModulePlace, TokenSettings {
-  /** Undefined: to be recognised. */
+  /** Undefined means that the HSM profile is detected from the module. */
   readonly profile: string | undefined;
   readonly label: string | undefined;
   readonly serial: string | undefined;
@@ -51,7 +51,7 @@ async function patientGiven(options: DoctorOptions): Promise<Patient> {
   };
 }
 
-/** Before the module has said anything about itself. */
+/** Returns the given HSM profile, or guesses one from the module's path before the module is loaded. */
 export function likelyProfile({ module, profile }: Pick<Patient, 'module' | 'profile'>): string {
   return profile ?? suggestProfile({ manufacturer: '', library: '', path: module });
 }
@@ -78,14 +78,18 @@ async function patientConfigured(
   const { module, label, require, pin, directory, environment, groups } = token;
   const user = (await workerUsers(config))[at];
   const profile = options.profile ?? token.profile;
-  // One that is made now has a serial that nobody knows.
+  // A token that is about to be initialised has no known serial number.
   const isNew = options.initialise !== undefined;
   const serial = token.serial ?? options.serial ?? (isNew ? undefined : knownSerial(config.state, token));
   if (!isNew && serial !== undefined) await requirePinInForce(config.state, token, serial);
   return { module, profile, label, serial, require, pin, directory, environment, groups, user };
 }
 
-/** @throws CliError where the broker would not send `pin` to this device either */
+/**
+ * Applies the broker's own checks before `pin` is sent to this device.
+ *
+ * @throws CliError if logins are on hold, the PIN was replaced, or the state cannot be read
+ */
 async function requirePinInForce(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
   const refusal = (why: string) =>
     new CliError(EXIT.failed, `the PIN of token ${name} is not tried: ${why}`, {
@@ -100,7 +104,10 @@ async function requirePinInForce(state: string, { name, pin }: TokenConfig, seri
     throw refusal(`it was replaced by that of ${row.next}, and is not sent any more`);
 }
 
-/** Of the token that the label has stood for: whoever can put another one there is not to be told the PIN. */
+/**
+ * Returns the serial number that the broker recorded for this label. Matching on it stops an attacker from obtaining
+ * the PIN by substituting a token with the same label.
+ */
 function knownSerial(
   state: string,
   { name, label }: Pick<TokenConfig, 'name' | 'label'>,
@@ -123,8 +130,8 @@ function knownSerial(
 }
 
 /**
- * The user that `serve` gives to one more token: the first that no process has, so that a module that nobody trusts yet does
- * not run as the worker of a token that serves.
+ * Returns the first worker user that has no running process, which `serve` would assign to a new token. An untrusted
+ * module must not run as the user of a token that is in service.
  */
 function nextWorker(roles: RoleUsers): ChildUser | undefined {
   const first = roles.worker(0);
@@ -138,7 +145,7 @@ function nextWorker(roles: RoleUsers): ChildUser | undefined {
   return users.find((user) => user !== undefined && !taken.has(user.uid)) ?? first;
 }
 
-/** Who the module runs as, for whoever wonders what it may read. */
+/** Describes the user that the module runs as, to help diagnose file permissions. */
 export function asWhom(user: ChildUser | undefined): string {
   if (user !== undefined) return `user id ${user.uid}, as a broker that is started as root runs the worker`;
   return `user id ${process.getuid?.() ?? 0}, as this command: a broker that is started as root gives the worker a user of its own`;

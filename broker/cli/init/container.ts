@@ -1,4 +1,4 @@
-/** A broker in a container: a script that runs the image with what it needs of the machine, and no more. */
+/** Generates the script that runs the broker in a container with minimal mounts and capabilities. */
 
 import { dirname, join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
@@ -8,14 +8,14 @@ import type { ProductionTexts } from './production-files.ts';
 interface Run {
   readonly image: string;
   readonly pinFile: string;
-  /** Each as `--publish` takes it. */
+  /** Port mappings in the format of `--publish`. */
   readonly published: readonly string[];
 }
 
 /** @throws InitError (`PLACE_UNUSABLE`) */
 export function containerPlatform(directory: string, texts: ProductionTexts, run: Run): Platform {
   const { data, certificate, key, trustBundle } = texts;
-  // Directories, not files: a file that is mounted stays the old one when an agent renames a new one over it.
+  // Mount directories. A bind-mounted file keeps its old content when an agent renames a new file over it.
   const elsewhere = [certificate, key, trustBundle, run.pinFile]
     .filter((file) => !file.startsWith(`${directory}/`))
     .map(dirname);
@@ -28,7 +28,7 @@ export function containerPlatform(directory: string, texts: ProductionTexts, run
       `the container would get all of ${shared}, in the place of its own: keep the broker's files in a directory below it`,
     );
   const options = [
-    // The broker ends itself 30 s after its longest hang_limit, which is 10 min at most.
+    // The broker forces its own exit 30 s after its longest hang_limit, which is at most 10 min.
     '--detach --name lastmile --restart unless-stopped --stop-timeout 660',
     '--read-only --tmpfs /tmp --ulimit core=0 --security-opt no-new-privileges',
     '--cap-drop ALL --cap-add CHOWN --cap-add DAC_OVERRIDE --cap-add KILL --cap-add SETGID --cap-add SETUID',

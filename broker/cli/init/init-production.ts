@@ -1,4 +1,4 @@
-/** `lastmile init --production`: says for what was left out what it is, and writes only what a broker takes. */
+/** Implements `lastmile init --production`, which applies defaults, validates the configuration and writes it. */
 
 import { join } from 'node:path';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
@@ -41,14 +41,16 @@ export interface ProductionOptions {
   readonly environment: Readonly<Record<string, string>>;
 }
 
-/** The credential of deploy/systemd/lastmile.service. */
+/** The credential name that deploy/systemd/lastmile.service loads. */
 const PIN_CREDENTIAL = 'token-a';
-/** The ports of the image. What is published of them, and where, the engine decides. */
+/** Listen addresses inside the container. The container engine controls which are published, and where. */
 const IN_IMAGE = { workloads: '0.0.0.0:7443', control: '0.0.0.0:7444', metrics: '0.0.0.0:9464' } as const;
 
 /**
- * @returns what is left to do, for people
- * @throws InitError; ConfigError for what lastmile.yaml must not say
+ * Writes the configuration files and returns the remaining setup steps as text.
+ *
+ * @throws InitError if an option is invalid or a file already exists
+ * @throws ConfigError if the generated lastmile.yaml is invalid
  */
 export async function makeProductionConfiguration(options: ProductionOptions): Promise<string> {
   const { directory, administrator, pinFile, label, serial } = options;
@@ -58,14 +60,14 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
       'SPIFFE_ID_INVALID',
       `the administrator is a SPIFFE ID, such as spiffe://example.org/human/alice, not ${JSON.stringify(administrator)}`,
     );
-  // What SPIRE's controller manager gives a pod by default.
+  // On Kubernetes, default to the ID that the SPIRE controller manager assigns to a pod.
   const path =
     options.platform?.name === 'kubernetes'
       ? `ns/${POD.namespace}/sa/${POD.serviceAccount}`
       : 'lastmile/broker';
   const { brokerId = `spiffe://${trustDomain}/${path}` } = options;
   const broker = spiffeIdOrUndefined(brokerId);
-  // Gateways hold the broker's key: taken over, they would be an administrator.
+  // Gateways hold the broker's key. If the two IDs were equal, a compromised gateway would be an administrator.
   if (broker?.trustDomain !== trustDomain || broker.segments.length === 0 || brokerId === administrator)
     throw new InitError(
       'SPIFFE_ID_INVALID',
@@ -95,12 +97,12 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
     },
   });
   const yaml = productionYaml(texts);
-  // What was said on the command line may not be what a configuration takes: then nothing is written.
+  // Validate first, so that an invalid option leaves no files behind.
   parseConfig(Buffer.from(yaml), { file: join(directory, 'lastmile.yaml') });
   return await writeProductionFiles(directory, yaml, texts, platform);
 }
 
-/** What a platform changes in lastmile.yaml, and what it adds. */
+/** Adapts the configuration values to the chosen platform, and returns that platform's extra files and steps. */
 function fitted(
   { platform: wanted, directory, pinFile: givenPinFile }: ProductionOptions,
   plain: ProductionTexts,
@@ -129,7 +131,7 @@ function fitted(
       const texts = {
         ...plain,
         workloadApi: POD.workloadApi,
-        // A forwarded port arrives on the pod's loopback.
+        // `kubectl port-forward` connects to the pod's loopback interface.
         listen: { ...IN_IMAGE, control: plain.control },
         token: { ...plain.token, pin: { file: POD.pinFile }, directory: POD.tokenDirectory },
       };
@@ -147,7 +149,7 @@ function onLoopback(port: number): string {
   return formatAddress({ host: '127.0.0.1', port });
 }
 
-/** For addresses that go elsewhere than into lastmile.yaml, whose own are checked with it. */
+/** Validates an address that is used outside lastmile.yaml. `parseConfig` validates the ones inside it. */
 function addressOf(text: string): ListenAddress {
   const { data } = listenAddress().safeParse(text);
   if (data === undefined || data.port === 0)

@@ -1,11 +1,11 @@
-/** A broker in Kubernetes: a kustomize overlay, with a copy of deploy/kubernetes/base so that it can be kept anywhere. */
+/** Generates a kustomize overlay for the broker, with a copy of deploy/kubernetes/base to make it self-contained. */
 
 import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
 import { type Platform, refuseOddPaths } from './platform.ts';
 
-/** Where the pod of deploy/kubernetes/base has things. */
+/** Names and paths that must match the pod in deploy/kubernetes/base. */
 export const POD = {
   namespace: 'lastmile',
   statefulSet: 'lastmile',
@@ -16,10 +16,10 @@ export const POD = {
 } as const;
 
 interface Overlay {
-  /** The directory deploy/kubernetes/base of this build. */
+  /** The path of deploy/kubernetes/base in this build. */
   readonly base: string;
   readonly image: string;
-  /** What the pod may connect to: IP addresses and TCP ports. */
+  /** The IP addresses and TCP ports that the network policy lets the pod connect to. */
   readonly hsms: readonly { readonly host: string; readonly port: number }[];
 }
 

@@ -1,23 +1,24 @@
-/** What runs a production broker, as `lastmile init --production --for` sees it: further files, and some of the steps. */
+/** Defines the extra files and setup steps that `lastmile init --production --for` generates for a platform. */
 
 import { dirname } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
 
 export interface Platform {
-  /** Text by path, from the directory of lastmile.yaml. */
+  /** File contents, keyed by path relative to the directory of lastmile.yaml. */
   readonly files: Readonly<Record<string, string>>;
-  /** Shell lines that put the PIN, which is in PIN-FILE, where the broker finds it. */
+  /** Shell commands that install the PIN from the placeholder PIN-FILE. */
   readonly placePin: readonly string[];
-  /** A sentence that ends with a colon, and the shell lines that follow it. */
+  /** An instruction that ends with a colon, followed by the shell commands that start the broker. */
   readonly start: readonly [string, ...string[]];
-  /** Shell lines that bring an edited file to the broker, where saving it does not. */
+  /** Shell commands that deploy an edited file, on platforms where saving it is not enough. */
   readonly afterEdit?: readonly string[];
-  /** Where to read on. */
+  /** The path of the platform's installation guide. */
   readonly guide: string;
 }
 
 /**
- * Unit files, shells and `--volume` each have their own characters to escape, and `--volume` has no way to.
+ * Rejects paths that would need escaping. Unit files and shells escape differently, and `--volume` has no escape
+ * syntax.
  *
  * @throws InitError (`PLACE_UNUSABLE`)
  */
@@ -30,11 +31,11 @@ export function refuseOddPaths(paths: readonly string[]): void {
     );
 }
 
-/** For a PIN that is a systemd credential, which takes its name from the file. */
+/** Returns commands that store the PIN as a systemd credential. The file name becomes the credential name. */
 export const encryptPin = (file: string): readonly string[] => [
   `install -d -m 0700 ${dirname(file)}`,
   `systemd-creds encrypt PIN-FILE ${file}`,
 ];
 
-/** For a PIN that is read from a file. */
+/** Returns the command that stores the PIN in a plain file. */
 export const installPin = (file: string): readonly string[] => [`install -D -m 0600 PIN-FILE ${file}`];

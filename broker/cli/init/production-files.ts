@@ -1,26 +1,26 @@
-/** The text files of a first production configuration. They are written once, and belong to whoever edits them. */
+/** Holds the templates for an initial production lastmile.yaml and policy.yaml, which the user then maintains. */
 
 export interface ProductionTexts {
-  /** Who may operate first. */
+  /** The SPIFFE ID of the first administrator. */
   readonly administrator: string;
   readonly trustDomain: string;
   readonly brokerId: string;
   readonly certificate: string;
   readonly key: string;
   readonly trustBundle: string;
-  /** Its address. With it the broker reads none of those three files. */
+  /** The Workload API address. If set, the broker does not read `certificate`, `key` or `trustBundle`. */
   readonly workloadApi?: string;
-  /** IP addresses and ports, as this machine has them. */
+  /** `workloads` and `control` are the listeners' addresses (ip:port) on the host. */
   readonly workloads: string;
   readonly control: string;
-  /** As the broker has them: others, where it runs in a container. */
+  /** The addresses that the broker binds. In a container they differ from the host's. */
   readonly listen: { readonly workloads: string; readonly control: string; readonly metrics?: string };
-  /** Directory of state and log. */
+  /** The parent directory of the state and the audit log. */
   readonly data: string;
   readonly token: {
     readonly module: string;
     readonly profile: string;
-    /** One of them. */
+    /** Exactly one of the two is set. */
     readonly match: { readonly label?: string; readonly serial?: string };
     readonly pin: { readonly file: string } | { readonly credential: string };
     readonly directory?: string;
@@ -28,7 +28,7 @@ export interface ProductionTexts {
   };
 }
 
-/** What YAML takes for this text, whatever is in it: JSON is YAML. */
+/** Quotes any value safely for YAML, which is a superset of JSON. */
 const quoted = (value: unknown): string => JSON.stringify(value);
 
 export function productionYaml(texts: ProductionTexts): string {

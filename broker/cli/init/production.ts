@@ -1,4 +1,4 @@
-/** `lastmile init --production`: a first configuration for an HSM and a SPIFFE issuer that are there, and what is left to do. */
+/** Writes the files of `lastmile init --production` and lists the remaining setup steps. */
 
 import { mkdir, rm } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
@@ -9,14 +9,15 @@ import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform } from './platform.ts';
 import { type ProductionTexts, productionPolicyYaml } from './production-files.ts';
 
-/** Of the administrator: the name of the profile that operators' commands take without --as. */
+/** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
 const OPERATOR = 'operator';
 
 /**
- * Writes lastmile.yaml, policy.yaml, the administrator's profile and the platform's files. All of them or none, and nothing over anything.
+ * Writes lastmile.yaml, policy.yaml, the administrator's client profile and the platform's files. Never overwrites a
+ * file. On failure, removes the files that it created.
  *
- * @param yaml lastmile.yaml, as it was checked
- * @returns what is left to do, for people; each command in it can be run as it stands but for what is in capitals
+ * @param yaml the validated content of lastmile.yaml
+ * @returns the remaining setup steps; their commands run unchanged once the upper-case placeholders are filled in
  * @throws InitError (`NAME_TAKEN`)
  */
 export async function writeProductionFiles(
@@ -76,7 +77,7 @@ function ownFiles(directory: string): { readonly certificate: string; readonly k
   return { certificate: file(`${OPERATOR}.pem`), key: file(`${OPERATOR}_key.pem`) };
 }
 
-/** From this machine; what listens on every address is met on the loopback. */
+/** Converts a listen address to one that a local client can dial, by replacing a wildcard host with loopback. */
 function asReached(address: string): string {
   return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
 }

@@ -1,15 +1,15 @@
-/** A broker under systemd: a drop-in that fits deploy/systemd/lastmile.service to the places that were chosen. */
+/** Generates a systemd drop-in that adapts deploy/systemd/lastmile.service to the chosen paths. */
 
 import { join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
 import { encryptPin, installPin, type Platform, refuseOddPaths } from './platform.ts';
 import type { ProductionTexts } from './production-files.ts';
 
-/** What `ProtectHome=` and `PrivateTmp=` take away. */
+/** Paths that `ProtectHome=` and `PrivateTmp=` hide from the service. */
 const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
 
 /**
- * @param unit the file lastmile.service of this build
+ * @param unit the path of lastmile.service in this build
  * @throws InitError (`PLACE_UNUSABLE`)
  */
 export function systemdPlatform(directory: string, texts: ProductionTexts, unit: string): Platform {

@@ -1,4 +1,4 @@
-/** `lastmile audit rotate-key`: replaces the key that signs the log. */
+/** Defines `lastmile audit rotate-key`, which rotates the key that signs the audit log. */
 
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';

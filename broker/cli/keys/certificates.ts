@@ -1,4 +1,4 @@
-/** `lastmile certificates`: what `SignCertificate` has issued, and its revocation. */
+/** Defines `lastmile certificates`, which lists and revokes certificates issued through `SignCertificate`. */
 
 import { X509Certificate } from 'node:crypto';
 import { type Command, Option } from 'commander';
@@ -58,7 +58,7 @@ function selecting(command: Command): Command {
 }
 
 function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
-  // As from a variable of the shell that is not set: left out, it would select more than was meant.
+  // An empty value usually comes from an unset shell variable. Ignoring it would widen the selection.
   if ([workload, credential, issuer].includes(''))
     throw new CliError(EXIT.usage, 'an option that selects is empty');
   const key = issuer !== undefined && /[@#]/.test(issuer) ? versionOfKey(issuer) : { key: issuer ?? '' };
@@ -128,7 +128,7 @@ function addRevoke(certificates: Command, context: CliContext): void {
   withConnection(revoke, context);
 }
 
-/** Every page of each request, as one answer. */
+/** Sends each request, follows its pagination and merges the responses. */
 async function revokeAll(
   client: ControlClient,
   requests: readonly RevokeCertificatesRequest[],
@@ -148,12 +148,16 @@ async function revokeAll(
   return all;
 }
 
-/** @throws CliError where a named certificate is not revoked, or a CRL that has to say so does not */
+/**
+ * Prints the outcome of a revocation.
+ *
+ * @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet
+ */
 async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome): Promise<void> {
   const { certificates, revoked, unknown } = outcome;
   const isDone = flags.dryRun !== true;
   const keyIds = new Set(certificates.map(({ authorityKeyId }) => authorityKeyId));
-  // A command that is run again selects nothing, and what it revoked before may still be on no CRL.
+  // A repeated command selects no certificates, but its earlier revocations may be unpublished, so check every CRL.
   const isRepeated = certificates.length + unknown.length === 0;
   const crls = outcome.crls.filter(({ authorityKeyId }) => isRepeated || keyIds.has(authorityKeyId));
   const unlisted = certificates.filter(
@@ -193,7 +197,7 @@ function tableOf(certificates: readonly IssuedCertificate__Output[]): string {
   return rows.length === 0 ? '' : table(['SERIAL', 'NAME', 'ISSUER', 'WORKLOAD', 'EXPIRES', 'REVOKED'], rows);
 }
 
-/** Every certificate in a file except the CAs that accompany them as a chain. Each block that is left out is reported. */
+/** Returns the certificates in a file, except the CA certificates of their chain. Reports each skipped block. */
 async function certificatesToRevoke(context: CliContext, file: string): Promise<Uint8Array[]> {
   const items = derItems(await readWhole(context, file, MAX_FILE_BYTES), file);
   const none = `${printable(file)} is no certificate in PEM or DER`;

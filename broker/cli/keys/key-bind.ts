@@ -1,4 +1,4 @@
-/** `lastmile keys bind`: uses copies of key versions that a vendor's restore has put on a token. */
+/** Defines `lastmile keys bind`, which registers replicas that a vendor's tool restored to a token. */
 
 import type { Command } from 'commander';
 import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';

@@ -1,4 +1,4 @@
-/** `lastmile keys consumers`: which workloads use a key, and who of them would notice its next version. */
+/** Defines `lastmile keys consumers`, which lists a key's workloads and whether each has fetched its next version. */
 
 import type { Command } from 'commander';
 import type { KeyConsumer__Output } from '../../proto/gen/lastmile/v1/KeyConsumer.ts';

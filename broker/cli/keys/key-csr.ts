@@ -1,4 +1,6 @@
-/** `lastmile keys csr`: the certification request that a parent CA needs for the next version of an issuer's key. */
+/**
+ * Defines `lastmile keys csr`, which writes the CSR that a parent CA needs to certify an issuing key's next version.
+ */
 
 import type { Command } from 'commander';
 import { writeOutput } from '../input/files.ts';
@@ -27,7 +29,7 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
           async (id) => {
             const asked = wanted.get(id)!;
             const { version, requests, log } = await client.admin('CreateCsr', asked);
-            // No key name has a plus sign: two keys never share a file.
+            // Key names cannot contain a plus sign, so file names cannot collide.
             const stem = `${flags.outDir}/${asked.key.replaceAll('/', '+')}@${version}`;
             const files = requests.map(({ der, subject, kid }, i) => {
               return {

@@ -1,4 +1,6 @@
-/** `lastmile keys outstanding` and `keys destroy`: what would be lost with a version of a key, and its end. */
+/**
+ * Defines `lastmile keys outstanding`, which counts the ciphertexts that depend on a key version, and `keys destroy`.
+ */
 
 import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';

@@ -1,4 +1,4 @@
-/** `lastmile keys prepare`, and the commands that bring versions of keys into use and out of it. */
+/** Defines `lastmile keys prepare`, `keys uses` and the commands that change a key version's state. */
 
 import type { Command } from 'commander';
 import type { Gap } from '../../audit/query/completeness.ts';
@@ -21,9 +21,9 @@ interface Verb {
   >;
   readonly description: string;
   readonly example: string;
-  /** What is true of a version afterwards. */
+  /** Returns the message to print on success. */
   readonly outcome: (id: string, stillDecrypts: boolean, state: string) => string;
-  /** What `--still-decrypt` does; undefined: there is no such option. */
+  /** Help text for `--still-decrypt`. Undefined if the command does not have that option. */
   readonly stillDecrypt?: string;
 }
 
@@ -158,7 +158,7 @@ function addPrepare(keys: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** Which version whoever names none gets now, where that is another one or none. */
+/** Describes the key's default version, unless that is the version that the command changed. */
 function successor(
   { key, version }: { readonly key: string; readonly version: number },
   active: number,
@@ -208,7 +208,7 @@ function addVerb(keys: Command, context: CliContext, name: string, verb: Verb): 
   withConnection(command, context);
 }
 
-/** `payments/jwt@2`, and `payments/jwt#2` as the log and `keys list` write it. */
+/** Parses `payments/jwt@2`, and also `payments/jwt#2`, the form that the audit log and `keys list` use. */
 export function versionOfKey(text: string): { readonly key: string; readonly version: number } {
   const [, key, version] = /^([\w./-]+)[@#]([1-9]\d{0,8})$/.exec(text) ?? [];
   if (key === undefined)

@@ -1,4 +1,4 @@
-/** `lastmile keys rotate` and `lastmile keys rotation`: keys whose version is replaced over time. */
+/** Defines `lastmile keys rotate` and `keys rotation`, which start and manage the rotation of individual keys. */
 
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';

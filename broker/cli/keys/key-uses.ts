@@ -1,4 +1,4 @@
-/** What a version of a key was used for, as `keys uses` and `keys compromise` print it. */
+/** Counts and formats the uses of a key version for `keys uses` and `keys compromise`. */
 
 import { InvalidArgumentError } from 'commander';
 import { type Gap, gapsIn } from '../../audit/query/completeness.ts';
@@ -13,19 +13,20 @@ import { printable, table } from '../shared/output.ts';
 interface Uses {
   readonly key: string;
   readonly version: number;
-  /** RFC 3339; empty: since its activation. */
+  /** RFC 3339. Empty means since the version was activated. */
   readonly since: string;
-  /** The most first. */
+  /** Sorted by number of results, highest first. */
   readonly totals: readonly UseTotal__Output[];
-  /** The role of the asker sees a part of the log. */
+  /** True if the caller's role can read only part of the audit log. */
   readonly scoped: boolean;
   readonly gaps: readonly Gap[];
 }
 
 /**
- * All pages of `Audit.CountUses`, added up.
+ * Sums all pages of `Audit.CountUses`.
  *
- * @param typedSince `--since` as it was typed. It is parsed only here, so that a mistake in it keeps no compromised key in use.
+ * @param typedSince the raw value of `--since`. It is parsed this late so that a typo cannot stop `keys compromise`
+ * from disabling the key.
  */
 export async function usesOf(
   client: ControlClient,

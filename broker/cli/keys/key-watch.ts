@@ -1,4 +1,4 @@
-/** `lastmile keys watch`: what a workload is told of its keys, as it happens. */
+/** Defines `lastmile keys watch`, which streams changes to the keys that a workload may use. */
 
 import type { Command } from 'commander';
 import type { WatchedKey, WatchedVersion } from '../../client/client.ts';
@@ -53,7 +53,10 @@ export function addKeyWatch(keys: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** A line a version; as JSON, a key that has changed with all its versions, none where it may not be used any more. */
+/**
+ * Returns one line per changed version. In JSON, returns one line per changed key with all its versions, or with none
+ * if the workload has lost access.
+ */
 function changes(
   known: ReadonlyMap<string, WatchedKey>,
   now: readonly WatchedKey[],

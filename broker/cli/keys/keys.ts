@@ -1,4 +1,4 @@
-/** `lastmile keys`: makes and imports keys, and leads them through their lives. */
+/** Defines `lastmile keys`, which creates, imports and lists keys and manages their lifecycle. */
 
 import { type Command, Option } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';
@@ -322,7 +322,7 @@ function keyTable(versions: readonly KeyVersion__Output[]): string {
   );
 }
 
-/** `a`, `b (away)`, `91aa03c4 (gone)`. */
+/** Formats a replica as `a`, `b (away)` or `91aa03c4 (gone)`. */
 function replicaCell({ token, serial, state }: Replica__Output): string {
   const name = token === '' ? serial : token;
   return state === 'live' ? name : `${name} (${state})`;
@@ -370,7 +370,7 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     .join('')}`;
 }
 
-/** PEM is lines of base64; anything else in it would not be. */
+/** Replaces characters other than printable ASCII and newlines, which valid PEM never contains. */
 function pemText(pem: string): string {
   return `${pem.replace(/[^\n -~]/g, '?').trimEnd()}\n`;
 }

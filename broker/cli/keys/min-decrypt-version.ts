@@ -1,4 +1,7 @@
-/** `lastmile keys min-decrypt-version`: stops old versions of keys from decrypting, and says what they still protect. */
+/**
+ * Defines `lastmile keys min-decrypt-version`, which stops old key versions from decrypting and lists the affected
+ * data.
+ */
 
 import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';

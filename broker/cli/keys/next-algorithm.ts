@@ -1,4 +1,4 @@
-/** The options of commands that make the next version of a key, for where it has another algorithm. */
+/** Defines the options for changing a key's algorithm when its next version is created. */
 
 import type { Command } from 'commander';
 

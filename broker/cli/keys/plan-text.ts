@@ -1,4 +1,4 @@
-/** Forecasts and bulk plans in words. */
+/** Formats bulk rotation plans and their forecasts as text. */
 
 import type { PlannedKeys__Output } from '../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast__Output } from '../../proto/gen/lastmile/v1/RotationForecast.ts';
@@ -16,7 +16,7 @@ const HEADINGS: Readonly<Record<string, string>> = {
 };
 
 interface Shown {
-  /** Every name, however many there are. */
+  /** List every key instead of truncating long lists. */
   readonly all?: boolean;
   /** RFC 3339. */
   readonly deadline?: string;

@@ -1,4 +1,4 @@
-/** `lastmile rotate`: one durable plan for all keys that are affected by something. */
+/** Defines `lastmile rotate`, which rotates all keys that match a set of selectors under one persistent plan. */
 
 import { type Command, InvalidArgumentError } from 'commander';
 import { parseDuration } from '../../../policy/names/duration.ts';
@@ -164,7 +164,11 @@ function settingsOf(selectors: string[], flags: Flags) {
   };
 }
 
-/** All where none is named. @throws CliError when a word names none */
+/**
+ * Finds plans by ID or by their selectors. Returns all plans if `which` is empty.
+ *
+ * @throws CliError if `which` is neither a list of plan IDs nor a plan's selectors
+ */
 function named(
   plans: readonly RotationPlan__Output[],
   which: readonly string[],
@@ -182,7 +186,10 @@ function named(
   });
 }
 
-/** The broker reads `made-before=` as RFC 3339 only. Such a selector stays as typed, because it identifies a plan. */
+/**
+ * Converts a `made-before=` time to RFC 3339, the only format that the broker accepts. A value that is already RFC 3339
+ * stays unchanged, because selectors identify a plan.
+ */
 function withRfc3339(selector: string): string {
   const text = /^made-before=(.+)$/.exec(selector)?.[1] ?? '';
   const at = parseInstant(text) === undefined ? parseTime(text) : undefined;

@@ -1,4 +1,4 @@
-/** How a key is replaced: the options that `keys rotate` and `rotate` have in common. */
+/** Defines the rotation options that `keys rotate` and `rotate` share. */
 
 import type { Command } from 'commander';
 import { delay } from '../input/arguments.ts';
@@ -29,7 +29,7 @@ export function withRotationOptions(command: Command): void {
   withNextAlgorithm(command);
 }
 
-/** As fields of a request. */
+/** Converts the flags to request fields. */
 export function rotationSettings({
   overlap,
   keep,

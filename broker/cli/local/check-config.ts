@@ -1,4 +1,4 @@
-/** `lastmile config check`: reads lastmile.yaml and the files that it names. It needs no state, log or token, and reads no PIN. */
+/** Validates lastmile.yaml and the files it refers to, without opening the state, the audit log, a token or a PIN. */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { loadPolicy } from '../../../policy/load/load.ts';
@@ -32,7 +32,7 @@ export async function checkConfig(file: string): Promise<{ sha256: string; warni
   return { sha256: config.sha256, warnings };
 }
 
-/** @returns warnings @throws if the file cannot be used */
+/** Validates one referenced file and returns its warnings. Throws if the file is unusable. */
 async function checkFile({ kind, key, path }: Place, config: LastmileConfig): Promise<readonly string[]> {
   switch (kind) {
     case 'policy': {

@@ -1,4 +1,4 @@
-/** `lastmile client`: identities of a development instance. */
+/** Defines `lastmile client`, which creates identities in a development instance. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

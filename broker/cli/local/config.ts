@@ -1,4 +1,6 @@
-/** `lastmile config`: checks lastmile.yaml, compares it with what is in force, and has the broker read it. */
+/**
+ * Defines `lastmile config`, which validates lastmile.yaml, compares it with the active configuration and reloads it.
+ */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -92,7 +94,7 @@ export function addConfig(program: Command, context: CliContext): void {
           advice: `correct what it names, then ${lastmile`config reload`}`,
         });
     });
-  // Workers may have to start and prove their keys.
+  // Use a longer timeout, because workers may have to start and self-test their keys.
   withConnection(reload, context, 30);
 }
 

@@ -1,4 +1,4 @@
-/** `lastmile demo`: its options. */
+/** Defines `lastmile demo` and its options. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

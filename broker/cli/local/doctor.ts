@@ -1,4 +1,4 @@
-/** `lastmile doctor`: its options, and its report for people. */
+/** Defines the options of `lastmile doctor` and formats its report as text. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
@@ -29,7 +29,7 @@ interface Flags {
 
 const DEFAULT_SESSIONS = 16;
 const DEFAULT_MEASURE_SECONDS = 1;
-/** An RSA pair takes a slow token a minute. */
+/** A slow token can take a minute to generate an RSA key pair. */
 const HANG_LIMIT_MS = 90_000;
 
 export function addDoctor(program: Command, context: CliContext): void {
@@ -117,7 +117,11 @@ Examples:
     });
 }
 
-/** @throws CliError with exit code 2 when one is not `NAME=value` */
+/**
+ * Parses the values of `--env`.
+ *
+ * @throws CliError with exit code 2 if a value is not `NAME=value`
+ */
 export function environmentOf(pairs: readonly string[]): Record<string, string> {
   const environment: Record<string, string> = {};
   for (const pair of pairs) {

@@ -1,4 +1,6 @@
-/** The half of `lastmile init` that is for production: what has to be said of an HSM and a SPIFFE issuer that are there. */
+/**
+ * Defines and validates the options of `lastmile init --production`, which describe an existing HSM and SPIFFE issuer.
+ */
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -71,7 +73,10 @@ const OPTIONS = [
 ] as const;
 
 const PLACE = '/etc/lastmile';
-/** [registry[:port]/]name[:tag][@digest], and nothing that a shell or an engine would take for more. */
+/**
+ * Matches `[registry[:port]/]name[:tag][@digest]`. Excludes shell metacharacters and anything that looks like an
+ * option.
+ */
 const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
 
 export function withProduction(command: Command): Command {
@@ -113,7 +118,7 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   return { name, image, hsms: flags.hsm };
 }
 
-/** @param given the directory, when one was named */
+/** @param given the directory from the command line, if any */
 export async function initProduction(
   context: CliContext,
   asGiven: Command,

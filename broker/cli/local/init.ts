@@ -1,4 +1,4 @@
-/** `lastmile init`: its options, for development and for production. */
+/** Defines `lastmile init`, for both development and production. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

@@ -1,4 +1,4 @@
-/** `lastmile serve`: its options. */
+/** Defines `lastmile serve` and its options. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

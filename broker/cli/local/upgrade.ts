@@ -1,4 +1,4 @@
-/** `lastmile upgrade` and `lastmile drain`: replace or end the broker that runs. */
+/** Defines `lastmile upgrade` and `lastmile drain`, which replace or stop the running broker. */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -18,7 +18,7 @@ interface Flags extends ConnectionFlags {
 }
 
 const POLL_MS = 200;
-/** A broker that has to start again after a failed hand-over is not heard for a while. */
+/** How long to keep polling without a response. After a failed handover, the broker may have to restart. */
 const SILENCE_MS = 90_000;
 
 export function addUpgrade(program: Command, context: CliContext): void {
@@ -57,7 +57,7 @@ export function addUpgrade(program: Command, context: CliContext): void {
 
 async function replace(context: CliContext, client: ControlClient, flags: Flags): Promise<void> {
   const isBack = flags.back === true;
-  // Whoever may not hear how it ends learns that before it begins.
+  // Fail before the upgrade starts if the caller is not allowed to poll for its outcome.
   await client.admin('GetUpgrade', {});
   const { id, program, log } = await client.admin(isBack ? 'RollBackBroker' : 'UpgradeBroker', {
     reason: flags.reason,
@@ -91,7 +91,7 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
   await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);
 }
 
-/** Asks whichever broker answers, until the upgrade has ended. */
+/** Polls until the upgrade finishes. Either the old or the new broker may respond. */
 async function outcomeOf(client: ControlClient, id: string) {
   for (let heardAt = performance.now(); ; await pause(POLL_MS)) {
     try {

@@ -1,4 +1,4 @@
-/** `lastmile version`: prints the version and the commit. */
+/** Defines `lastmile version`, which prints the version and the source commit. */
 
 import type { Command } from 'commander';
 import { sourceCommit, VERSION } from '../../common/telemetry/version.ts';

@@ -1,4 +1,4 @@
-/** What `lastmile status` says of a cluster: a line, and with `--all` a row for each broker. */
+/** Formats the cluster section of `lastmile status`, and the table of brokers for `--all`. */
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { BrokerStatus__Output } from '../../proto/gen/lastmile/v1/BrokerStatus.ts';
@@ -23,7 +23,7 @@ function viewAge(broker: BrokerStatus__Output): string {
   return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'not known';
 }
 
-/** Empty: the broker is alone. */
+/** Returns the cluster summary, or no lines for a standalone broker. */
 export function clusterText({ brokers, durability }: Status): readonly string[] {
   const [own] = brokers;
   if (own === undefined) return [];
@@ -34,7 +34,11 @@ export function clusterText({ brokers, durability }: Status): readonly string[] 
   ];
 }
 
-/** @throws CliError when a broker is not known to serve */
+/**
+ * Prints the status of every broker.
+ *
+ * @throws CliError unless every broker is known to be serving
+ */
 export async function showAll({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
   const { brokers, durability } = status;
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));

@@ -1,4 +1,4 @@
-/** `lastmile clock`: what time the broker thinks it is. */
+/** Defines `lastmile clock`, which shows the broker's clock and clears its uncertainty. */
 
 import type { Command } from 'commander';
 import type { ClockStatus__Output } from '../../proto/gen/lastmile/v1/ClockStatus.ts';
