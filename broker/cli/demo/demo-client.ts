@@ -49,7 +49,7 @@ function keepVerifierKey(vkey: string, verifierKey: string): void {
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error;
     const isSame = readFileSync(vkey, 'utf8').trim() === verifierKey;
-    const otherwise = 'with another key than it holds; was that meant? then move the file away';
+    const otherwise = 'with a different key (if you expected this, remove the file)';
     show(isSame, `the log is signed ${isSame ? 'with the key in' : otherwise}: ${vkey}`);
   }
 }
@@ -92,19 +92,19 @@ try {
   const isHidden = !Buffer.from(sealed.ciphertext).includes(content.subarray(0, 64));
   show(
     isHidden && content.equals(opened.plaintext),
-    `A256GCM of ${content.length} bytes, decrypted again: the same bytes`,
+    `A256GCM round trip of ${content.length} bytes: the plaintext matches`,
   );
 
-  process.stdout.write('\n… and is refused a key of the other workload\n');
+  process.stdout.write("\n… and is denied access to another workload's key\n");
   try {
     await client.sign({ key: 'billing/invoices', algorithm: 'ES256', message: content });
-    show(false, 'billing/invoices signed for payments');
+    show(false, 'payments was allowed to sign with billing/invoices');
   } catch (error) {
     const reason = error instanceof LastmileError ? `${error.code} ${error.reason}` : String(error);
     show(error instanceof LastmileError && error.reason === 'POLICY_DENIED', `billing/invoices: ${reason}`);
   }
 
-  process.stdout.write('\nThe audit log knows\n');
+  process.stdout.write('\nThe audit log records every request\n');
   const { entries = [] } = await audit.audit('Query', {
     workload: 'spiffe://example.org/ns/payments/sa/api',
     limit: 4,
@@ -126,7 +126,7 @@ try {
     ['sign', 'encrypt', 'decrypt'].every((operation) =>
       seen.some((e) => e.operation === operation && e.decision === 'allow'),
     ) && seen.some((e) => e.decision === 'deny'),
-    'three uses and the refusal are on record',
+    'the audit log has the three key uses and the denial',
   );
   const { receipt, entry } = await client.getReceipt(signed.log.leafIndex);
   const { verifierKey = '' } = await audit.audit('GetCheckpoint', { fresh: false });
@@ -135,7 +135,7 @@ try {
   const head = verifyTlogProof(proof, entry, [parseVerifierKey(verifierKey)]);
   show(
     proof.leafIndex === signed.log.leafIndex && head.treeSize > proof.leafIndex,
-    `entry ${signed.log.leafIndex} is in the tree under the checkpoint that the log's key signed`,
+    `entry ${signed.log.leafIndex} has a valid inclusion proof for the signed checkpoint`,
   );
   keepVerifierKey(join(directory, 'log.vkey'), verifierKey);
 } catch (error) {

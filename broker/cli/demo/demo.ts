@@ -44,26 +44,26 @@ export async function demonstrate(
   });
   if (!(await hasInstance(directory))) {
     stdout.write(
-      `Making a development instance in ${shown}: certificates, two SoftHSM2 tokens, keys on both\n`,
+      `Creating a development instance in ${shown}: certificates, two SoftHSM2 tokens, keys on both\n`,
     );
     await makeDevelopmentInstance(
       { directory, workloadsPort: DEFAULT_WORKLOADS_PORT, controlPort: DEFAULT_CONTROL_PORT },
       log,
     );
   }
-  let isRight = false;
+  let hasPassed = false;
   if (!isStopped) {
-    const serving = await startOnOwnPorts(join(directory, 'lastmile.yaml'), log, stdout);
+    const serving = await startOnFreePorts(join(directory, 'lastmile.yaml'), log, stdout);
     try {
       stdout.write(
         `Lastmile serves workloads on ${serving.addresses.workloads}, operators on ${serving.addresses.control}\n`,
       );
       for (const warning of serving.warnings) stdout.write(`  note  ${warning}\n`);
-      isRight = await showClient(directory, stdout, stopped);
-      onResult?.({ directory, serving: serving.addresses, passed: isRight });
+      hasPassed = await runDemoClient(directory, stdout, stopped);
+      onResult?.({ directory, serving: serving.addresses, passed: hasPassed });
       if (!isStopped) {
-        stdout.write(isRight ? '\nEvery step held.\n' : '\nA step did not hold: see FAIL above.\n');
-        if (!options.once && isRight) {
+        stdout.write(hasPassed ? '\nAll steps passed.\n' : '\nA step failed: see FAIL above.\n');
+        if (!options.once && hasPassed) {
           stdout.write(nextSteps(shown));
           await Promise.race([stopped, serving.ended]);
         }
@@ -72,13 +72,16 @@ export async function demonstrate(
       await serving.stop();
     }
   }
-  if (isStopped) stdout.write(`\nEnded, as told by ${await stopped}. The instance stays in ${shown}.\n`);
-  if (!isRight && (options.once || !isStopped))
-    throw new CliError(EXIT.failed, isStopped ? 'the demonstration was cut off' : 'the demonstration failed');
+  if (isStopped) stdout.write(`\nStopped by ${await stopped}. The instance is kept in ${shown}.\n`);
+  if (!hasPassed && (options.once || !isStopped))
+    throw new CliError(
+      EXIT.failed,
+      isStopped ? 'the demonstration was interrupted' : 'the demonstration failed',
+    );
 }
 
 /** Runs the demo client and returns true if all its checks pass. */
-async function showClient(
+async function runDemoClient(
   directory: string,
   stdout: NodeJS.WritableStream,
   stopped: Promise<unknown>,
@@ -100,24 +103,24 @@ async function showClient(
  * Starts the broker on free ports. Retries on EADDRINUSE, because two instances that start together can pick the same
  * port.
  */
-async function startOnOwnPorts(
+async function startOnFreePorts(
   configPath: string,
   log: Log,
   stdout: NodeJS.WritableStream,
 ): Promise<Service> {
   for (let attempt = 1; ; attempt++) {
     for (const { from, to } of await settlePorts(configPath))
-      stdout.write(`Another program has ${from}: from now on it is ${to}, in lastmile.yaml\n`);
+      stdout.write(`${from} is in use by another program: changed it to ${to} in lastmile.yaml\n`);
     try {
       return await startService(configPath, log);
     } catch (error) {
       const isTaken = error instanceof GatewayError && error.code === 'EADDRINUSE';
-      if (!isTaken || attempt === MOST_STARTS) throw error;
+      if (!isTaken || attempt === MAX_START_ATTEMPTS) throw error;
     }
   }
 }
 
-const MOST_STARTS = 5;
+const MAX_START_ATTEMPTS = 5;
 
 function nextSteps(directory: string): string {
   const instance = directory === '.lastmile' ? '' : ` --instance ${directory}`;

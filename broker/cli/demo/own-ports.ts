@@ -61,7 +61,7 @@ type Listener = keyof Pick<LastmileConfig['listen'], 'workloads' | 'control'>;
 /** Replaces only the port number, which preserves the user's comments and formatting. */
 function withPort(text: string, listener: Listener, from: number, to: number): string {
   const parsed = parseYamlSource(text);
-  if (!parsed.ok) throw new Error('lastmile.yaml was accepted a moment ago');
+  if (!parsed.ok) throw new Error('lastmile.yaml no longer parses');
   const { line, column } = parsed.source.issue(['listen', listener], '');
   const lines = text.split(/(?<=\n|\r(?!\n))/);
   const found = lines[line - 1] ?? '';

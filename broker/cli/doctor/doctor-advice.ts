@@ -18,7 +18,7 @@ export interface TokenSettings {
 /** One for the anchor session, which keeps the token logged in, and one for key administration. */
 const RESERVED_SESSIONS = 2;
 /** Fraction of peak throughput that is good enough. Sessions beyond that point only add latency. */
-const ENOUGH = 0.9;
+const PEAK_FRACTION = 0.9;
 
 /**
  * Returns the fewest sessions that reach near-peak throughput for every algorithm, or undefined if none was measured.
@@ -28,7 +28,7 @@ function bestSessions(loads: readonly LoadFinding[]): number | undefined {
   const needed = [...new Set(good.map(({ algorithm }) => algorithm))].map((algorithm) => {
     const runs = good.filter((run) => run.algorithm === algorithm).sort((a, b) => a.sessions - b.sessions);
     const best = Math.max(...runs.map(({ perSecond }) => perSecond));
-    return runs.find(({ perSecond }) => perSecond >= ENOUGH * best)?.sessions ?? 1;
+    return runs.find(({ perSecond }) => perSecond >= PEAK_FRACTION * best)?.sessions ?? 1;
   });
   return needed.length === 0 ? undefined : Math.max(...needed);
 }
@@ -86,9 +86,9 @@ function quoted(text: string): string {
 }
 
 export const LET_IN =
-  'give those files to that user, or let it read them and enter the directories above them';
+  'make that user the owner of those files, or give it read access to them and search access to their parent directories';
 export const INITIALISE =
-  'initialise one with --initialise LABEL, --so-pin-file and --pin-file; an HSM’s token is made with its vendor’s tools';
+  'initialise one with --initialise LABEL, --so-pin-file and --pin-file; on an HSM, create the token with the vendor’s tools';
 
 /** Returns the report's findings, most serious first. */
 export function findingsOf(
@@ -97,20 +97,20 @@ export function findingsOf(
   closed: readonly string[],
   examined: DoctorExamination | undefined,
 ): readonly string[] {
-  const findings = closed.map((says) => `tokens may be there that are not listed: ${says}`);
+  const findings = closed.map((says) => `the token list may be incomplete: ${says}`);
   if (closed.length === 0 && tokens.length > 0 && !tokens.some(({ initialised }) => initialised))
-    findings.push(`no token is there yet: ${INITIALISE}`);
+    findings.push(`no token is initialised: ${INITIALISE}`);
   const wrong = examined?.loads.filter((load) => load.wrong > 0) ?? [];
   if (wrong.length > 0)
     findings.push(
       `signatures were wrong under load: ${wrong.map((load) => `${load.algorithm} on ${load.sessions} sessions`).join(', ')}; do not use this module`,
     );
   if (examined?.end === 'crashed') findings.push(`the module crashed while ${examined.endDetail}`);
-  if (examined?.end === 'hung') findings.push(`the module did not come back from ${examined.endDetail}`);
+  if (examined?.end === 'hung') findings.push(`the module hung while ${examined.endDetail}`);
   const left = examined?.left ?? [];
   if (left.length > 0)
     findings.push(
-      `keys that it was tried with may be left on the token, labelled "lastmile doctor": delete those with CKA_ID ${left.join(', ')}`,
+      `test keys labelled "lastmile doctor" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
     );
   const failed = examined?.loads.filter((load) => load.failed > 0) ?? [];
   if (failed.length > 0)
@@ -119,19 +119,18 @@ export function findingsOf(
     );
   const objection = productionObjection(profile.name);
   if (objection !== undefined) findings.push(`refused in production: ${objection}`);
-  if (profile.custody === 'software')
-    findings.push('a software token: the keys are in the memory of a process');
-  if (profile.custody === 'unknown') findings.push('whether its keys are in hardware is not known');
+  if (profile.custody === 'software') findings.push('software token: its keys are held in process memory');
+  if (profile.custody === 'unknown') findings.push('cannot tell whether the keys are protected by hardware');
   if (profile.tested === 'untested on hardware')
     findings.push(
-      `profile \`${profile.name}\` was written from documentation and never ran against a device: believe what was tried here`,
+      `profile \`${profile.name}\` is based on documentation and is untested on hardware: rely on the results of this run`,
     );
   if (profile.tested === 'unknown module')
-    findings.push('no profile is known for this module: `generic` takes the standard at its word');
+    findings.push('no profile matches this module: `generic` assumes that it conforms to PKCS#11');
   const unexpected = examined?.algorithms.filter((one) => one.unexpected) ?? [];
   if (unexpected.length > 0)
     findings.push(
-      `not as profile \`${profile.name}\` says: ${unexpected.map(({ algorithm, works }) => `${algorithm} ${works ? 'works' : 'does not work'}`).join(', ')}`,
+      `results differ from profile \`${profile.name}\`: ${unexpected.map(({ algorithm, works }) => `${algorithm} ${works ? 'works' : 'does not work'}`).join(', ')}`,
     );
   for (const token of tokens) {
     if (token.pinLocked) findings.push(`token "${token.label}": its PIN is locked`);
@@ -141,8 +140,8 @@ export function findingsOf(
   const serials = tokens.filter(({ initialised }) => initialised).map(({ serial }) => serial);
   if (new Set(serials).size < serials.length)
     findings.push(
-      'several tokens have one serial number: keys and findings are kept by serial, so use one of them only',
+      'several tokens share a serial number: use only one of them, because keys and findings are tracked by serial',
     );
-  if (silentSlots.length > 0) findings.push(`${silentSlots.length} slots do not answer`);
+  if (silentSlots.length > 0) findings.push(`${silentSlots.length} slots do not respond`);
   return findings;
 }

@@ -25,7 +25,7 @@ export interface ModulePlace {
   readonly user: ChildUser | undefined;
 }
 
-interface Ending {
+interface PhaseResult {
   readonly findings: readonly DoctorFinding[];
   readonly end: DoctorExamination['end'];
   /** The error message, or the step that hung or crashed. Undefined on success. */
@@ -41,21 +41,21 @@ export function carryOut(
   place: ModulePlace,
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: DoctorOrder,
-): Promise<Ending> {
+): Promise<PhaseResult> {
   const root = treeRoot();
   const pinFile = order.part === 'inventory' ? undefined : order.pin.file;
   const findings: DoctorFinding[] = [];
   return new Promise((resolve) => {
     let step = STARTING;
-    let silence: NodeJS.Timeout | undefined;
+    let hangTimer: NodeJS.Timeout | undefined;
     let isHung = false;
-    let lastWord: string | undefined;
-    const listen = (): void => {
-      clearTimeout(silence);
-      silence = setTimeout(
+    let lastLogLine: string | undefined;
+    const resetHangTimer = (): void => {
+      clearTimeout(hangTimer);
+      hangTimer = setTimeout(
         () => {
           isHung = true;
-          child.kill(new Error('the module hangs'));
+          child.kill(new Error('the module is not responding'));
         },
         Math.max(options.hangLimitMs, step === STARTING ? START_LIMIT_MS : 0),
       );
@@ -75,25 +75,25 @@ export function carryOut(
       },
       {
         started: (channel: FrameChannel) => {
-          listen();
+          resetHangTimer();
           channel.send(DoctorFrame.Order, 0, Buffer.from(JSON.stringify(order)));
         },
         frame: (type, _id, payload) => {
-          if (type !== DoctorFrame.Finding) throw new Error(`doctor: a frame of type ${type}`);
+          if (type !== DoctorFrame.Finding) throw new Error(`doctor: unexpected frame type ${type}`);
           const finding = JSON.parse(payload.toString('utf8')) as DoctorFinding;
           if (finding.kind === 'step') step = finding.step;
-          listen();
+          resetHangTimer();
           findings.push(finding);
         },
         exited: (exit) => {
-          clearTimeout(silence);
+          clearTimeout(hangTimer);
           void child
             .stop()
-            .then(() => resolve({ findings, ...endingOf(findings, exit, isHung, step, lastWord) }));
+            .then(() => resolve({ findings, ...outcomeOf(findings, exit, isHung, step, lastLogLine) }));
         },
         // Discard the module's own output except for the last line, which may explain a crash.
         log: (line) => {
-          lastWord = line;
+          lastLogLine = line;
         },
       },
     );
@@ -109,7 +109,7 @@ export async function examineAndRemove(
   place: ModulePlace,
   options: Pick<DoctorOptions, 'sessions' | 'hangLimitMs'>,
   order: Extract<DoctorOrder, { part: 'examination' }>,
-): Promise<Ending & { readonly left: readonly string[] }> {
+): Promise<PhaseResult & { readonly left: readonly string[] }> {
   const examination = await carryOut(place, options, order);
   const trials = trialKeys(examination.findings, 'made');
   if (trials.length === 0) return { ...examination, left: [] };
@@ -125,17 +125,17 @@ function trialKeys(findings: readonly DoctorFinding[], which: 'made' | 'removed'
   );
 }
 
-function endingOf(
+function outcomeOf(
   findings: readonly DoctorFinding[],
   exit: ChildExit,
   isHung: boolean,
   step: string,
-  lastWord: string | undefined,
-): Pick<Ending, 'end' | 'detail'> {
+  lastLogLine: string | undefined,
+): Pick<PhaseResult, 'end' | 'detail'> {
   if (findings.some(({ kind }) => kind === 'done')) return { end: 'done', detail: undefined };
   const failed = findings.find((finding) => finding.kind === 'failed');
   if (failed !== undefined) return { end: 'failed', detail: failed.why };
   if (isHung) return { end: 'hung', detail: step };
   const how = exit.error?.message ?? exit.signal ?? `exit code ${exit.code}`;
-  return { end: 'crashed', detail: `${step} (${how}${lastWord === undefined ? '' : `: ${lastWord}`})` };
+  return { end: 'crashed', detail: `${step} (${how}${lastLogLine === undefined ? '' : `: ${lastLogLine}`})` };
 }

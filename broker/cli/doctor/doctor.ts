@@ -19,25 +19,28 @@ import { asWhom, likelyProfile, type Patient, patientOf } from './patient.ts';
  * worker. The child is killed when it finishes or exceeds the hang limit.
  */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
-  const patient = await patientOf(options);
-  const given = patient.profile;
+  const target = await patientOf(options);
+  const given = target.profile;
   if (given !== undefined && findProfile(given) === undefined)
-    throw new CliError(EXIT.usage, `no profile \`${given}\`; there are: ${PROFILE_NAMES.join(', ')}`);
-  if (options.initialise !== undefined) await initialise(patient, options.initialise);
-  const inventory = await takeInventory(patient, options);
-  const suggested = suggestProfile({ ...inventory, path: patient.module });
+    throw new CliError(
+      EXIT.usage,
+      `no profile \`${given}\`; available profiles: ${PROFILE_NAMES.join(', ')}`,
+    );
+  if (options.initialise !== undefined) await initialise(target, options.initialise);
+  const inventory = await takeInventory(target, options);
+  const suggested = suggestProfile({ ...inventory, path: target.module });
   const profile = findProfile(given ?? suggested) as Profile;
   const chosen =
     given !== undefined ? 'given' : suggested === 'generic' ? 'nothing recognised' : 'recognised';
-  const closed = await closedTo(patient, profile.name);
-  const token = chosenToken(patient, inventory, closed);
+  const closed = await unreadablePaths(target, profile.name);
+  const token = chosenToken(target, inventory, closed);
   const examined =
-    patient.pin === undefined || token === undefined
+    target.pin === undefined || token === undefined
       ? undefined
-      : await examineToken(patient, options, profile, token, patient.pin);
+      : await examineToken(target, options, profile, token, target.pin);
   return {
-    module: patient.module,
-    user: asWhom(patient.user),
+    module: target.module,
+    user: asWhom(target.user),
     closed,
     profile: {
       name: profile.name,
@@ -58,72 +61,75 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     silentSlots: inventory.silentSlots,
     examined,
     recommended:
-      token === undefined ? undefined : recommendation(patient, profile, token, inventory, examined),
+      token === undefined ? undefined : recommendation(target, profile, token, inventory, examined),
     findings: findingsOf(profile, inventory, closed, examined),
   };
 }
 
 /** Describes the paths that the module's user cannot read. The module may treat them as empty, or fail. */
-async function closedTo(patient: Patient, profile: string): Promise<readonly string[]> {
-  const obstacles = await obstaclesTo({ ...patient, profile }, patient.user);
+async function unreadablePaths(target: Patient, profile: string): Promise<readonly string[]> {
+  const obstacles = await obstaclesTo({ ...target, profile }, target.user);
   return obstacles.filter(({ is }) => is === 'closed').map(({ says }) => says);
 }
 
-async function initialise(patient: Patient, { label, soPinFile }: NonNullable<DoctorOptions['initialise']>) {
-  const { module, directory, environment, user, pin } = patient;
-  if (patient.label !== label)
-    throw new CliError(EXIT.usage, `the token is configured with another label: ${patient.label ?? 'none'}`);
+async function initialise(target: Patient, { label, soPinFile }: NonNullable<DoctorOptions['initialise']>) {
+  const { module, directory, environment, user, pin } = target;
+  if (target.label !== label)
+    throw new CliError(
+      EXIT.usage,
+      `the token is configured with a different label: ${target.label ?? 'none'}`,
+    );
   if (pin?.kind !== 'file')
-    throw new CliError(EXIT.usage, 'a token is initialised with a PIN from a file: --pin-file');
+    throw new CliError(EXIT.usage, 'initialising a token requires a PIN file: use --pin-file');
   try {
     await initialiseToken({ module, directory, environment, user, label, soPinFile, pinFile: pin.path });
   } catch (cause) {
     const said = cause instanceof Error ? cause.message : String(cause);
-    const obstacles = await obstaclesTo({ ...patient, profile: likelyProfile(patient) }, user, 'write');
+    const obstacles = await obstaclesTo({ ...target, profile: likelyProfile(target) }, user, 'write');
     const why = obstacles.map(({ says }) => says);
     throw new CliError(EXIT.failed, [said, ...why].join('; '), { cause });
   }
 }
 
-async function takeInventory(patient: Patient, options: DoctorOptions): Promise<Inventory> {
+async function takeInventory(target: Patient, options: DoctorOptions): Promise<Inventory> {
   const variable =
-    patient.profile === undefined ? 'NSS_LIB_PARAMS' : findProfile(patient.profile)?.libraryParameters;
-  const libraryParameters = variable === undefined ? undefined : patient.environment[variable];
-  const { findings, end, detail } = await carryOut(patient, options, {
+    target.profile === undefined ? 'NSS_LIB_PARAMS' : findProfile(target.profile)?.libraryParameters;
+  const libraryParameters = variable === undefined ? undefined : target.environment[variable];
+  const { findings, end, detail } = await carryOut(target, options, {
     part: 'inventory',
-    module: patient.module,
+    module: target.module,
     libraryParameters,
   });
   const inventory = findings.find((finding) => finding.kind === 'inventory')?.inventory;
   if (inventory !== undefined) return inventory;
-  const obstacles = await obstaclesTo({ ...patient, profile: likelyProfile(patient) }, patient.user);
+  const obstacles = await obstaclesTo({ ...target, profile: likelyProfile(target) }, target.user);
   const why = [
     `${end === 'failed' ? '' : `the module ${end}, `}${detail}`,
     ...obstacles.map(({ says }) => says),
   ];
-  throw new CliError(EXIT.failed, `${patient.module}: ${why.join('; ')}`, {
+  throw new CliError(EXIT.failed, `${target.module}: ${why.join('; ')}`, {
     advice: obstacles.some(({ is }) => is === 'closed')
       ? LET_IN
-      : 'check the path, and what the module needs: --env, --directory, and files that the worker’s user can read',
+      : 'check the path, --env and --directory, and that the worker’s user can read the module’s files',
   });
 }
 
 async function examineToken(
-  patient: Patient,
+  target: Patient,
   options: DoctorOptions,
   profile: Profile,
   token: InventoryToken,
   pin: PinReference,
 ): Promise<DoctorExamination> {
   if (pin.kind !== 'file')
-    throw new CliError(EXIT.usage, 'doctor takes a PIN from a file alone: --pin-file, without --config');
-  const { findings, end, detail, left } = await examineAndRemove(patient, options, {
+    throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
+  const { findings, end, detail, left } = await examineAndRemove(target, options, {
     part: 'examination',
-    module: patient.module,
+    module: target.module,
     profile: profile.name,
-    ...(patient.serial === undefined ? { label: token.label } : { serial: patient.serial }),
+    ...(target.serial === undefined ? { label: token.label } : { serial: target.serial }),
     pin: { file: pin.path },
-    require: patient.require,
+    require: target.require,
     sessions: options.sessions,
     measureMs: options.measureMs,
   });
@@ -160,26 +166,31 @@ function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): b
 }
 
 function chosenToken(
-  patient: Patient,
+  target: Patient,
   { tokens }: Inventory,
   closed: readonly string[],
 ): InventoryToken | undefined {
-  const there = tokens.filter(({ initialised }) => initialised);
-  const matches = there.filter(
+  const initialisedTokens = tokens.filter(({ initialised }) => initialised);
+  const matches = initialisedTokens.filter(
     ({ label, serial }) =>
-      (patient.label === undefined || label === patient.label) &&
-      (patient.serial === undefined || serial === patient.serial),
+      (target.label === undefined || label === target.label) &&
+      (target.serial === undefined || serial === target.serial),
   );
-  const isAsked = patient.label !== undefined || patient.serial !== undefined;
-  if (matches.length === 1 || (matches.length > 0 && !isAsked && patient.pin === undefined))
+  const isSpecified = target.label !== undefined || target.serial !== undefined;
+  if (matches.length === 1 || (matches.length > 0 && !isSpecified && target.pin === undefined))
     return matches[0];
-  if (matches.length === 0 && !isAsked) return undefined;
-  const candidates = there.map(({ label, serial }) => `label "${label}" serial "${serial}"`).join('; ');
-  const found = `${matches.length === 0 ? 'no token' : `${matches.length} tokens`} of that description; there are: ${candidates || 'none'}`;
+  if (matches.length === 0 && !isSpecified) return undefined;
+  const candidates = initialisedTokens
+    .map(({ label, serial }) => `label "${label}" serial "${serial}"`)
+    .join('; ');
+  const found = `${matches.length === 0 ? 'no token matches' : `${matches.length} tokens match`}; available tokens: ${candidates || 'none'}`;
   if (matches.length === 0 && closed.length > 0)
     throw new CliError(EXIT.failed, [found, ...closed].join('; '), { advice: LET_IN });
   throw new CliError(EXIT.usage, found, {
-    advice: there.length === 0 && tokens.length > 0 ? INITIALISE : 'name one with --label or --serial',
+    advice:
+      initialisedTokens.length === 0 && tokens.length > 0
+        ? INITIALISE
+        : 'select one with --label or --serial',
   });
 }
 

@@ -28,10 +28,12 @@ export interface Patient extends ModulePlace, TokenSettings {
 }
 
 export async function patientOf(options: DoctorOptions): Promise<Patient> {
-  return options.config === undefined ? patientGiven(options) : patientConfigured(options, options.config);
+  return options.config === undefined
+    ? targetFromOptions(options)
+    : targetFromConfig(options, options.config);
 }
 
-async function patientGiven(options: DoctorOptions): Promise<Patient> {
+async function targetFromOptions(options: DoctorOptions): Promise<Patient> {
   const { profile, label, serial, pinFile, directory, environment } = options;
   const module = options.module ?? findSoftHsm2();
   const place = { module, profile: likelyProfile({ module, profile }), directory, environment };
@@ -56,7 +58,7 @@ export function likelyProfile({ module, profile }: Pick<Patient, 'module' | 'pro
   return profile ?? suggestProfile({ manufacturer: '', library: '', path: module });
 }
 
-async function patientConfigured(
+async function targetFromConfig(
   options: DoctorOptions,
   { path, token: name }: NonNullable<DoctorOptions['config']>,
 ): Promise<Patient> {
@@ -65,14 +67,14 @@ async function patientConfigured(
   const token = config.tokens[at];
   if (token === undefined) {
     const names = config.tokens.map((other) => other.name).join(', ');
-    throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; there are: ${names}`);
+    throw new CliError(EXIT.usage, `${path} has no token \`${name}\`; available tokens: ${names}`);
   }
   if (token.nextPin !== undefined)
     throw new CliError(
       EXIT.usage,
-      `token ${name} has a \`next_pin\`, so \`pin\` may be wrong by now, and is not tried`,
+      `not trying the PIN of token ${name}: it has a \`next_pin\`, so \`pin\` may be out of date`,
       {
-        advice: `${lastmile`status`} says which is right: leave only that one in ${path}`,
+        advice: `${lastmile`status`} shows which PIN is current: keep only that one in ${path}`,
       },
     );
   const { module, label, require, pin, directory, environment, groups } = token;
@@ -81,7 +83,7 @@ async function patientConfigured(
   // A token that is about to be initialised has no known serial number.
   const isNew = options.initialise !== undefined;
   const serial = token.serial ?? options.serial ?? (isNew ? undefined : knownSerial(config.state, token));
-  if (!isNew && serial !== undefined) await requirePinInForce(config.state, token, serial);
+  if (!isNew && serial !== undefined) await requireCurrentPin(config.state, token, serial);
   return { module, profile, label, serial, require, pin, directory, environment, groups, user };
 }
 
@@ -90,18 +92,18 @@ async function patientConfigured(
  *
  * @throws CliError if logins are on hold, the PIN was replaced, or the state cannot be read
  */
-async function requirePinInForce(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
+async function requireCurrentPin(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
   const refusal = (why: string) =>
-    new CliError(EXIT.failed, `the PIN of token ${name} is not tried: ${why}`, {
-      advice: `see ${lastmile`status`}; with --module and --pin-file in place of --config, doctor tries the PIN that you name`,
+    new CliError(EXIT.failed, `not trying the PIN of token ${name}: ${why}`, {
+      advice: `see ${lastmile`status`}; to try a specific PIN, use --module and --pin-file instead of --config`,
     });
   const row = await readPinNotice(state, serial).catch((error: unknown) => {
-    throw refusal(`whether its logins are held cannot be looked up (${String(error)})`);
+    throw refusal(`cannot check whether its logins are on hold (${String(error)})`);
   });
   if (row === undefined) return;
-  if (row.isHeld || row.step === 'changing') throw refusal('its logins are held');
+  if (row.isHeld || row.step === 'changing') throw refusal('its logins are on hold');
   if ((row.step === 'changed' || row.step === 'done') && row.old === pinName(pin))
-    throw refusal(`it was replaced by that of ${row.next}, and is not sent any more`);
+    throw refusal(`it was replaced by the PIN in ${row.next}`);
 }
 
 /**
@@ -120,8 +122,8 @@ function knownSerial(
     return new KnownTokenRows(store).knownSerial(name, label);
   } catch (cause) {
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw new CliError(EXIT.failed, `which token ${name} is cannot be looked up: ${why}`, {
-      advice: `say it with --serial: the one that you mean, which ${lastmile`tokens status ${name}`} has under 'meant is serial' where another one has its label now`,
+    throw new CliError(EXIT.failed, `cannot look up the serial number of token ${name}: ${why}`, {
+      advice: `specify it with --serial; if another token now has the same label, ${lastmile`tokens status ${name}`} shows the original under 'expected serial'`,
       cause,
     });
   } finally {
@@ -147,6 +149,6 @@ function nextWorker(roles: RoleUsers): ChildUser | undefined {
 
 /** Describes the user that the module runs as, to help diagnose file permissions. */
 export function asWhom(user: ChildUser | undefined): string {
-  if (user !== undefined) return `user id ${user.uid}, as a broker that is started as root runs the worker`;
-  return `user id ${process.getuid?.() ?? 0}, as this command: a broker that is started as root gives the worker a user of its own`;
+  if (user !== undefined) return `user id ${user.uid}, the worker's user when the broker is started as root`;
+  return `user id ${process.getuid?.() ?? 0}, the current user; a broker that is started as root gives each worker a separate user`;
 }

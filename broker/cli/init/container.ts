@@ -5,7 +5,7 @@ import { InitError } from '../../server/dev/init-error.ts';
 import { installPin, type Platform, refuseOddPaths } from './platform.ts';
 import type { ProductionTexts } from './production-files.ts';
 
-interface Run {
+interface ContainerOptions {
   readonly image: string;
   readonly pinFile: string;
   /** Port mappings in the format of `--publish`. */
@@ -13,7 +13,11 @@ interface Run {
 }
 
 /** @throws InitError (`PLACE_UNUSABLE`) */
-export function containerPlatform(directory: string, texts: ProductionTexts, run: Run): Platform {
+export function containerPlatform(
+  directory: string,
+  texts: ProductionTexts,
+  run: ContainerOptions,
+): Platform {
   const { data, certificate, key, trustBundle } = texts;
   // Mount directories. A bind-mounted file keeps its old content when an agent renames a new file over it.
   const elsewhere = [certificate, key, trustBundle, run.pinFile]
@@ -25,7 +29,7 @@ export function containerPlatform(directory: string, texts: ProductionTexts, run
   if (shared !== undefined)
     throw new InitError(
       'PLACE_UNUSABLE',
-      `the container would get all of ${shared}, in the place of its own: keep the broker's files in a directory below it`,
+      `mounting ${shared} would expose all of it and hide the container's own copy: move the broker's files to a subdirectory`,
     );
   const options = [
     // The broker forces its own exit 30 s after its longest hang_limit, which is at most 10 min.
@@ -39,8 +43,8 @@ export function containerPlatform(directory: string, texts: ProductionTexts, run
     `"$@" ${run.image} serve`,
   ];
   const script = `#!/bin/sh
-# Starts Lastmile's container. Arguments are further options for the engine, such as --device or --volume for the HSM.
-# ENGINE=podman chooses another engine. Files have the same paths inside as outside.
+# Starts the Lastmile container. Arguments are passed to the container engine, such as --device or --volume for the HSM.
+# Set ENGINE=podman to use Podman. Files have the same paths in the container as on the host.
 exec "\${ENGINE:-docker}" run \\
   ${options.join(' \\\n  ')}
 `;
@@ -52,6 +56,6 @@ exec "\${ENGINE:-docker}" run \\
       `install -d -m 0711 ${data}`,
       `sh ${join(directory, 'run-container.sh')}`,
     ],
-    guide: 'deploy/container/README.md',
+    guide: 'docs/guides/install-container.md',
   };
 }

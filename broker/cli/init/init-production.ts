@@ -44,7 +44,11 @@ export interface ProductionOptions {
 /** The credential name that deploy/systemd/lastmile.service loads. */
 const PIN_CREDENTIAL = 'token-a';
 /** Listen addresses inside the container. The container engine controls which are published, and where. */
-const IN_IMAGE = { workloads: '0.0.0.0:7443', control: '0.0.0.0:7444', metrics: '0.0.0.0:9464' } as const;
+const CONTAINER_ADDRESSES = {
+  workloads: '0.0.0.0:7443',
+  control: '0.0.0.0:7444',
+  metrics: '0.0.0.0:9464',
+} as const;
 
 /**
  * Writes the configuration files and returns the remaining setup steps as text.
@@ -58,7 +62,7 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
   if (trustDomain === undefined)
     throw new InitError(
       'SPIFFE_ID_INVALID',
-      `the administrator is a SPIFFE ID, such as spiffe://example.org/human/alice, not ${JSON.stringify(administrator)}`,
+      `the administrator must be a SPIFFE ID, such as spiffe://example.org/human/alice, not ${JSON.stringify(administrator)}`,
     );
   // On Kubernetes, default to the ID that the SPIRE controller manager assigns to a pod.
   const path =
@@ -71,14 +75,14 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
   if (broker?.trustDomain !== trustDomain || broker.segments.length === 0 || brokerId === administrator)
     throw new InitError(
       'SPIFFE_ID_INVALID',
-      `the broker's SPIFFE ID is one of ${trustDomain} that nobody else has, the administrator neither, not ${JSON.stringify(brokerId)}`,
+      `the broker's SPIFFE ID must be a dedicated ID in ${trustDomain} that differs from the administrator's, not ${JSON.stringify(brokerId)}`,
     );
   const svid = (name: string): string => join(directory, 'svid', name);
   const listen = {
     workloads: formatAddress({ host: options.host, port: options.workloadsPort }),
     control: onLoopback(options.controlPort),
   };
-  const { texts, platform } = fitted(options, {
+  const { texts, platform } = adaptToPlatform(options, {
     administrator,
     trustDomain,
     brokerId,
@@ -103,7 +107,7 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
 }
 
 /** Adapts the configuration values to the chosen platform, and returns that platform's extra files and steps. */
-function fitted(
+function adaptToPlatform(
   { platform: wanted, directory, pinFile: givenPinFile }: ProductionOptions,
   plain: ProductionTexts,
 ): { readonly texts: ProductionTexts; readonly platform?: Platform } {
@@ -117,10 +121,14 @@ function fitted(
     }
     case 'container': {
       const pinFile = givenPinFile ?? join(directory, 'secrets', `${PIN_CREDENTIAL}.pin`);
-      const texts = { ...plain, listen: IN_IMAGE, token: { ...plain.token, pin: { file: pinFile } } };
+      const texts = {
+        ...plain,
+        listen: CONTAINER_ADDRESSES,
+        token: { ...plain.token, pin: { file: pinFile } },
+      };
       const outside = { ...plain.listen, metrics: onLoopback(wanted.metricsPort) };
       const published = (['workloads', 'control', 'metrics'] as const).map(
-        (name) => `${formatAddress(addressOf(outside[name]))}:${addressOf(IN_IMAGE[name]).port}`,
+        (name) => `${formatAddress(addressOf(outside[name]))}:${addressOf(CONTAINER_ADDRESSES[name]).port}`,
       );
       return {
         texts,
@@ -132,7 +140,7 @@ function fitted(
         ...plain,
         workloadApi: POD.workloadApi,
         // `kubectl port-forward` connects to the pod's loopback interface.
-        listen: { ...IN_IMAGE, control: plain.control },
+        listen: { ...CONTAINER_ADDRESSES, control: plain.control },
         token: { ...plain.token, pin: { file: POD.pinFile }, directory: POD.tokenDirectory },
       };
       const overlay = {

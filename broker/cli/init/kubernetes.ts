@@ -42,14 +42,14 @@ export function kubernetesPlatform(directory: string, { base, image, hsms }: Ove
       `${kubectl} create secret generic lastmile-pins --from-file=token-a=PIN-FILE`,
     ],
     start: [
-      `Give the module its own files, if it has any (it finds them in ${POD.tokenDirectory}), start the broker, and forward its ports:`,
+      `Add the module's client files, if any (they appear in ${POD.tokenDirectory}), start the broker, and forward its ports:`,
       `${kubectl} create secret generic lastmile-hsm-client --from-file=HSM-CLIENT-DIRECTORY`,
       apply,
       `${kubectl} rollout status statefulset/${POD.statefulSet}`,
       `${kubectl} port-forward ${POD.statefulSet}-0 7443 7444 &`,
     ],
     afterEdit: [apply],
-    guide: 'deploy/kubernetes/README.md',
+    guide: 'docs/guides/install-kubernetes.md',
   };
 }
 
@@ -57,7 +57,7 @@ function kustomization(image: string): string {
   const [, name, tag, digest] = /^(.+?)(?::([\w.-]+))?(?:@(.+))?$/.exec(image) ?? [];
   const version =
     digest === undefined ? `newTag: ${JSON.stringify(tag ?? 'latest')}` : `digest: ${JSON.stringify(digest)}`;
-  return `# Lastmile in production: deploy/kubernetes/README.md. The Secrets lastmile-pins and lastmile-hsm-client are made apart from it.
+  return `# Production overlay: see docs/guides/install-kubernetes.md. Create the Secrets lastmile-pins and lastmile-hsm-client separately.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: ${POD.namespace}
@@ -72,7 +72,7 @@ images:
 configMapGenerator:
   - name: lastmile
     files: [lastmile.yaml, policy.yaml]
-# The broker takes up changed files while it serves. A new name at each change would restart it.
+# The broker reloads changed files. A new ConfigMap name for each change would restart it.
 generatorOptions:
   disableNameSuffixHash: true
 `;
@@ -84,7 +84,7 @@ function egressPolicy(hsms: Overlay['hsms']): string {
     - to: [{ ipBlock: { cidr: "${host}/${isIPv6(host) ? 128 : 32}" } }]
       ports: [{ protocol: TCP, port: ${port} }]`,
   );
-  return `# What the broker may connect to besides DNS: its HSMs. Add the sinks, witnesses, webhooks, collectors and issuers of lastmile.yaml.
+  return `# Allows egress to the HSMs, in addition to DNS. Add any sinks, witnesses, webhooks, collectors and issuers from lastmile.yaml.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -27,7 +27,7 @@ export function refuseOddPaths(paths: readonly string[]): void {
   if (odd !== undefined)
     throw new InitError(
       'PLACE_UNUSABLE',
-      `${JSON.stringify(odd)} cannot be written into a unit or a script as it is: choose a path of letters, digits and _ / . + @ -`,
+      `${JSON.stringify(odd)} cannot be used in a unit file or script: choose a path with only letters, digits and _ / . + @ -`,
     );
 }
 

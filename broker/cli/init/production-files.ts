@@ -34,80 +34,80 @@ const quoted = (value: unknown): string => JSON.stringify(value);
 export function productionYaml(texts: ProductionTexts): string {
   const { token, listen } = texts;
   const environment = Object.entries(token.environment);
-  return `# Lastmile: configuration. Relative paths begin at this file. Unknown keys are refused.
-# Every key is described in deploy/configuration.md; secrets stand in files that are named here, never in here.
+  return `# Lastmile configuration. Paths are relative to this file. Unknown keys are rejected.
+# See docs/reference/configuration.md for all keys. Keep secrets in separate files and refer to them by path.
 version: 1
 
-# production: refuses what was made for development, and whatever others than root could change.
+# The production profile rejects development material, and files that users other than root can modify.
 profile: production
 
-# Who can connect: workloads whose X.509-SVID chains to these roots and is of this trust domain.
+# Clients need an X.509-SVID that belongs to this trust domain and chains to its trust bundle.
 trust_domain: ${quoted(texts.trustDomain)}
 ${identityYaml(texts)}
 
 listen:
   workloads: ${quoted(listen.workloads)}
-  # Operators, auditors and approvers: on the loopback, or on a network of their own.
+  # For operators, auditors and approvers. Use loopback or a separate management network.
   control: ${quoted(listen.control)}
-${listen.metrics === undefined ? '' : `  # /metrics, /livez and /readyz, in plain HTTP.\n  metrics: ${quoted(listen.metrics)}\n`}
-# May call every method of Admin and Audit, whatever the policy says: the few whom an emergency needs.
+${listen.metrics === undefined ? '' : `  # Serves /metrics, /livez and /readyz over plain HTTP.\n  metrics: ${quoted(listen.metrics)}\n`}
+# Break-glass identities. They can call every Admin and Audit method regardless of the policy, so keep this list short.
 administrators:
   - ${quoted(texts.administrator)}
 
-# Read again when it changes and on SIGHUP. A file with a mistake is refused whole, and the old policy stays.
+# Reloaded on change and on SIGHUP. If the file is invalid, the previous policy stays active.
 policy: policy.yaml
 
-# Key catalog, freezes, login attempts, counts of encryptions.
+# Stores the key catalog, freezes, login attempts and encryption counters.
 state: ${quoted(`${texts.data}/state`)}
 
-# On a disk of its own, local, with a file system that honours fsync.
+# Use a dedicated local disk with a file system that honours fsync.
 audit:
   directory: ${quoted(`${texts.data}/audit`)}
-  # The first line of every checkpoint. It names this log for good: another broker has another one.
+  # The log's permanent name, and the first line of every checkpoint. It must be unique to this broker.
   origin: ${quoted(`${texts.trustDomain}/lastmile/1`)}
 
 tokens:
   - name: a
     module: ${quoted(token.module)}
     profile: ${quoted(token.profile)}
-    # By label or serial, never by slot number: slots change their order.
+    # Select the token by label or serial number. Slot numbers are not stable.
 ${Object.entries(token.match)
   .map(([by, value]) => `    ${by}: ${quoted(value)}\n`)
   .join(
     '',
-  )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # LoadCredentialEncrypted= of deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
+  )}${'file' in token.pin ? `    pin: { file: ${quoted(token.pin.file)} }` : `    # See LoadCredentialEncrypted= in deploy/systemd/lastmile.service\n    pin: { credential: ${quoted(token.pin.credential)} }`}
 ${token.directory === undefined ? '' : `    directory: ${quoted(token.directory)}\n`}${environment.length === 0 ? '' : `    environment:\n${environment.map(([name, value]) => `      ${name}: ${quoted(value)}\n`).join('')}`}`;
 }
 
 function identityYaml({ workloadApi, brokerId, trustBundle, certificate, key }: ProductionTexts): string {
   if (workloadApi !== undefined)
     return `
-# The roots, and the broker's own X.509-SVID, come from the agent, which renews them.
+# The SPIFFE agent supplies and renews the trust bundle and the broker's X.509-SVID.
 workload_api:
   socket: ${quoted(workloadApi)}
   spiffe_id: ${quoted(brokerId)}`;
   return `trust_bundle: ${quoted(trustBundle)}
 
-# The broker's own X.509-SVID, ${brokerId}. All three files are watched, and taken up when they are renewed.
+# The broker's own X.509-SVID, ${brokerId}. The certificate, key and trust bundle are reloaded when they change.
 broker:
   certificate: ${quoted(certificate)}
   key: ${quoted(key)}
-  # Where clients without SPIFFE check a name: one that your issuer gives to nobody else.
+  # For clients that verify a DNS name instead of a SPIFFE ID. Your CA must issue this name only to the broker.
   # dns_name: lastmile.internal`;
 }
 
 export function productionPolicyYaml({ administrator, trustDomain }: ProductionTexts): string {
-  return `# Who may do what. Everything that no rule allows is denied; a rule with \`effect: deny\` wins over all others.
-# Rules by time, content, rate, approvals: deploy/policy-guide.md.
+  return `# Access policy. A request is denied unless a rule allows it. A rule with \`effect: deny\` overrides all others.
+# For time windows, content conditions, rate limits and approvals, see docs/guides/write-policy.md.
 version: 1
 
-# People who operate and audit. No identity may be in a role and match a rule below.
+# Operators and auditors. No identity may both have a role and match a rule.
 roles:
   - id: operators
     members: [${quoted(administrator)}]
     allow: { methods: ["Admin.*", "Audit.*"] }
 
-# The first workload: take the \`# \` from these lines, and say which one it is.
+# To allow your first workload, uncomment these lines and enter its SPIFFE ID.
 # rules:
 #   - id: first-workload-signs
 #     workloads: ["spiffe://${trustDomain}/ns/default/sa/first"]

@@ -24,18 +24,18 @@ export async function writeProductionFiles(
   directory: string,
   yaml: string,
   texts: ProductionTexts,
-  platform: Platform = byHand(directory, texts),
+  platform: Platform = manualPlatform(directory, texts),
 ): Promise<string> {
-  const { certificate, key } = ownFiles(directory);
+  const { certificate, key } = administratorFiles(directory);
   const profile: ClientProfile = {
-    target: asReached(texts.workloads),
-    control: asReached(texts.control),
+    target: dialAddress(texts.workloads),
+    control: dialAddress(texts.control),
     brokerId: texts.brokerId,
     trustBundle: texts.trustBundle,
     certificate,
     key,
   };
-  const made: string[] = [];
+  const created: string[] = [];
   try {
     for (const [name, text] of [
       ['lastmile.yaml', yaml],
@@ -48,81 +48,81 @@ export async function writeProductionFiles(
       if (!(await createFile(file, text)))
         throw new InitError(
           'NAME_TAKEN',
-          `there is ${file} already: nothing was written; choose another directory, or move it away first`,
+          `${file} already exists, so nothing was written; move it or choose another directory`,
         );
-      made.push(file);
+      created.push(file);
     }
   } catch (error) {
-    for (const file of made) await rm(file);
+    for (const file of created) await rm(file);
     throw error;
   }
-  return stepsAfter(directory, texts, platform);
+  return nextSteps(directory, texts, platform);
 }
 
-function byHand(directory: string, { token: { pin } }: ProductionTexts): Platform {
+function manualPlatform(directory: string, { token: { pin } }: ProductionTexts): Platform {
   return {
     files: {},
     placePin:
       'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential)),
     start: [
-      'Start the broker as root. deploy/systemd/lastmile.service is a unit for it; by hand:',
+      'Start the broker as root, with the unit deploy/systemd/lastmile.service or manually:',
       lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
     ],
-    guide: 'deploy/secure-deployment.md',
+    guide: 'docs/guides/harden.md',
   };
 }
 
-function ownFiles(directory: string): { readonly certificate: string; readonly key: string } {
+function administratorFiles(directory: string): { readonly certificate: string; readonly key: string } {
   const file = (name: string): string => join(directory, 'client', name);
   return { certificate: file(`${OPERATOR}.pem`), key: file(`${OPERATOR}_key.pem`) };
 }
 
 /** Converts a listen address to one that a local client can dial, by replacing a wildcard host with loopback. */
-function asReached(address: string): string {
+function dialAddress(address: string): string {
   return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
 }
 
-function stepsAfter(directory: string, texts: ProductionTexts, platform: Platform): string {
-  const { certificate, key } = ownFiles(directory);
+function nextSteps(directory: string, texts: ProductionTexts, platform: Platform): string {
+  const { certificate, key } = administratorFiles(directory);
   const file = (name: string): string => join(directory, name);
   const indented = (lines: readonly string[]): string => lines.join('\n     ');
   const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
   const identity =
     texts.workloadApi === undefined
       ? [
-          `Your SPIFFE issuer's agent writes the broker's X.509-SVID (${texts.brokerId}) and the trust bundle, and renews them:`,
+          `Configure your SPIFFE agent to write and renew the broker's X.509-SVID (${texts.brokerId}) and the trust bundle:`,
           texts.certificate,
           texts.key,
         ]
       : [
-          `Register the pod with your SPIFFE issuer as ${texts.brokerId}. On this machine, its agent writes the trust bundle:`,
+          `Register the pod with your SPIFFE issuer as ${texts.brokerId}. Configure the agent on this machine to write the trust bundle:`,
         ];
-  return `Written: ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Read the first two. Then:
+  return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:
 
 1. ${indented([...identity, texts.trustBundle])}
    and the X.509-SVID of the administrator (${texts.administrator}):
      ${certificate}
      ${key}
 
-2. Put the user PIN of the token where the configuration says that it is:
+2. Install the token's user PIN:
      ${indented(platform.placePin)}
 
 3. ${indented(platform.start)}
 
-4. Make the key that signs the log, and keep its public half where this machine cannot change it:
+4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
      ${lastmileLine`keys create lastmile/log --purpose sign --algorithm Ed25519 --instance ${directory}`}
      ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
 
-5. Make a first key, and say in policy.yaml who may use it: an example stands at its end.
+5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
      ${lastmileLine`keys create first/key --purpose sign --algorithm ES256 --instance ${directory}`}
      ${indented([lastmileLine`policy check ${file('policy.yaml')}`, ...(platform.afterEdit ?? [])])}
 
-6. Sign, as that workload, with its own X.509-SVID:
-     ${lastmileLine`sign first/key FILE --out FILE.sig --target ${asReached(texts.workloads)} --broker-id ${texts.brokerId} --certificate SVID.pem --private-key SVID-KEY.pem --trust-bundle ${texts.trustBundle}`}
+6. Sign a file with that workload's X.509-SVID:
+     ${lastmileLine`sign first/key FILE --out FILE.sig --target ${dialAddress(texts.workloads)} --broker-id ${texts.brokerId} --certificate SVID.pem --private-key SVID-KEY.pem --trust-bundle ${texts.trustBundle}`}
 
-7. See that it is on record, and that the log is signed:
+7. Verify the audit log and its signature:
      ${lastmileLine`audit verify --verifier-key @log.vkey --instance ${directory}`}
 
-Further: ${platform.guide}
+For more information, see ${platform.guide}
 `;
 }

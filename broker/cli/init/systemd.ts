@@ -22,13 +22,13 @@ export function systemdPlatform(directory: string, texts: ProductionTexts, unit:
   if (hidden !== undefined)
     throw new InitError(
       'PLACE_UNUSABLE',
-      `the unit hides home directories and those for temporary files from the broker, and so ${hidden}: choose a place under /etc, /opt, /run, /srv or /var/lib`,
+      `the unit hides home and temporary directories, so the broker could not access ${hidden}: choose a path under /etc, /opt, /run, /srv or /var/lib`,
     );
-  const dropIn = `# Fits lastmile.service to this machine. deploy/systemd/README.md says what else may belong here.
+  const dropIn = `# Adapts lastmile.service to this machine. See docs/guides/install-systemd.md for other settings.
 [Service]
 Environment=LASTMILE_INSTANCE=${directory}
 ReadWritePaths=${data}
-# The empty line forgets the unit's own.
+# An empty assignment clears the credentials that the unit lists.
 LoadCredentialEncrypted=
 ${'file' in pin ? '' : `LoadCredentialEncrypted=${pin.credential}:${source}\n`}`;
   return {
@@ -41,6 +41,6 @@ ${'file' in pin ? '' : `LoadCredentialEncrypted=${pin.credential}:${source}\n`}`
       `install -D -m 0644 ${join(directory, 'systemd/instance.conf')} /etc/systemd/system/lastmile.service.d/instance.conf`,
       'systemctl enable --now lastmile',
     ],
-    guide: 'deploy/systemd/README.md',
+    guide: 'docs/guides/install-systemd.md',
   };
 }

@@ -19,12 +19,15 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('rotate-key')
     .description(
-      `Replaces the key that signs the log. Both keys sign checkpoints during the overlap; then the old one signs the hand-over to the new one, and is retired. It goes on by itself; ${commandName('keys rotation')} shows it, pauses it and rolls it back. For operators.`,
+      `Rotate the key that signs the audit log. Both keys sign checkpoints during the overlap. The old key then signs a handover to the new key and is retired. The broker completes the rotation in the background; use ${commandName('keys rotation')} to view it, pause it or roll it back. For operators.`,
     )
-    .requiredOption('--reason <text>', 'goes into the log')
-    .option('--token <name>', 'where the new key is made; default where the old one is')
-    .option('--overlap <duration>', 'how long both keys sign, as 15m, 8h or 30d; default 1d', delay)
-    .option('--no-wait', 'allow an overlap shorter than the minute for which verifiers may keep /jwks.json')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .option('--token <name>', "token to create the new key on (default: the current key's token)")
+    .option('--overlap <duration>', 'how long both keys sign, such as 15m, 8h or 30d (default: 1d)', delay)
+    .option(
+      '--no-wait',
+      'allow an overlap shorter than one minute, the time that verifiers may cache /jwks.json',
+    )
     .addHelpText(
       'after',
       "\nExample:\n  lastmile audit rotate-key --token b --overlap 7d --reason 'a year old'\n",
@@ -40,10 +43,10 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
       const answer = await atControl(context, flags, (client) => client.admin('RotateLogKey', request));
       const text = fields([
         ...progress(answer.rotation!),
-        ...answer.verifierKeys.map((key) => ['signs now', key] as const),
+        ...answer.verifierKeys.map((key) => ['active key', key] as const),
         [
           'verifiers',
-          `${commandName('audit verify')} follows from the old key; other tools need the new one`,
+          `${commandName('audit verify')} follows the handover from the old key; other tools need the new key`,
         ],
       ]);
       await write(context.stdout, flags.json === true ? json(answer) : text);
@@ -52,10 +55,12 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
 }
 
 function progress({ key, version, step, dueAt, problem }: Rotation__Output): (readonly [string, string])[] {
-  if (step === '') return [[key, `version ${version} signs alone; the one before is retired`]];
-  if (problem !== '') return [[key, `waits: ${problem}; ${lastmile`keys rotation show ${key}`} follows it`]];
+  if (step === '')
+    return [[key, `version ${version} is the only signing key; the previous version is retired`]];
+  if (problem !== '')
+    return [[key, `waiting: ${problem}; check progress with ${lastmile`keys rotation show ${key}`}`]];
   return [
-    [key, `version ${version} signs beside the one before, and alone from ${dueAt} on`],
-    ['way back', `until then: ${lastmile`keys rotation roll-back ${key} --reason '…'`}`],
+    [key, `version ${version} signs together with the previous version until ${dueAt}, then alone`],
+    ['rollback', `until then: ${lastmile`keys rotation roll-back ${key} --reason '…'`}`],
   ];
 }

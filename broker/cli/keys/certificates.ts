@@ -37,46 +37,49 @@ interface RevokeFlags extends SelectionFlags {
 type Outcome = Pick<RevokeCertificatesResponse__Output, 'certificates' | 'revoked' | 'unknown' | 'crls'>;
 
 const MAX_FILE_BYTES = 256 * 1024;
-const SHOWN = 50;
+const MAX_SHOWN = 50;
 
 export function addCertificates(program: Command, context: CliContext): void {
   const certificates = program
     .command('certificates')
-    .description(
-      'The certificates that `sign-certificate` has issued and that have not expired. For operators.',
-    );
+    .description('List and revoke unexpired certificates that `sign-certificate` issued. For operators.');
   addList(certificates, context);
   addRevoke(certificates, context);
 }
 
-function selecting(command: Command): Command {
+function withSelectionOptions(command: Command): Command {
   return command
-    .option('--workload <spiffe-id>', 'issued to this workload')
-    .option('--credential <sha256>', 'asked for with this SVID, credential or evidence')
-    .option('--issuer <key[@version]>', 'signed with this key, or this version of it')
-    .option('--since <time>', 'issued since: RFC 3339, or how long ago, such as 2h', moment);
+    .option('--workload <spiffe-id>', 'select certificates issued to this workload')
+    .option('--credential <sha256>', 'select certificates requested with this SVID, credential or evidence')
+    .option('--issuer <key[@version]>', 'select certificates signed with this key or key version')
+    .option(
+      '--since <time>',
+      'select certificates issued since this time: RFC 3339, or an age such as 2h',
+      moment,
+    );
 }
 
 function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
   // An empty value usually comes from an unset shell variable. Ignoring it would widen the selection.
   if ([workload, credential, issuer].includes(''))
-    throw new CliError(EXIT.usage, 'an option that selects is empty');
+    throw new CliError(EXIT.usage, '--workload, --credential and --issuer must not be empty');
   const key = issuer !== undefined && /[@#]/.test(issuer) ? versionOfKey(issuer) : { key: issuer ?? '' };
   return { workload: workload ?? '', credential: credential ?? '', since: since ?? '', ...key };
 }
 
 function addList(certificates: Command, context: CliContext): void {
-  const list = selecting(certificates.command('list'))
-    .description('Lists certificates that have not expired, the last that was issued or revoked first.')
-    .option('--revoked', 'only those that are revoked')
-    .option('--limit <n>', 'at most 1000', positiveInteger, SHOWN)
-    .option('--before <n>', 'go on where the last page ended', count)
+  const list = withSelectionOptions(certificates.command('list'))
+    .description('List unexpired certificates, most recently issued or revoked first.')
+    .option('--revoked', 'list only revoked certificates')
+    .option('--limit <n>', 'maximum number of certificates, up to 1000', positiveInteger, MAX_SHOWN)
+    .option('--before <n>', 'continue from the cursor that the previous page printed', count)
     .addHelpText('after', '\nExample:\n  lastmile certificates list --issuer payments/ca --since 2h\n')
     .action(async (flags: SelectionFlags & { revoked?: boolean; limit: number; before?: number }) => {
       const { revoked = false, limit, before = 0 } = flags;
       const request = { selection: selectionOf(flags), revoked, limit, before };
       const page = await atControl(context, flags, (client) => client.admin('ListCertificates', request));
-      const more = page.continueBefore === 0 ? '' : `; go on with --before ${page.continueBefore}`;
+      const more =
+        page.continueBefore === 0 ? '' : `; for the next page, add --before ${page.continueBefore}`;
       const text = `${tableOf(page.certificates)}${page.certificates.length} of ${page.total}${more}\n`;
       await write(context.stdout, flags.json === true ? json(page) : text);
     });
@@ -84,20 +87,24 @@ function addList(certificates: Command, context: CliContext): void {
 }
 
 function addRevoke(certificates: Command, context: CliContext): void {
-  const revoke = selecting(certificates.command('revoke'))
+  const revoke = withSelectionOptions(certificates.command('revoke'))
     .description(
-      'Revokes certificates for good: those that are named, or all that the options select. Ends when the CRLs that list them are served.',
+      'Revoke certificates permanently. Specify them by file or serial number, or select them with the filter options. Waits until the updated CRLs are published.',
     )
-    .argument('[file...]', 'certificates, PEM or DER; the CA certificates of a chain are left out')
-    .addOption(new Option('--serial <hex>', 'may be repeated').argParser(collect).default([], 'none'))
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('[file...]', 'certificate files, PEM or DER; CA certificates in a chain are skipped')
     .addOption(
-      new Option('--reason-code <name>', 'goes into the CRL')
+      new Option('--serial <hex>', 'serial number of a certificate to revoke (repeatable)')
+        .argParser(collect)
+        .default([], 'none'),
+    )
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .addOption(
+      new Option('--reason-code <name>', 'revocation reason to list in the CRL')
         .choices([...REASON_CODES.keys()])
         .default('unspecified'),
     )
-    .option('--dry-run', 'show what would be revoked')
-    .option('--yes', 'do not ask before revoking all that are selected')
+    .option('--dry-run', 'list the certificates without revoking them')
+    .option('--yes', 'revoke all selected certificates without confirmation')
     .addHelpText(
       'after',
       "\nExamples:\n  lastmile certificates revoke api.pem --reason-code keyCompromise --reason 'incident 12'\n  lastmile certificates revoke --workload spiffe://example.org/ns/payments/sa/api --since 2h --reason 'incident 12' --dry-run\n",
@@ -117,7 +124,7 @@ function addRevoke(certificates: Command, context: CliContext): void {
           dryRun || flags.yes === true ? 0 : (await revokeAll(client, [{ ...common, dryRun: true }])).revoked;
         await confirm(context, {
           isAgreed: revoked === 0,
-          question: `Certificates that are revoked for good: ${revoked}.`,
+          question: `Certificates to revoke permanently: ${revoked}.`,
           otherwise: 'nothing was revoked',
           advice: `${revoked} would be revoked: --dry-run shows them, --yes revokes them`,
         });
@@ -165,11 +172,15 @@ async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome)
   );
   const earlier = certificates.length - revoked;
   const lines = [
-    ...(certificates.length > SHOWN ? [`and ${certificates.length - SHOWN} more: --json has all`] : []),
-    `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} revoked before`}`,
+    ...(certificates.length > MAX_SHOWN
+      ? [`and ${certificates.length - MAX_SHOWN} more; use --json to list all`]
+      : []),
+    `${revoked} ${isDone ? 'revoked' : 'would be revoked'}${earlier === 0 ? '' : `, ${earlier} already revoked`}`,
     ...(unlisted.length === 0
       ? []
-      : [`${unlisted.length} on no CRL: that needs \`crl\` in the profile, and \`listen.publication\``]),
+      : [
+          `${unlisted.length} not on any CRL: publishing one requires \`crl\` in the certificate profile, and \`listen.publication\``,
+        ]),
     ...(isDone ? crls : []).map(
       ({ key, version, number, url, isServed, problem }) =>
         problem ||
@@ -178,15 +189,16 @@ async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome)
           : `no CRL of ${key}#${version} is served`),
     ),
   ];
-  const text = `${tableOf(certificates.slice(0, SHOWN))}${lines.map((line) => `${printable(line)}\n`).join('')}`;
+  const text = `${tableOf(certificates.slice(0, MAX_SHOWN))}${lines.map((line) => `${printable(line)}\n`).join('')}`;
   await write(context.stdout, flags.json === true ? json({ ...outcome, crls }) : text);
   if (unknown.length > 0)
-    throw new CliError(EXIT.failed, `not known, or expired: ${unknown.join(', ')}`, {
-      advice: 'one that the broker has no record of is revoked by its file, while a profile has its issuer',
+    throw new CliError(EXIT.failed, `unknown or expired: ${unknown.join(', ')}`, {
+      advice:
+        'to revoke a certificate that the broker has no record of, pass its file; its issuer must still be in a certificate profile',
     });
   if (isDone && crls.some(({ problem, number, isServed }) => problem !== '' || (number > 0 && !isServed)))
-    throw new CliError(EXIT.failed, 'the revocation holds, and is not on every CRL yet', {
-      advice: `${lastmile`status`} shows the CRLs, and what keeps one from being signed`,
+    throw new CliError(EXIT.failed, 'the revocation is recorded, but not every CRL lists it yet', {
+      advice: `${lastmile`status`} shows each CRL and any signing errors`,
     });
 }
 
@@ -200,7 +212,7 @@ function tableOf(certificates: readonly IssuedCertificate__Output[]): string {
 /** Returns the certificates in a file, except the CA certificates of their chain. Reports each skipped block. */
 async function certificatesToRevoke(context: CliContext, file: string): Promise<Uint8Array[]> {
   const items = derItems(await readWhole(context, file, MAX_FILE_BYTES), file);
-  const none = `${printable(file)} is no certificate in PEM or DER`;
+  const none = `${printable(file)} is not a PEM or DER certificate`;
   const blocks = items.map(({ label, der }) => {
     try {
       return label?.endsWith('CERTIFICATE') === false ? undefined : new X509Certificate(der);
@@ -227,7 +239,7 @@ async function certificatesToRevoke(context: CliContext, file: string): Promise<
   for (const [i, block] of blocks.entries()) {
     if (block !== undefined && chosen.includes(block)) continue;
     const what = block === undefined ? items[i]!.label : `CA certificate ${block.serialNumber}`;
-    await write(context.stderr, `${printable(file)}: block ${i + 1} (${what}) is left out\n`);
+    await write(context.stderr, `${printable(file)}: skipped block ${i + 1} (${what})\n`);
   }
   return [...new Map(chosen.map(({ fingerprint256, raw }) => [fingerprint256, raw])).values()];
 }

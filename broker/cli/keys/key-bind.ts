@@ -16,11 +16,11 @@ export function addKeyBind(keys: Command, context: CliContext): void {
   const bind = keys
     .command('bind')
     .description(
-      "Uses the copy of a version that a vendor's restore or cloning has put on a token: found by its CKA_ID, its attributes checked, and proven by use to be the same key. For operators.",
+      "Register a restored or cloned copy of a key version as a replica. Run it after the vendor's tools have copied the key to the token. The broker finds the object by its CKA_ID, checks its attributes, and runs a self-test to confirm that it is the same key. For operators.",
     )
-    .argument('<key@version...>', 'one or several, such as payments/jwt@2')
-    .requiredOption('--token <name>', 'that has the copy')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<key@version...>', 'key versions, such as payments/jwt@2')
+    .requiredOption('--token <name>', 'token that holds the copy')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       "\nExample:\n  lastmile keys bind payments/data@1 --token b --reason 'restored from the backup'\n",
@@ -34,7 +34,7 @@ export function addKeyBind(keys: Command, context: CliContext): void {
           [...wanted.keys()],
           (id) => client.admin('BindKeyVersion', { ...wanted.get(id)!, token, reason }),
           ({ version }, id) =>
-            printable(`${id} is bound on ${token}; it is proven on: ${version?.provenOn.join(', ')}`),
+            printable(`${id} is bound on ${token}; self-test passed on: ${version?.provenOn.join(', ')}`),
         ),
       );
     });

@@ -10,7 +10,7 @@ export function addKeyConsumers(keys: Command, context: CliContext): void {
   const command = keys
     .command('consumers')
     .description(
-      'The workloads that use a key, with which versions and client software, which algorithms they accept, and whether they know the next one. Who signs and names no version needs not know it. For operators.',
+      'List the workloads that use a key. Shows their key versions, client software and accepted algorithms, and whether they have fetched the next version. A workload that only signs and pins no version does not need to fetch it. For operators.',
     )
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys consumers payments/jwt\n')
@@ -28,16 +28,16 @@ export function addKeyConsumers(keys: Command, context: CliContext): void {
         one.clients.join(','),
         one.hasStated ? one.accepts.join(',') || 'none' : '',
         one.lastLookedAt,
-        nextVersion === 0 ? 'there is none' : knows(one, nextVersion),
+        nextVersion === 0 ? 'none' : fetchStatus(one, nextVersion),
       ]);
-      const head = ['WORKLOAD', 'LAST USE', 'VERSIONS', 'CLIENT', 'ACCEPTS', 'LAST LOOK', 'NEXT VERSION'];
-      const others = hasOthers ? 'There were others, more than are remembered.\n' : '';
+      const head = ['WORKLOAD', 'LAST USE', 'VERSIONS', 'CLIENT', 'ACCEPTS', 'LAST FETCH', 'NEXT VERSION'];
+      const others = hasOthers ? 'More workloads use this key than the broker tracks.\n' : '';
       await write(context.stdout, `${table(head, rows)}${others}`);
     });
   withConnection(command, context);
 }
 
-function knows({ lastLookedAt, knownVersion }: KeyConsumer__Output, next: number): string {
-  if (lastLookedAt === '') return 'needs not know it';
-  return knownVersion >= next ? `knows ${next}` : `does not know ${next}`;
+function fetchStatus({ lastLookedAt, knownVersion }: KeyConsumer__Output, next: number): string {
+  if (lastLookedAt === '') return 'not needed';
+  return knownVersion >= next ? `fetched ${next}` : `has not fetched ${next}`;
 }

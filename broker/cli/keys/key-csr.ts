@@ -14,10 +14,13 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
   const csr = keys
     .command('csr')
     .description(
-      "Writes a certification request (PKCS#10, PEM) for the next version of an issuer's key, with the name and extensions of its present certificate. Its rotation goes on once the parent CA's answer stands in the certificate profile. For operators.",
+      "Create a CSR for the next version of an issuing key. The CSR (PKCS#10, PEM) has the subject and extensions of the current certificate. The rotation continues once you add the parent CA's certificate for it to the certificate profile. For operators.",
     )
-    .argument('<key...>', 'one or several; payments/ca@1 renews the certificate of a version in use')
-    .option('--out-dir <directory>', 'where the files go, such as payments+ca@2.csr', '.')
+    .argument(
+      '<key...>',
+      "key names; to renew an active version's certificate, add the version, as in payments/ca@1",
+    )
+    .option('--out-dir <directory>', 'output directory; files have names such as payments+ca@2.csr', '.')
     .addHelpText('after', '\nExample:\n  lastmile keys csr payments/ca\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly outDir: string }) => {
       const wanted = new Map(ids.map((id) => [id, /[@#]/.test(id) ? versionOfKey(id) : { key: id }]));

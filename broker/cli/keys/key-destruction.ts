@@ -26,12 +26,12 @@ function addOutstanding(keys: Command, context: CliContext): void {
   const outstanding = keys
     .command('outstanding')
     .description(
-      'What a version has encrypted and nobody has encrypted anew since, by workload: without the version it is lost. Counted from the log. For operators.',
+      'Count the ciphertexts that still depend on a key version. They have not been re-encrypted, and would be lost if the version were destroyed. Counts come from the audit log and are grouped by workload. For operators.',
     )
-    .argument('<key@version>', 'such as payments/data@1')
+    .argument('<key@version>', 'key version, such as payments/data@1')
     .addHelpText(
       'after',
-      '\nA log of many millions of entries takes longer than 5 seconds: give it --timeout, up to limits.max_deadline of lastmile.yaml.\n\nExample:\n  lastmile keys outstanding payments/data@1\n',
+      '\nAn audit log with many millions of entries takes more than 5 seconds to scan. Raise --timeout, up to limits.max_deadline in lastmile.yaml.\n\nExample:\n  lastmile keys outstanding payments/data@1\n',
     )
     .action(async (id: string, flags: ConnectionFlags) => {
       const wanted = versionOfKey(id);
@@ -42,10 +42,10 @@ function addOutstanding(keys: Command, context: CliContext): void {
       }
       const { total, workloads, unseen } = found;
       const rows = workloads.map((one) => [one.workload || '(others)', one.ciphertexts, one.lastAt]);
-      const all = `${total} in all${total === 0 ? '' : `; ${lastmile`re-encrypt DIRECTORY --key ${wanted.key}`} encrypts them anew`}\n`;
+      const all = `${total} in total${total === 0 ? '' : `; re-encrypt them with ${lastmile`re-encrypt DIRECTORY --key ${wanted.key}`}`}\n`;
       await write(
         context.stdout,
-        `${total === 0 ? '' : table(['WORKLOAD', 'CIPHERTEXTS', 'LAST MADE'], rows)}${all}${unseen === '' ? '' : `There may be more: ${printable(unseen)}.\n`}`,
+        `${total === 0 ? '' : table(['WORKLOAD', 'CIPHERTEXTS', 'LAST ENCRYPTED'], rows)}${all}${unseen === '' ? '' : `There may be more: ${printable(unseen)}.\n`}`,
       );
     });
   withConnection(outstanding, context);
@@ -55,13 +55,13 @@ function addDestroy(keys: Command, context: CliContext): void {
   const destroy = keys
     .command('destroy')
     .description(
-      'Uses a deactivated or compromised version for nothing, and destroys it on all of its tokens a week later, or when the policy says. Refused while something is encrypted with it. For operators.',
+      'Schedule a deactivated or compromised key version for destruction. The version is disabled immediately, and destroyed on all its tokens after a week, or after the delay that the policy sets. Fails if ciphertexts still depend on it. For operators.',
     )
-    .argument('<key@version...>', 'one or several, such as payments/jwt@1')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<key@version...>', 'key versions, such as payments/jwt@1')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .option(
       '--abandon <number>',
-      'lose what it has encrypted: as many ciphertexts as `keys outstanding` counts',
+      'accept the loss of this many ciphertexts, as counted by `keys outstanding`',
       positiveInteger,
     )
     .addHelpText(
@@ -72,7 +72,7 @@ function addDestroy(keys: Command, context: CliContext): void {
       const { reason, abandon = 0 } = flags;
       const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
       if (abandon > 0 && wanted.size > 1)
-        throw new CliError(EXIT.usage, '--abandon is what is lost with one version: name that alone');
+        throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
       await atControl(context, flags, (client) =>
         eachOf(
           context,
@@ -80,7 +80,7 @@ function addDestroy(keys: Command, context: CliContext): void {
           [...wanted.keys()],
           (id) => client.admin('DestroyKeyVersion', { ...wanted.get(id)!, reason, abandon }),
           ({ version, unseen }, id) =>
-            `${printable(id)} is used for nothing, and destroyed on its tokens from ${version?.destroyAt} on; until then it comes back with ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. More may be lost than is counted: ${printable(unseen)}`}`,
+            `${printable(id)} is disabled, and will be destroyed on its tokens after ${version?.destroyAt}; to cancel before then, run ${lastmile`keys resume ${id} --reason '…'`}${unseen === '' ? '' : `. The count of lost ciphertexts may be incomplete: ${printable(unseen)}`}`,
         ),
       );
     });

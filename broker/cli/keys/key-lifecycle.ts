@@ -14,7 +14,7 @@ import { json, printable, write } from '../shared/output.ts';
 import { usesOf, usesText } from './key-uses.ts';
 import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
 
-interface Verb {
+interface StateCommand {
   readonly method: Exclude<
     Extract<AdminMethod, `${string}KeyVersion`>,
     'PrepareKeyVersion' | 'DestroyKeyVersion' | 'BindKeyVersion'
@@ -27,52 +27,53 @@ interface Verb {
   readonly stillDecrypt?: string;
 }
 
-const VERBS: Readonly<Record<string, Verb>> = {
+const STATE_COMMANDS: Readonly<Record<string, StateCommand>> = {
   activate: {
     method: 'ActivateKeyVersion',
     description:
-      'Uses a prepared version from now on, for everybody who names none. The one before stays active for who names it, and verifies.',
+      'Activate a prepared key version. It becomes the default for requests that pin no version. The previous version stays active for requests that pin it, and for verification.',
     example: `payments/jwt@2 --reason 'all verifiers have it'`,
-    outcome: (id) => `${id} is used from now on`,
+    outcome: (id) => `${id} is now the default version`,
   },
   suspend: {
     method: 'SuspendKeyVersion',
     description:
-      'Temporarily disables a version. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
+      'Temporarily disable a key version. A CA version still signs its CRL while another version is active; freeze the key to stop that.',
     example: `payments/jwt@2 --reason 'ticket 4711'`,
-    outcome: (id) => `${id} serves no request until ${lastmile`keys resume ${id} --reason '…'`}`,
+    outcome: (id) =>
+      `${id} is suspended; to enable it again, run ${lastmile`keys resume ${id} --reason '…'`}`,
   },
   resume: {
     method: 'ResumeKeyVersion',
-    description: 'Uses a suspended version again, or takes back one that is to be destroyed.',
+    description: 'Resume a suspended key version, or cancel its scheduled destruction.',
     example: `payments/jwt@2 --reason 'ticket 4711: nothing found'`,
     outcome: (id, stillDecrypts, state) =>
       stillDecrypts
-        ? `${id} decrypts again what it has encrypted`
+        ? `${id} can decrypt its existing ciphertexts again`
         : /^(deactivated|compromised)/.test(state)
-          ? `${id} is not destroyed, and ${printable(state)} as before`
-          : `${id} is used again`,
-    stillDecrypt: 'of a compromised version: decrypt what it has encrypted, and nothing else',
+          ? `${id} will not be destroyed, and remains ${printable(state)}`
+          : `${id} is resumed`,
+    stillDecrypt: 'allow a compromised version to decrypt its existing ciphertexts, and nothing else',
   },
   deactivate: {
     method: 'DeactivateKeyVersion',
     description:
-      'Makes nothing new with a version, for good. It still verifies and decrypts what it has made.',
+      'Permanently stop a key version from signing or encrypting. It can still verify and decrypt.',
     example: `payments/jwt@1 --reason 'replaced by version 2'`,
-    outcome: (id) => `${id} makes nothing new; it still verifies and decrypts what it has made`,
+    outcome: (id) => `${id} is deactivated; it can only verify and decrypt`,
   },
   compromise: {
     method: 'CompromiseKeyVersion',
     description:
-      'Uses a version for nothing more, at once and for good: somebody else may have it. What is waiting is refused too. Then prints what it was used for.',
+      'Mark a key version as compromised. This disables it immediately and permanently, and rejects queued requests too. Then prints a summary of its past uses.',
     example: `payments/jwt@1 billing/invoices@1 --since 30d --reason 'incident 12'`,
-    stillDecrypt: 'go on decrypting what it has encrypted, until that is encrypted anew',
+    stillDecrypt: 'keep allowing decryption, so that its ciphertexts can be re-encrypted',
     outcome: (id, stillDecrypts) =>
-      `${id} ${stillDecrypts ? 'decrypts what it has encrypted, and is used for nothing else' : 'is used for nothing more'}`,
+      `${id} ${stillDecrypts ? 'can only decrypt its existing ciphertexts' : 'is permanently disabled'}`,
   },
 };
 
-interface VerbFlags extends ConnectionFlags {
+interface StateFlags extends ConnectionFlags {
   readonly reason: string;
   readonly stillDecrypt?: boolean;
   readonly since?: string;
@@ -80,12 +81,12 @@ interface VerbFlags extends ConnectionFlags {
 
 const SINCE = [
   '--since <time>',
-  'count its uses from then on: RFC 3339, or how long ago (2h, 7d); default since its activation',
+  'count uses since this time: RFC 3339, or an age such as 2h or 7d (default: since activation)',
 ] as const;
 
 export function addKeyLifecycle(keys: Command, context: CliContext): void {
   addPrepare(keys, context);
-  for (const [name, verb] of Object.entries(VERBS)) addVerb(keys, context, name, verb);
+  for (const [name, verb] of Object.entries(STATE_COMMANDS)) addStateCommand(keys, context, name, verb);
   addUses(keys, context);
 }
 
@@ -93,9 +94,9 @@ function addUses(keys: Command, context: CliContext): void {
   const command = keys
     .command('uses')
     .description(
-      'What a version was used for: totals by workload and operation, counted from the log. For auditors. Exit code 5 when the period reaches back before the start of the log.',
+      "Count a key version's uses by workload and operation. Counts come from the audit log. Exits with code 5 if the period begins before the log does. For auditors.",
     )
-    .argument('<key@version...>', 'one or several, such as payments/jwt@1')
+    .argument('<key@version...>', 'key versions, such as payments/jwt@1')
     .option(...SINCE)
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
@@ -122,11 +123,16 @@ function addPrepare(keys: Command, context: CliContext): void {
   const command = keys
     .command('prepare')
     .description(
-      'Makes the next version of a key, with the settings of the newest one. Its public half is handed out, and nothing is signed with it before it is activated. For operators.',
+      "Create a key's next version without activating it. It inherits the settings of the newest version. Its public key is published, but it signs nothing until it is activated. For operators.",
     )
     .argument('<key>', 'key name')
-    .option('--token <name>', 'where; repeat for several; default where the newest one is', collect, [])
-    .requiredOption('--reason <text>', 'goes into the log')
+    .option(
+      '--token <name>',
+      "token to create it on (repeatable); defaults to the newest version's tokens",
+      collect,
+      [],
+    )
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', `\nExample:\n  lastmile keys prepare payments/statements --reason 'a year old'\n`)
     .action(
       async (
@@ -150,7 +156,7 @@ function addPrepare(keys: Command, context: CliContext): void {
           context.stdout,
           flags.json === true
             ? json({ version, log })
-            : `${printable(id)} is made and proven, and used for nothing yet. Once every verifier has its public half (${lastmile`public-key ${key} --key-version ${String(version?.version)}`}): ${lastmile`keys activate ${id} --reason '…'`}\n`,
+            : `${printable(id)} was created and passed its self-test, but is not active yet. Once every verifier has its public key (${lastmile`public-key ${key} --key-version ${String(version?.version)}`}), run ${lastmile`keys activate ${id} --reason '…'`}\n`,
         );
       },
     );
@@ -159,24 +165,24 @@ function addPrepare(keys: Command, context: CliContext): void {
 }
 
 /** Describes the key's default version, unless that is the version that the command changed. */
-function successor(
+function defaultVersionText(
   { key, version }: { readonly key: string; readonly version: number },
   active: number,
 ): string {
   if (active === version) return '';
   return active === 0
-    ? `\nnothing is made with ${key} now: no version of it is active; ${lastmile`keys rotation list`} says whether another one is coming, and ${lastmile`keys rotate ${key} --reason '…'`} makes one`
-    : `; whoever names no version uses version ${active}`;
+    ? `\n${key} has no active version and cannot sign or encrypt; check for a pending one with ${lastmile`keys rotation list`}, or create one with ${lastmile`keys rotate ${key} --reason '…'`}`
+    : `; the default version is ${active}`;
 }
 
-function addVerb(keys: Command, context: CliContext, name: string, verb: Verb): void {
+function addStateCommand(keys: Command, context: CliContext, name: string, verb: StateCommand): void {
   const command = keys
     .command(name)
     .description(`${verb.description} For operators.`)
-    .argument('<key@version...>', 'one or several, such as payments/jwt@2')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<key@version...>', 'key versions, such as payments/jwt@2')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', `\nExample:\n  lastmile keys ${name} ${verb.example}\n`)
-    .action(async (ids: readonly string[], flags: VerbFlags) => {
+    .action(async (ids: readonly string[], flags: StateFlags) => {
       const stillDecrypt = flags.stillDecrypt === true;
       const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
       await atControl(context, flags, (client) =>
@@ -191,7 +197,7 @@ function addVerb(keys: Command, context: CliContext, name: string, verb: Verb): 
               ...(stillDecrypt ? { stillDecrypt } : {}),
             }),
           ({ version, active }, id) =>
-            `${verb.outcome(id.replace('#', '@'), stillDecrypt, version?.state ?? '')}${successor(wanted.get(id)!, active)}`,
+            `${verb.outcome(id.replace('#', '@'), stillDecrypt, version?.state ?? '')}${defaultVersionText(wanted.get(id)!, active)}`,
           name === 'compromise'
             ? {
                 name: 'uses',
@@ -212,6 +218,6 @@ function addVerb(keys: Command, context: CliContext, name: string, verb: Verb): 
 export function versionOfKey(text: string): { readonly key: string; readonly version: number } {
   const [, key, version] = /^([\w./-]+)[@#]([1-9]\d{0,8})$/.exec(text) ?? [];
   if (key === undefined)
-    throw new CliError(EXIT.usage, `${printable(text)}: name the version too, as in payments/jwt@2`);
+    throw new CliError(EXIT.usage, `${printable(text)}: include the version, as in payments/jwt@2`);
   return { key, version: Number(version) };
 }

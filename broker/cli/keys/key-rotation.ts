@@ -15,11 +15,11 @@ interface RotateFlags extends ConnectionFlags, RotationFlags {
 }
 
 const CHANGES = {
-  pause: ['PauseRotation', 'Does no further step until `resume`.'],
-  resume: ['ResumeRotation', 'Continues a paused rotation, or one that has stopped waiting for workloads.'],
+  pause: ['PauseRotation', 'Pause a rotation until `resume`.'],
+  resume: ['ResumeRotation', 'Resume a rotation that is paused, or that timed out waiting for workloads.'],
   'roll-back': [
     'RollBackRotation',
-    'Ends it, and uses the version before again where the next one was in use already.',
+    'Cancel a rotation, and restore the previous version if the new one is already active.',
   ],
 } as const;
 
@@ -27,10 +27,10 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
   const rotate = keys
     .command('rotate')
     .description(
-      'Replaces the version of a key that is in use: makes the next one, hands out its public half, uses it after the overlap, and deactivates the one before after --keep. It goes on by itself. For operators.',
+      'Rotate a key to a new version. The broker creates the version, publishes its public key, activates it after the overlap, and deactivates the previous version after --keep. These steps run in the background. For operators.',
     )
-    .argument('<key...>', `one or several; all that are affected by something: ${commandName('rotate')}`)
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<key...>', `key names; to select keys by token, age or firmware, use ${commandName('rotate')}`)
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       `\nExamples:\n  lastmile keys rotate payments/jwt --reason 'a year old' --keep 7d\n  lastmile keys rotate payments/jwt --algorithm ES384 --verifiers-checked 'the bank has said so' --reason 'longer keys'\n`,
@@ -50,35 +50,35 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
   withRotationOptions(rotate);
   withConnection(rotate, context);
 
-  const rotation = keys.command('rotation').description('Rotations that are under way. For operators.');
+  const rotation = keys.command('rotation').description('Manage rotations in progress. For operators.');
   const list = rotation
     .command('list')
-    .description('All of them, and what each waits for.')
+    .description('List rotations in progress and what each is waiting for.')
     .addHelpText('after', '\nExample:\n  lastmile keys rotation list\n')
     .action(async (flags: ConnectionFlags) => {
       const { rotations } = await atControl(context, flags, (client) => client.admin('ListRotations', {}));
       const rows = rotations.map((one) => [one.key, one.version, one.step, one.dueAt, waitsFor(one), one.by]);
-      const text = table(['KEY', 'NEXT VERSION', 'NEXT STEP', 'DUE', 'WAITS FOR', 'BEGUN BY'], rows);
+      const text = table(['KEY', 'NEXT VERSION', 'NEXT STEP', 'DUE', 'WAITING FOR', 'STARTED BY'], rows);
       await write(context.stdout, flags.json === true ? json(rotations) : text);
     });
   withConnection(list, context);
   const show = rotation
     .command('show')
-    .description('Where the rotation of one key is, and whom it waits for.')
-    .argument('<key>', 'one that rotates')
+    .description("Show the progress of one key's rotation.")
+    .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys rotation show payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
       const { rotations } = await atControl(context, flags, (client) => client.admin('ListRotations', {}));
       const one = rotations.find((candidate) => candidate.key === key);
       if (one === undefined)
-        throw new CliError(EXIT.failed, `${printable(key)} does not rotate`, {
-          advice: `${lastmile`keys show ${key}`} has its versions`,
+        throw new CliError(EXIT.failed, `${printable(key)} has no rotation in progress`, {
+          advice: `${lastmile`keys show ${key}`} lists its versions`,
         });
       const more = fields([
-        ['begun by', one.by],
+        ['started by', one.by],
         ['reason', one.reason],
         ['plan', one.plan],
-        ['who uses it', lastmile`keys consumers ${key}`],
+        ['consumers', lastmile`keys consumers ${key}`],
       ]);
       await write(context.stdout, flags.json === true ? json(one) : `${describe(one)}\n${more}`);
     });
@@ -87,8 +87,8 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     const command = rotation
       .command(name)
       .description(description)
-      .argument('<key...>', 'one or several that rotate')
-      .requiredOption('--reason <text>', 'goes into the log')
+      .argument('<key...>', 'key names')
+      .requiredOption('--reason <text>', 'reason to record in the audit log')
       .addHelpText(
         'after',
         `\nExample:\n  lastmile keys rotation ${name} payments/jwt --reason 'ticket 4711'\n`,
@@ -110,8 +110,8 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
 
 function waitsFor({ key, paused, problem, awaited, plan, step }: Rotation__Output): string {
   if (paused) {
-    const ofPlan = plan === '' ? '' : `, or its plan ${plan} is`;
-    return `an operator: it is paused${ofPlan}; ${lastmile`keys rotation resume ${key} --reason '…'`} continues it`;
+    const ofPlan = plan === '' ? '' : `, directly or through plan ${plan}`;
+    return `an operator: the rotation is paused${ofPlan}; resume it with ${lastmile`keys rotation resume ${key} --reason '…'`}`;
   }
   return step === 'queued' ? `its turn: ${lastmile`rotate status ${plan}`}` : problem || awaited;
 }
@@ -121,13 +121,13 @@ function describe(rotation: Rotation__Output | null): string {
   const { step, version, dueAt } = rotation;
   const key = printable(rotation.key);
   if (step === '')
-    return `${key} does not rotate any more; ${lastmile`keys show ${rotation.key}`} shows its versions`;
+    return `${key} is no longer being rotated; ${lastmile`keys show ${rotation.key}`} shows its versions`;
   const waiting = waitsFor(rotation);
   const next = {
-    queued: 'nothing is made yet',
+    queued: 'the rotation is queued',
     prepare: 'its next version is not created yet',
-    activate: `version ${version} is published and not in use yet; it is activated at ${dueAt} at the earliest`,
-    deactivate: `version ${version} is in use; the previous one is deactivated at ${dueAt} at the earliest`,
+    activate: `version ${version} is published but not active; it will be activated no earlier than ${dueAt}`,
+    deactivate: `version ${version} is active; the previous version will be deactivated no earlier than ${dueAt}`,
   }[step];
-  return `${key}: ${next ?? step}${waiting === '' ? '' : `; it waits${waiting === rotation.problem ? ':' : ' for'} ${printable(waiting)}`}`;
+  return `${key}: ${next ?? step}${waiting === '' ? '' : `; waiting${waiting === rotation.problem ? ':' : ' for'} ${printable(waiting)}`}`;
 }

@@ -74,7 +74,7 @@ function parseSince(text: string): string {
 
 export function usesText({ key, version, since, totals, scoped, gaps }: Uses): string {
   const count = totals.reduce((sum, { released, failed }) => sum + released + failed, 0);
-  const part = scoped ? ', in the part of the log that your role sees' : '';
+  const part = scoped ? ', in the part of the audit log that your role can read' : '';
   const incomplete = gaps.map(({ message }) => `\nINCOMPLETE: ${printable(message)}`).join('');
   const head = `${key}@${version}: ${count} ${count === 1 ? 'use' : 'uses'} since ${since || 'its activation'}${part}${incomplete}`;
   if (count === 0) return head;
@@ -90,5 +90,5 @@ export function usesText({ key, version, since, totals, scoped, gaps }: Uses): s
     since === ''
       ? lastmile`audit query --key ${key} --key-version ${String(version)} --kind key-use`
       : lastmile`audit query --key ${key} --key-version ${String(version)} --kind key-use --since ${since}`;
-  return `${head}\n${table(['WORKLOAD', 'OPERATION', 'RESULTS', 'FAILED', 'FIRST', 'LAST'], rows)}The entries: ${entries}`;
+  return `${head}\n${table(['WORKLOAD', 'OPERATION', 'RESULTS', 'FAILED', 'FIRST', 'LAST'], rows)}To list the entries: ${entries}`;
 }

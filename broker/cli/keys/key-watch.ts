@@ -15,18 +15,18 @@ interface WatchFlags extends ConnectionFlags {
 export function addKeyWatch(keys: Command, context: CliContext): void {
   const command = keys
     .command('watch')
-    .summary('what changes of the keys that you may use, as a workload')
+    .summary('watch for changes to the keys that your workload may use')
     .description(
-      'The versions of the keys that a workload may use, and then every change, until it is stopped: the next version before it is used. For workloads.',
+      'Watch for changes to the keys that a workload may use. Prints the current versions, then each change until it is stopped. A new version is announced before it is activated. For workloads.',
     )
-    .argument('[key...]', 'one or several; default all that you may use')
+    .argument('[key...]', 'key names (default: all keys that you may use)')
     .option(
       '--accepts <algorithm>',
-      'tell operators that your verifier takes it; repeat for several',
+      'report to operators that your verifier accepts this algorithm (repeatable)',
       collect,
       [],
     )
-    .option('--count <n>', 'stop after so many lines', positiveInteger)
+    .option('--count <n>', 'exit after this many lines', positiveInteger)
     .addHelpText('after', '\nExample:\n  lastmile keys watch payments/jwt --as payments\n')
     .action(async (names: readonly string[], flags: WatchFlags) => {
       await asWorkload(context, flags, async (client) => {
@@ -37,10 +37,11 @@ export function addKeyWatch(keys: Command, context: CliContext): void {
           accepts: flags.accepts,
           deadlineMs: flags.timeout,
         })) {
-          if (leftOff > 0) await write(context.stderr, `${leftOff} more keys are not watched: name them\n`);
+          if (leftOff > 0)
+            await write(context.stderr, `${leftOff} more keys are not being watched: specify them by name\n`);
           if (known === undefined) {
             for (const name of names.filter((one) => !now.some(({ key }) => key === one)))
-              await write(context.stderr, `${printable(name)}: you may not use such a key so far\n`);
+              await write(context.stderr, `${printable(name)}: no such key is available to you yet\n`);
           }
           const lines = changes(known ?? new Map(), now, flags.json === true).slice(0, left);
           await write(context.stdout, lines.map((line) => `${line}\n`).join(''));
@@ -73,12 +74,12 @@ function changes(
       ...changed.filter(({ versions }) => versions.length > 0).map(({ key }) => JSON.stringify(key)),
     ];
   return [
-    ...gone.map(({ key }) => `${printable(key)}: you may not use it any more`),
+    ...gone.map(({ key }) => `${printable(key)}: no longer available to you`),
     ...changed.flatMap(({ key: { key }, versions }) => versions.map((version) => line(key, version))),
   ];
 }
 
 function line(key: string, { version, state, usedFrom }: WatchedVersion): string {
-  const when = usedFrom === undefined ? '' : `, used from ${usedFrom.toISOString()} on at the earliest`;
+  const when = usedFrom === undefined ? '' : `, active no earlier than ${usedFrom.toISOString()}`;
   return `${printable(key)} version ${version}: ${printable(state)}${when}`;
 }

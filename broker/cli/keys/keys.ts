@@ -49,7 +49,7 @@ interface ImportFlags extends ConnectionFlags {
 const MAX_WRAPPED_BYTES = 64 * 1024;
 
 export function addKeys(program: Command, context: CliContext): void {
-  const keys = program.command('keys').description('Keys on tokens.');
+  const keys = program.command('keys').description('Manage keys and their versions.');
   addList(keys, context);
   addMine(keys, context);
   addKeyWatch(keys, context);
@@ -69,7 +69,7 @@ export function addKeys(program: Command, context: CliContext): void {
 function addList(keys: Command, context: CliContext): void {
   const command = keys
     .command('list')
-    .description('All keys and their versions. For operators.')
+    .description('List all keys and their versions. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile keys list\n')
     .action(async (flags: ConnectionFlags) => {
       const { keys: versions } = await atControl(context, flags, (client) =>
@@ -84,8 +84,8 @@ function addMine(keys: Command, context: CliContext): void {
   const command = keys
     .command('mine')
     .alias('usable')
-    .summary('the keys that you may use, as a workload')
-    .description('The keys that a workload may use, and what for. For workloads.')
+    .summary('list the keys that your workload may use')
+    .description('List the keys that a workload may use, with the allowed operations. For workloads.')
     .addHelpText('after', '\nExample:\n  lastmile keys mine --as payments\n')
     .action(async (flags: ConnectionFlags) => {
       const usable = await asWorkload(context, flags, (client) => client.listKeys());
@@ -105,7 +105,7 @@ function addMine(keys: Command, context: CliContext): void {
 function addShow(keys: Command, context: CliContext): void {
   const command = keys
     .command('show')
-    .description('One key with all its versions. For operators.')
+    .description('Show a key and all its versions. For operators.')
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys show payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
@@ -116,7 +116,7 @@ function addShow(keys: Command, context: CliContext): void {
 }
 
 function purposeOption(): Option {
-  return new Option('--purpose <name>', 'what it is for, and nothing else')
+  return new Option('--purpose <name>', "the key's only permitted purpose")
     .choices(['sign', 'encrypt', 'mac'])
     .makeOptionMandatory();
 }
@@ -124,31 +124,31 @@ function purposeOption(): Option {
 function verifyOption(): Option {
   return new Option(
     '--verify <mode>',
-    'of every result, in the broker; less than always only for ECDSA and symmetric keys',
+    "how often the broker verifies the token's results; sampled and never are only for ECDSA and symmetric keys",
   ).choices(['always', 'sampled', 'never']);
 }
 
 function rawSigningOption(): Option {
   return new Option(
     '--raw-signing',
-    'sign bare messages and digests too, although a rule of typed signing names the key',
+    'allow signing raw messages and digests even if a typed signing rule names the key',
   );
 }
 
 function addCreate(keys: Command, context: CliContext): void {
   const command = keys
     .command('create')
-    .description('Makes a key on tokens. It cannot leave them. For operators.')
+    .description('Create a non-extractable key on one or more tokens. For operators.')
     .argument('<key>', 'key name, such as payments/jwt')
     .addOption(purposeOption())
-    .requiredOption('--algorithm <name>', 'JOSE name; RSA keys may have several', collect, [])
+    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
     .option(
       '--token <name>',
-      'where; repeat for several; default all that can; Ed25519 and ML-DSA are another key on each',
+      'token to create it on (repeatable); defaults to all capable tokens; Ed25519 and ML-DSA get a different key on each token',
       collect,
       [],
     )
-    .option('--modulus-bits <n>', 'RSA: 2048 (default), 3072 or 4096', positiveInteger)
+    .option('--modulus-bits <n>', 'RSA key size: 2048 (default), 3072 or 4096', positiveInteger)
     .addOption(verifyOption())
     .addOption(rawSigningOption())
     .addHelpText(
@@ -175,7 +175,7 @@ function addCreate(keys: Command, context: CliContext): void {
       if (created !== undefined && created.publicKeys > 1)
         await write(
           context.stderr,
-          `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} is ${created.publicKeys} keys, one a token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. An issuer of certificates needs a certificate of each. One key: name one token with --token.\n`,
+          `note: the tokens cannot replicate ${printable(created.algorithms.join(', '))}, so ${printable(created.key)} consists of ${created.publicKeys} keys, one per token. Give verifiers all of them: ${lastmile`public-key ${created.key} --format jwks`}. A CA needs a certificate for each. To get a single key, select one token with --token.\n`,
         );
     });
   withConnection(command, context);
@@ -185,18 +185,18 @@ function addImport(keys: Command, context: CliContext): void {
   const command = keys
     .command('import')
     .description(
-      'Binds an object that is on a token already, or unwraps a blob that was wrapped to the token. No key in the clear passes through. For operators.',
+      'Import an existing or wrapped key. Binds an object that is already on a token, or unwraps a key that was wrapped for that token. The broker never sees the plaintext key. For operators.',
     )
-    .argument('<key>', 'key name to give it')
+    .argument('<key>', 'name for the imported key')
     .addOption(purposeOption())
-    .requiredOption('--algorithm <name>', 'JOSE name; RSA keys may have several', collect, [])
-    .requiredOption('--token <name>', 'which token')
-    .option('--cka-id <hex>', 'the object, by CKA_ID')
-    .option('--label <label>', 'the object, by CKA_LABEL')
-    .option('--wrapped <file>', 'the blob')
-    .option('--unwrapping-key <hex>', 'CKA_ID of the key that opens the blob')
+    .requiredOption('--algorithm <name>', 'JOSE algorithm name (repeatable for RSA keys)', collect, [])
+    .requiredOption('--token <name>', 'token that holds or will unwrap the key')
+    .option('--cka-id <hex>', 'select an existing object by CKA_ID')
+    .option('--label <label>', 'select an existing object by CKA_LABEL')
+    .option('--wrapped <file>', 'file that contains the wrapped key')
+    .option('--unwrapping-key <hex>', 'CKA_ID of the unwrapping key')
     .addOption(
-      new Option('--mechanism <name>', 'how the blob is wrapped').choices([
+      new Option('--mechanism <name>', 'key wrapping mechanism').choices([
         'rsa-oaep-sha1',
         'rsa-oaep-sha256',
         'aes-kw',
@@ -205,15 +205,15 @@ function addImport(keys: Command, context: CliContext): void {
     )
     .option(
       '--public-key <file>',
-      'PEM, of a private key that is wrapped, or beside which the token has no public key object and no certificate: what the import is proven against',
+      'PEM public key to verify the import against; needed for a wrapped private key, or if the token has no matching public key object or certificate',
     )
     .option(
       '--narrow',
-      'take away for good what an object that is there may do beyond the purpose, where it can be modified',
+      "permanently remove an existing object's usages that exceed --purpose, if the object is modifiable",
     )
     .option(
       '--next',
-      'as the next version of a key that is there: proven, and used for nothing before it is activated',
+      'import as the next version of an existing key; it is self-tested, but unused until activated',
     )
     .addOption(verifyOption())
     .addOption(rawSigningOption())
@@ -249,11 +249,16 @@ function addTakeOff(keys: Command, context: CliContext): void {
   const command = keys
     .command('take-off')
     .description(
-      'Takes a token that is gone for good off its keys: nothing is expected of it any more. A key whose only replica it had keeps it. What it has signed still verifies. For operators.',
+      "Remove a decommissioned token from its keys' replica lists. A replica is kept if it is a key's only one. Signatures that the token made still verify. For operators.",
     )
-    .argument('<serial>', 'of the token that is gone')
-    .option('--key <name>', 'only this key; repeat for several; default all', collect, [])
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<serial>', 'serial number of the decommissioned token')
+    .option(
+      '--key <name>',
+      'remove the replica of this key only (repeatable); defaults to all keys',
+      collect,
+      [],
+    )
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile keys take-off 91aa03c4f6b27e58 --reason "HSM 2 returned to its maker, ticket 4711"\n',
@@ -271,8 +276,8 @@ function addTakeOff(keys: Command, context: CliContext): void {
         flags.json === true
           ? json({ takenOff, kept, log })
           : fields([
-              ['taken off', takenOff.join(', ') || 'none'],
-              ['kept, as their only replica', kept.join(', ')],
+              ['removed', takenOff.join(', ') || 'none'],
+              ['kept (only replica)', kept.join(', ')],
             ]),
       );
     });
@@ -291,10 +296,14 @@ async function importSource(
   const publicKeyPem =
     flags.publicKey === undefined ? '' : await readTextFile(context, flags.publicKey, MAX_WRAPPED_BYTES);
   if (wrapped === undefined) {
-    refuseGiven(asGiven, ['unwrappingKey', 'mechanism'], 'an object that is on the token is not unwrapped');
+    refuseGiven(
+      asGiven,
+      ['unwrappingKey', 'mechanism'],
+      'an object that is already on the token is not unwrapped',
+    );
     return { ...(ckaId === undefined ? { label: label! } : { ckaId }), narrow, publicKeyPem };
   }
-  refuseGiven(asGiven, ['narrow'], 'what is unwrapped has the usages of its purpose and no others');
+  refuseGiven(asGiven, ['narrow'], 'an unwrapped key gets only the usages that its purpose needs');
   if (unwrappingKey === undefined || mechanism === undefined) {
     throw new CliError(EXIT.usage, '--wrapped needs --unwrapping-key and --mechanism');
   }
@@ -346,23 +355,23 @@ function keyText(v: KeyVersion__Output | null | undefined): string {
     ['provenance', v.provenance],
     ...v.replicas.map((replica) => ['replica', replicaText(replica)] as const),
     [
-      'replicas to use',
-      `${live} of the ${v.madeWith} it was made with${live === 0 ? ': it cannot be used now' : ''}`,
+      'usable replicas',
+      `${live} of the original ${v.madeWith}${live === 0 ? ': this version is unavailable' : ''}`,
     ],
     ['verify', v.verify],
     ['kid', v.kid],
     ['published at', v.publishedAt],
-    ['destroyed from', v.destroyAt],
+    ['destroy after', v.destroyAt],
     ['encryptions', v.encryptionsReserved === 0 ? '' : `${v.encryptionsReserved} of 4294967296 reserved`],
     [
       'min decrypt version',
-      `${v.minDecryptVersion || ''}${v.version < v.minDecryptVersion ? ': this one decrypts nothing' : ''}`,
+      `${v.minDecryptVersion || ''}${v.version < v.minDecryptVersion ? ': this version cannot decrypt' : ''}`,
     ],
     ['decrypt only', v.decryptOnly ? 'yes' : ''],
-    ['raw signing', v.rawSigning ? 'yes, whatever rules of typed signing say' : ''],
+    ['raw signing', v.rawSigning ? 'yes, regardless of typed signing rules' : ''],
   ]);
   if (v.publicKeys < 2) return v.publicKeyPem === '' ? text : `${text}${pemText(v.publicKeyPem)}`;
-  return `${text}\nIt is another key on each of its tokens, and each of them signs. A verifier needs all ${v.publicKeys}:\n${v.replicas
+  return `${text}\nEach token signs with a different key. Verifiers need all ${v.publicKeys}:\n${v.replicas
     .map(({ token, serial, kid, publicKeyPem }) => {
       const name = printable(token === '' ? `serial ${serial}` : token);
       return `\n${name}, kid ${printable(kid)}:\n${pemText(publicKeyPem)}`;

@@ -16,14 +16,17 @@ export function addMinDecryptVersion(keys: Command, context: CliContext): void {
   const command = keys
     .command('min-decrypt-version')
     .description(
-      'Sets the oldest version of a key that still decrypts, and prints what is still encrypted with older ones. Nothing is destroyed. For operators.',
+      'Set the oldest key version that may decrypt. Prints the ciphertexts that still depend on older versions. No key is destroyed. For operators.',
     )
-    .argument('<key@version...>', 'one or several, such as payments/data@2')
-    .option('--lower', 'let older versions decrypt again; without it the minimum is only raised')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<key@version...>', 'new minimum versions, such as payments/data@2')
+    .option(
+      '--lower',
+      'lower the minimum, so that older versions can decrypt again; otherwise it can only be raised',
+    )
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
-      `\nExamples:\n  lastmile keys min-decrypt-version payments/data@2 --reason 'the archive is encrypted anew'\n  lastmile keys min-decrypt-version payments/data@1 --lower --reason 'a backup is restored'\n`,
+      `\nExamples:\n  lastmile keys min-decrypt-version payments/data@2 --reason 'the archive is re-encrypted'\n  lastmile keys min-decrypt-version payments/data@1 --lower --reason 'a backup is restored'\n`,
     )
     .action(
       async (
@@ -66,10 +69,11 @@ function outstandingText({ key, versions }: Awaited<ReturnType<typeof outstandin
   const unseen = versions.find((one) => one.unseen !== '')?.unseen;
   const more = unseen === undefined ? '' : `\nThere may be more: ${printable(unseen)}.`;
   const oldest = versions.find(({ total }) => total > 0);
-  if (oldest === undefined) return `${key}: the log knows no ciphertext below the minimum${more}`;
+  if (oldest === undefined)
+    return `${key}: the audit log shows no ciphertexts below the minimum version${more}`;
   const rows = versions.flatMap(({ version, workloads }) =>
     workloads.map((one) => [version, one.workload || '(others)', one.ciphertexts, one.lastAt]),
   );
   const id = `${key}@${oldest.version}`;
-  return `${key}: these can be neither decrypted nor encrypted anew now\n${table(['VERSION', 'WORKLOAD', 'CIPHERTEXTS', 'LAST MADE'], rows)}If they are needed: ${lastmile`keys min-decrypt-version ${id} --lower --reason '…'`}${more}`;
+  return `${key}: these ciphertexts can no longer be decrypted or re-encrypted\n${table(['VERSION', 'WORKLOAD', 'CIPHERTEXTS', 'LAST ENCRYPTED'], rows)}To restore access: ${lastmile`keys min-decrypt-version ${id} --lower --reason '…'`}${more}`;
 }

@@ -10,15 +10,15 @@ export interface NextAlgorithmFlags {
 
 export function withNextAlgorithm(command: Command): void {
   command
-    .option('--algorithm <name>', 'of the next version, by its JOSE name; default the same', '')
+    .option('--algorithm <name>', 'JOSE algorithm of the next version; defaults to the current algorithm', '')
     .option(
       '--verifiers-checked <text>',
-      'with another algorithm: how you know that whoever verifies takes it; goes into the log',
+      'how you confirmed that all verifiers accept the new algorithm; recorded in the audit log',
       '',
     )
     .option(
       '--overrule-workloads',
-      'with --verifiers-checked: also where workloads have stated that they do not take it',
+      'with --verifiers-checked: proceed even if workloads report that they do not accept the algorithm',
       false,
     );
 }

@@ -5,17 +5,17 @@ import type { RotationForecast__Output } from '../../proto/gen/lastmile/v1/Rotat
 import type { RotationPlan__Output } from '../../proto/gen/lastmile/v1/RotationPlan.ts';
 import { fields, printable } from '../shared/output.ts';
 
-const NAMED = 8;
+const MAX_LISTED = 8;
 const HEADINGS: Readonly<Record<string, string>> = {
-  'by-itself': 'by itself',
-  waits: 'waits for',
-  'needs-person': 'needs a person',
-  'left-out': 'left out',
-  'under-way': 'under way',
-  'not-replaced': 'not replaced',
+  'by-itself': 'automatic',
+  waits: 'waiting',
+  'needs-person': 'needs manual action',
+  'left-out': 'excluded',
+  'under-way': 'in progress',
+  'not-replaced': 'not rotated',
 };
 
-interface Shown {
+interface DisplayOptions {
   /** List every key instead of truncating long lists. */
   readonly all?: boolean;
   /** RFC 3339. */
@@ -24,49 +24,49 @@ interface Shown {
 
 export function forecastText(
   { order, groups, makingMillis, unmeasured, endsAt, outages }: RotationForecast__Output,
-  shown: Shown,
+  shown: DisplayOptions,
 ): string {
   if (order.length === 0) return `no key is selected\n${groupsText(groups, shown)}`;
-  const measured = `${timeText(makingMillis)}, one key at a time, as measured there`;
+  const measured = `${timeText(makingMillis)}, one key at a time, based on past measurements`;
   const isLate = shown.deadline !== undefined && endsAt > shown.deadline;
   const summary = fields([
     ['selected', keysText(order.length)],
     ['order', names(order, shown)],
     [
-      'at the tokens',
+      'key generation',
       unmeasured === order.length
-        ? 'not known: the log has the making of no such key yet'
-        : `${measured}${unmeasured === 0 ? '' : `; and ${keysText(unmeasured)} of a kind that was never measured`}`,
+        ? 'unknown: the audit log has no timings for keys of this type'
+        : `${measured}${unmeasured === 0 ? '' : `; plus ${keysText(unmeasured)} of a type with no timings`}`,
     ],
     [
-      'a token out',
+      'token outage',
       outages.map(
         ({ token, capacityLeftPercent, stranded }) =>
-          `without ${token}, ${capacityLeftPercent} % of the capacity is left and ${stranded === 0 ? 'every key serves' : `${keysText(stranded)} cannot serve`}`,
+          `without ${token}, ${capacityLeftPercent} % of capacity remains and ${stranded === 0 ? 'all keys stay available' : `${keysText(stranded)} would be unavailable`}`,
       ),
     ],
-    ['replaced by', `${endsAt} if nobody is waited for${isLate ? ': AFTER THE DEADLINE' : ''}`],
+    ['estimated end', `${endsAt} if no step has to wait${isLate ? ': AFTER THE DEADLINE' : ''}`],
   ]);
   return `${summary}${groupsText(groups, shown)}`;
 }
 
 export function planLine({ id, keys, replaced, open, paused, late }: RotationPlan__Output): string {
   const state =
-    open > 0 ? (paused ? 'is paused' : 'is under way') : replaced === keys ? 'is finished' : 'has ended';
-  return `plan ${id} ${state}: ${replaced} of ${keysText(keys)} replaced${late ? '; it MISSES ITS DEADLINE' : ''}`;
+    open > 0 ? (paused ? 'is paused' : 'is in progress') : replaced === keys ? 'is finished' : 'has ended';
+  return `plan ${id} ${state}: ${replaced} of ${keysText(keys)} rotated${late ? '; it MISSES ITS DEADLINE' : ''}`;
 }
 
-export function planText(plan: RotationPlan__Output, shown: Shown): string {
+export function planText(plan: RotationPlan__Output, shown: DisplayOptions): string {
   const summary = fields([
     ['selectors', plan.selectors.join(' ')],
-    ['begun', `${plan.startedAt} by ${plan.by}: ${plan.reason}`],
+    ['started', `${plan.startedAt} by ${plan.by}: ${plan.reason}`],
     ['deadline', plan.deadline],
-    ['replaced by', plan.endsAt && `${plan.endsAt} if nobody is waited for`],
+    ['estimated end', plan.endsAt && `${plan.endsAt} if no step has to wait`],
   ]);
   return `${planLine(plan)}\n${summary}${groupsText(plan.groups, shown)}`;
 }
 
-function groupsText(groups: readonly PlannedKeys__Output[], shown: Shown): string {
+function groupsText(groups: readonly PlannedKeys__Output[], shown: DisplayOptions): string {
   const lines = [...Map.groupBy(groups, ({ state }) => state)].flatMap(([state, same]) => [
     '',
     `${HEADINGS[state] ?? state} (${same.flatMap(({ versions }) => versions).length})`,
@@ -78,9 +78,9 @@ function groupsText(groups: readonly PlannedKeys__Output[], shown: Shown): strin
   return lines.map((line) => `${printable(line)}\n`).join('');
 }
 
-function names(versions: readonly string[], { all }: Shown): string {
-  if (all === true || versions.length <= NAMED) return versions.join(' ');
-  return `${versions.slice(0, NAMED).join(' ')} and ${versions.length - NAMED} more (--all)`;
+function names(versions: readonly string[], { all }: DisplayOptions): string {
+  if (all === true || versions.length <= MAX_LISTED) return versions.join(' ');
+  return `${versions.slice(0, MAX_LISTED).join(' ')} and ${versions.length - MAX_LISTED} more (--all)`;
 }
 
 function keysText(count: number): string {

@@ -25,32 +25,35 @@ interface Flags extends ConnectionFlags, RotationFlags {
 }
 
 const SELECTORS = `
-Selectors (quote them for the shell). One of the names has to match, and all others have to hold for the version in use:
-  payments/*                   a name or pattern; ** is every key
+Selectors (quote them for the shell). A key must match one of the names, and its active version must match all other selectors:
+  payments/*                   key name or pattern; ** matches every key
   algorithm=RS256
-  token=b                      it is on this token
+  token=b                      has a replica on this token
   age>365d                     or made-before=2026-12-01T00:00:00Z
-  born-on:firmware<7.8.4       it was made on such a token, as the log has it; also module=sha256:HEX and serial=SERIAL
-  used-on:firmware<7.8.4       it was used on one
+  born-on:firmware<7.8.4       created on a matching token, according to the audit log; also module=sha256:HEX and serial=SERIAL
+  used-on:firmware<7.8.4       used on a matching token
 `;
-const WHICH = 'ids of plans, or the selectors that they were started with';
+const PLAN_ARGUMENT_HELP = 'plan IDs, or the selectors that a plan was started with';
 
 const CHANGES = {
-  pause: ['PauseRotationPlan', 'No key of the plan takes a further step until `resume`.'],
-  resume: ['ResumeRotationPlan', 'Goes on with a plan that was paused.'],
-  cancel: ['CancelRotationPlan', 'Ends a plan where it is: what is replaced stays so, and nothing else is.'],
+  pause: ['PauseRotationPlan', 'Pause all rotations in a plan until `resume`.'],
+  resume: ['ResumeRotationPlan', 'Resume a paused plan.'],
+  cancel: [
+    'CancelRotationPlan',
+    'Cancel a plan. Keys that are already rotated stay rotated, and no more keys are rotated.',
+  ],
 } as const;
 
 export function addRotate(program: Command, context: CliContext): void {
   const rotate = program
     .command('rotate')
-    .description('Replaces all keys that are affected by something, by one durable plan. For operators.');
+    .description('Rotate many keys under one persistent plan. For operators.');
   const print = (flags: Flags, value: unknown, text: string) =>
     write(context.stdout, flags.json === true ? json(value) : text);
 
-  selecting(rotate.command('plan'))
+  withSelectors(rotate.command('plan'))
     .description(
-      'Says what a plan would do: which keys, in which order, how long, and who is needed. Changes nothing.',
+      'Preview a rotation plan without changing anything. Shows the selected keys, their order, the estimated duration and any manual steps.',
     )
     .addHelpText(
       'after',
@@ -64,14 +67,14 @@ export function addRotate(program: Command, context: CliContext): void {
       await print(flags, forecast, forecastText(forecast!, flags));
     });
 
-  selecting(rotate.command('start'))
+  withSelectors(rotate.command('start'))
     .description(
-      'Begins the plan. It goes on by itself, also over restarts; a key that goes wrong stops no other.',
+      'Start a rotation plan. It runs in the background and survives restarts. A failure for one key does not stop the others.',
     )
-    .requiredOption('--reason <text>', 'goes into the log')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
-      `\nExample:\n  lastmile rotate start token=b --overlap 1h --at-most 50 --deadline 8h --reason 'advisory of its maker'\n`,
+      `\nExample:\n  lastmile rotate start token=b --overlap 1h --at-most 50 --deadline 8h --reason 'vendor advisory'\n`,
     )
     .action(async (selectors: string[], flags: Flags) => {
       const request = { settings: settingsOf(selectors, flags), reason: flags.reason };
@@ -80,25 +83,28 @@ export function addRotate(program: Command, context: CliContext): void {
       await print(
         flags,
         started,
-        `${forecastText(forecast!, flags)}\nplan ${plan} has begun: ${lastmile`rotate status ${plan}`}\n`,
+        `${forecastText(forecast!, flags)}\nplan ${plan} has started: ${lastmile`rotate status ${plan}`}\n`,
       );
       if (notBegun > 0)
         throw new CliError(
           EXIT.failed,
-          `the plan has begun without ${notBegun} of its keys: see what is left out`,
+          `the plan started without ${notBegun} of its keys: see the excluded keys in the output`,
         );
     });
 
   rotate
     .command('status')
-    .description('How far plans are, and what their keys wait for.')
-    .argument('[plan...]', `${WHICH}; default all, and the keys of those that are open`)
-    .option('--all', 'name every key')
+    .description('Show the progress of plans and what their keys are waiting for.')
+    .argument(
+      '[plan...]',
+      `${PLAN_ARGUMENT_HELP} (default: all plans, listing keys only for unfinished ones)`,
+    )
+    .option('--all', 'list every key instead of truncating long lists')
     .addHelpText('after', '\nExample:\n  lastmile rotate status\n')
     .action(async (which: readonly string[], flags: Flags) => {
       const plans = await atControl(context, flags, async (client) => {
         const found: RotationPlan__Output[] = [];
-        for (const plan of named((await client.admin('ListRotationPlans', {})).plans, which)) {
+        for (const plan of findPlans((await client.admin('ListRotationPlans', {})).plans, which)) {
           const isShort = which.length === 0 && plan.open === 0;
           found.push(
             ...(isShort ? [plan] : (await client.admin('ListRotationPlans', { plan: plan.id })).plans),
@@ -109,7 +115,7 @@ export function addRotate(program: Command, context: CliContext): void {
       await print(
         flags,
         plans,
-        plans.map((plan) => planText(plan, flags)).join('\n') || 'there is no plan\n',
+        plans.map((plan) => planText(plan, flags)).join('\n') || 'there are no plans\n',
       );
     });
 
@@ -117,12 +123,14 @@ export function addRotate(program: Command, context: CliContext): void {
     rotate
       .command(name)
       .description(description)
-      .argument('<plan...>', WHICH)
-      .requiredOption('--reason <text>', 'goes into the log')
+      .argument('<plan...>', PLAN_ARGUMENT_HELP)
+      .requiredOption('--reason <text>', 'reason to record in the audit log')
       .addHelpText('after', `\nExample:\n  lastmile rotate ${name} token=b --reason 'ticket 4711'\n`)
       .action((which: readonly string[], { reason, ...flags }: Flags) =>
         atControl(context, flags, async (client) => {
-          const ids = named((await client.admin('ListRotationPlans', {})).plans, which).map(({ id }) => id);
+          const ids = findPlans((await client.admin('ListRotationPlans', {})).plans, which).map(
+            ({ id }) => id,
+          );
           await eachOf(
             context,
             flags.json === true,
@@ -136,19 +144,23 @@ export function addRotate(program: Command, context: CliContext): void {
   for (const command of rotate.commands) withConnection(command, context);
 }
 
-function selecting(command: Command): Command {
+function withSelectors(command: Command): Command {
   withRotationOptions(command);
   return command
-    .argument('<selector...>', 'see below')
-    .option('--at-most <keys>', 'so many in their overlap at a time; default any number', positiveInteger)
+    .argument('<selector...>', 'key selectors, described below')
+    .option(
+      '--at-most <keys>',
+      'maximum number of keys in their overlap period at once (default: unlimited)',
+      positiveInteger,
+    )
     .option(
       '--deadline <time>',
-      'RFC 3339, or how long from now: status and a webhook warn when it cannot be kept',
+      'deadline as RFC 3339 or a duration from now; status and webhooks warn if the plan will miss it',
       deadline,
     )
-    .option('--with-unknown', 'also keys of which nobody can tell whether they are affected')
-    .option('--again', 'also keys that a plan with the same selectors has replaced')
-    .option('--all', 'name every key')
+    .option('--with-unknown', 'include keys for which a match cannot be determined')
+    .option('--again', 'include keys that a plan with the same selectors has already rotated')
+    .option('--all', 'list every key instead of truncating long lists')
     .addHelpText('after', SELECTORS);
 }
 
@@ -169,7 +181,7 @@ function settingsOf(selectors: string[], flags: Flags) {
  *
  * @throws CliError if `which` is neither a list of plan IDs nor a plan's selectors
  */
-function named(
+function findPlans(
   plans: readonly RotationPlan__Output[],
   which: readonly string[],
 ): readonly RotationPlan__Output[] {
@@ -200,6 +212,8 @@ function deadline(text: string): string {
   const within = parseDuration(text);
   const at = new Date(within === undefined ? (parseTime(text) ?? Number.NaN) : Date.now() + within);
   if (Number.isNaN(at.getTime()))
-    throw new InvalidArgumentError('Give a time such as 2026-11-20T18:00:00Z, or how long from now: 8h, 2d.');
+    throw new InvalidArgumentError(
+      'Give a time such as 2026-11-20T18:00:00Z, or a duration from now such as 8h or 2d.',
+    );
   return at.toISOString();
 }

@@ -14,17 +14,17 @@ export function withRotationOptions(command: Command): void {
   command
     .option(
       '--overlap <duration>',
-      'between the making of the next version and its use, as 15m, 8h or 30d; default 1d for keys that sign, no time for others',
+      'time between creating the next version and activating it, such as 15m, 8h or 30d (default: 1d for signing keys, otherwise none)',
       delay,
     )
     .option(
       '--keep <duration>',
-      'how long the one before stays active for who names it; default until its last JWT or certificate has expired, and where it made anything else until you deactivate it',
+      'how long the previous version stays active for requests that pin it (default: until its last JWT or certificate expires; if it produced anything else, until you deactivate it)',
       delay,
     )
     .option(
       '--no-wait',
-      'use the next version after the overlap, whoever does not know it; default is to wait for workloads that would notice, as long as the policy says',
+      'activate the next version after the overlap even if workloads have not fetched it; by default the broker waits for affected workloads, for as long as the policy specifies',
     );
   withNextAlgorithm(command);
 }

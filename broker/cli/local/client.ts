@@ -18,15 +18,15 @@ export function addClientVerbs(program: Command, context: CliContext): void {
   const client = program
     .command('client')
     .description(
-      'Identities of a development instance, for --as. In production they come from your SPIFFE issuer: deploy/clients.md.',
+      'Manage the identities of a development instance, for use with --as. In production, your SPIFFE issuer supplies identities: see docs/guides/client-profiles.md.',
     );
   client
     .command('add')
     .description(
-      'Makes an identity for one more workload, operator or approver: an X.509-SVID of the development CA, and a profile for --as. What it may do is said in policy.yaml. Writes over nothing.',
+      'Create an identity for a workload, operator or approver. Writes an X.509-SVID from the development CA and a client profile for --as, and never overwrites a file. Grant it permissions in policy.yaml.',
     )
-    .argument('<name>', 'what --as calls it')
-    .requiredOption('--spiffe-id <spiffe-id>', 'who it is, in the trust domain of the instance')
+    .argument('<name>', 'client profile name, for use with --as')
+    .requiredOption('--spiffe-id <spiffe-id>', "SPIFFE ID in the instance's trust domain")
     .addOption(instanceOption(context))
     .addOption(jsonOption())
     .addHelpText(
@@ -45,7 +45,7 @@ export function addClientVerbs(program: Command, context: CliContext): void {
               ['certificate', files.certificate],
               ['private key', files.key],
               ['profile', files.profile],
-            ])}\nNo rule and no role names it yet, unless by a pattern. What it may use: ${lastmileLine`keys mine --as ${name}`}\n`,
+            ])}\nIt has no permissions until a rule or role matches it. To list its keys: ${lastmileLine`keys mine --as ${name}`}\n`,
       );
     });
 }

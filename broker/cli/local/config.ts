@@ -25,12 +25,12 @@ const MAX_CONFIG_BYTES = 1 << 20;
 export function addConfig(program: Command, context: CliContext): void {
   const config = program
     .command('config')
-    .description('lastmile.yaml, which changes while the broker serves.');
+    .description('Check, compare and reload lastmile.yaml while the broker runs.');
   config
     .command('check')
-    .argument('[file]', 'default: lastmile.yaml of the instance')
+    .argument('[file]', "configuration file (default: the instance's lastmile.yaml)")
     .description(
-      'Checks a configuration as a start does: its text, the owners and modes of the files that it names, certificates and trust bundle. Needs no broker; run it on its machine, as its user.',
+      "Validate a configuration file with the same checks as startup. Covers its content, the owners and modes of the files it refers to, the certificates and the trust bundle. Needs no running broker, but run it on the broker's machine as the broker's user.",
     )
     .addOption(instanceOption(context))
     .addOption(jsonOption())
@@ -41,7 +41,7 @@ export function addConfig(program: Command, context: CliContext): void {
         flags: Pick<ConnectionFlags, 'instance' | 'json'>,
         asGiven: Command,
       ) => {
-        if (given !== undefined) refuseGiven(asGiven, ['instance'], 'the file is named');
+        if (given !== undefined) refuseGiven(asGiven, ['instance'], 'a file was specified');
         const file = resolve(context.cwd, given ?? `${flags.instance}/lastmile.yaml`);
         const { sha256, warnings } = await tasks.checkConfig(file);
         const text = `${fields([
@@ -53,9 +53,9 @@ export function addConfig(program: Command, context: CliContext): void {
     );
   const diff = config
     .command('diff')
-    .argument('[file]', 'default: the broker’s own file')
+    .argument('[file]', 'configuration file (default: the broker’s own file)')
     .description(
-      `What a file would change of the configuration in force; exit code 1 when the broker would refuse it. The files that it names are left to ${commandName('config check')}. For operators.`,
+      `Compare a file with the active configuration. Exits with code 1 if the broker would reject it. To validate the files it refers to, use ${commandName('config check')}. For operators.`,
     )
     .addHelpText('after', '\nExample:\n  lastmile config diff\n')
     .action(async (file: string | undefined, flags: ConnectionFlags) => {
@@ -69,29 +69,29 @@ export function addConfig(program: Command, context: CliContext): void {
       if (answer.objections.length > 0)
         throw new CliError(
           EXIT.failed,
-          `the broker would refuse it: ${printable(answer.objections.join('; '))}`,
+          `the broker would reject this configuration: ${printable(answer.objections.join('; '))}`,
         );
     });
   withConnection(diff, context);
   const reload = config
     .command('reload')
     .description(
-      'Has the broker read lastmile.yaml, its certificates, the trust bundle and the courier’s secrets now, and waits until they are in force. Prints the last change, also where the broker had noticed it by itself. For operators.',
+      'Reload the configuration and wait until it is applied. Covers lastmile.yaml, the certificates, the trust bundle and the secrets of the egress process. Prints the latest change, even if the broker had already applied it automatically. For operators.',
     )
     .addHelpText('after', '\nExample:\n  lastmile config reload\n')
     .action(async (flags: ConnectionFlags) => {
       const answer = await atControl(context, flags, (client) => client.admin('ReloadConfiguration', {}));
       const text = fields([
-        ['in force', answer.sha256],
+        ['active', answer.sha256],
         ['since', answer.since],
-        ['software generation', answer.softwareGeneration],
+        ['runtime manifest', answer.softwareGeneration],
         ['log entry', answer.log?.leafIndex],
       ]);
       const more = changeTable(answer.changes) + warningLines(answer.warnings);
       await write(context.stdout, flags.json === true ? json(answer) : `${text}${more && '\n'}${more}`);
       if (answer.refusedFiles.length > 0)
         throw new CliError(EXIT.failed, printable(answer.refusedFiles.join('; ')), {
-          advice: `correct what it names, then ${lastmile`config reload`}`,
+          advice: `fix these files, then run ${lastmile`config reload`}`,
         });
     });
   // Use a longer timeout, because workers may have to start and self-test their keys.

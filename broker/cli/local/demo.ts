@@ -17,10 +17,10 @@ export function addDemo(program: Command, context: CliContext): void {
   program
     .command('demo')
     .description(
-      'Makes a development instance if there is none, starts the broker, and shows a workload signing and encrypting, another one being refused, and the log that proves both. Then it goes on serving.',
+      'Run a demonstration on a development instance. Creates the instance if necessary and starts the broker. A workload then signs, encrypts and has one request denied, and the demo checks the audit log. The broker keeps running afterwards.',
     )
     .addOption(instanceOption(context))
-    .option('--once', 'stop after the demonstration; exit code 0 only if every step held')
+    .option('--once', 'exit after the demonstration, with code 0 only if every step passed')
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile demo --once\n')
     .action((flags: Flags) => {

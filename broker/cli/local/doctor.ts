@@ -36,28 +36,31 @@ export function addDoctor(program: Command, context: CliContext): void {
   program
     .command('doctor')
     .description(
-      'Loads a PKCS#11 module in a process to be thrown away and lists its tokens, mechanisms and limits. With a PIN it also tries every algorithm with temporary keys, measures one and many sessions at once, and recommends a configuration. It logs in once: a wrong PIN costs one try. The keys are gone at the end; where a token has no temporary ones (TPMs, cards) they are made as `keys create` makes them, and destroyed.',
+      'Test a PKCS#11 module and recommend a configuration. Loads the module in a temporary process and lists its tokens, mechanisms and limits. With a PIN, it also tests every algorithm and measures throughput with one and with many sessions. It logs in once, so a wrong PIN costs one attempt. Test keys are session objects. On tokens without session objects (TPMs, smart cards), they are created as by `keys create` and destroyed afterwards.',
     )
-    .option('--module <path>', 'the library; default: SoftHSM2, where the distribution puts it')
-    .option('--config <file>', 'lastmile.yaml, with --token: everything as it is configured there')
-    .option('--token <name>', 'the token in --config')
-    .option('--profile <name>', 'what is known about the module; default: what is recognised')
-    .option('--label <label>', 'the token to examine, by its label')
-    .option('--serial <serial>', 'the token to examine, by its serial number')
-    .option('--pin-file <file>', 'the user PIN: without it nothing is tried')
-    .option('--initialise <label>', 'first make a token in a free slot, with --so-pin-file and its PIN')
-    .option('--so-pin-file <file>', 'the security officer’s PIN of the token to make')
-    .option('--directory <dir>', 'working directory of the module; default: here')
-    .option('--env <NAME=value>', 'a variable that the module needs; may be given again', collect, [])
-    .option('--sessions <n>', 'the most sessions at once', positiveInteger, DEFAULT_SESSIONS)
+    .option('--module <path>', "path of the PKCS#11 library (default: the distribution's SoftHSM2)")
+    .option('--config <file>', 'read all token settings from this lastmile.yaml; requires --token')
+    .option('--token <name>', 'name of the token in --config')
+    .option('--profile <name>', 'HSM profile (default: detected from the module)')
+    .option('--label <label>', 'select the token by label')
+    .option('--serial <serial>', 'select the token by serial number')
+    .option('--pin-file <file>', 'file that contains the user PIN; without it, no tests run')
+    .option(
+      '--initialise <label>',
+      'first initialise a token with this label in a free slot; requires --so-pin-file and a user PIN',
+    )
+    .option('--so-pin-file <file>', 'file that contains the security officer PIN for --initialise')
+    .option('--directory <dir>', 'working directory for the module (default: the current directory)')
+    .option('--env <NAME=value>', 'environment variable for the module (repeatable)', collect, [])
+    .option('--sessions <n>', 'maximum number of concurrent sessions', positiveInteger, DEFAULT_SESSIONS)
     .option(
       '--measure <duration>',
-      'how long each number of sessions is measured, in seconds or as 30s or 2m',
+      'how long to measure each session count, in seconds or as a duration such as 30s or 2m',
       plainSeconds,
       DEFAULT_MEASURE_SECONDS,
     )
     .option('--mechanisms', 'list every mechanism of every token')
-    .option('--json', 'for machines')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       `
@@ -68,11 +71,11 @@ Examples:
     )
     .action(async (flags: Flags) => {
       if ((flags.config === undefined) !== (flags.token === undefined))
-        throw new CliError(EXIT.usage, '--config and --token go together');
+        throw new CliError(EXIT.usage, '--config and --token must be used together');
       if (flags.config !== undefined && flags.module !== undefined)
-        throw new CliError(EXIT.usage, 'the module is named by --config already: leave --module out');
+        throw new CliError(EXIT.usage, '--config already specifies the module: omit --module');
       if ((flags.initialise === undefined) !== (flags.soPinFile === undefined))
-        throw new CliError(EXIT.usage, '--initialise and --so-pin-file go together');
+        throw new CliError(EXIT.usage, '--initialise and --so-pin-file must be used together');
       const at = (path: string | undefined) => (path === undefined ? undefined : resolve(context.cwd, path));
       const report = await tasks.doctor({
         module: at(flags.module),
@@ -102,17 +105,17 @@ Examples:
       if (report.closed.length > 0 && !isListed)
         throw new CliError(
           EXIT.failed,
-          `whether there are tokens is not known: ${report.closed.join('; ')}`,
+          `cannot determine whether tokens exist: ${report.closed.join('; ')}`,
           {
-            advice: 'let that user read them, or give them to it',
+            advice: 'give that user read access to the files, or make it their owner',
           },
         );
       const bad = report.examined;
       if (bad !== undefined && bad.end !== 'done')
         throw new CliError(EXIT.failed, `the examination ${bad.end}: ${bad.endDetail ?? ''}`);
       if (bad !== undefined && bad.login !== 'accepted')
-        throw new CliError(EXIT.failed, `no login: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
-          advice: 'correct the PIN before the next try: tokens count failures and then lock',
+        throw new CliError(EXIT.failed, `login failed: ${bad.login} (${bad.loginDetail ?? 'no code'})`, {
+          advice: 'correct the PIN before you try again: tokens lock after repeated failures',
         });
     });
 }
@@ -145,7 +148,7 @@ function text(report: DoctorReport, withMechanisms: boolean): string {
       ['PIN', profile.pin],
       ['lock-out', profile.lockout],
       ['sessions', profile.sessions],
-      ['silent slots', report.silentSlots.join('; ')],
+      ['unresponsive slots', report.silentSlots.join('; ')],
     ]),
     table(
       ['TOKEN', 'SERIAL', 'MODEL', 'FIRMWARE', 'PIN', 'SESSIONS', 'MECHANISMS'],
@@ -199,11 +202,11 @@ function examinationText({
   ]);
   if (algorithms.length === 0) return head;
   const tried = table(
-    ['ALGORITHM', 'WORKS', 'WHY NOT'],
+    ['ALGORITHM', 'WORKS', 'ERROR'],
     algorithms.map(({ algorithm, works, why, unexpected }) => [
       algorithm,
       works ? 'yes' : 'no',
-      `${why ?? ''}${unexpected ? ' (the profile says otherwise)' : ''}`,
+      `${why ?? ''}${unexpected ? ' (differs from the profile)' : ''}`,
     ]),
   );
   if (loads.length === 0) return `${head}\n${tried}`;

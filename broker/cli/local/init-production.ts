@@ -40,39 +40,48 @@ export interface ProductionFlags {
 const OPTIONS = [
   new Option(
     '--for <platform>',
-    'write what runs the broker too: a drop-in for the unit, a script that starts the container, or a kustomize overlay',
+    'also generate a systemd drop-in, a container start script or a kustomize overlay',
   ).choices(['systemd', 'container', 'kubernetes']),
-  new Option('--image <name>', "for container and kubernetes: Lastmile's image with the module in it"),
-  new Option('--hsm <ip:port>', 'for kubernetes: an HSM that the pod may connect to; may be given again')
+  new Option(
+    '--image <name>',
+    'Lastmile image that includes the PKCS#11 module (container and kubernetes only)',
+  ),
+  new Option('--hsm <ip:port>', 'HSM address that the pod may connect to (kubernetes only; repeatable)')
     .argParser(collect)
     .default([], 'none'),
-  new Option('--metrics-port <n>', 'for systemd and container: metrics and health, on the loopback')
+  new Option('--metrics-port <n>', 'loopback port for metrics and health checks (systemd and container only)')
     .argParser(port)
     .default(9464),
-  new Option('--administrator <spiffe-id>', 'who operates first; its trust domain is the one that is served'),
-  new Option('--module <path>', 'PKCS#11 library of the HSM'),
-  new Option('--profile <name>', 'what is known about the module; `doctor` says which').default('generic'),
-  new Option('--label <label>', 'the token, by its label'),
-  new Option('--serial <serial>', 'the token, by its serial number'),
-  new Option('--env <NAME=value>', 'a variable that the module needs; may be given again')
+  new Option(
+    '--administrator <spiffe-id>',
+    "SPIFFE ID of the first administrator; also sets the broker's trust domain",
+  ),
+  new Option('--module <path>', "path of the HSM's PKCS#11 library"),
+  new Option('--profile <name>', 'HSM profile, as reported by `doctor`').default('generic'),
+  new Option('--label <label>', 'select the token by label'),
+  new Option('--serial <serial>', 'select the token by serial number'),
+  new Option('--env <NAME=value>', 'environment variable for the module (repeatable)')
     .argParser(collect)
     .default([], 'none'),
   new Option(
     '--pin-file <file>',
-    'where its user PIN will be; without it, the systemd credential token-a, and for a container secrets/token-a.pin of the directory',
+    'file that will contain the user PIN (default: the systemd credential token-a, or secrets/token-a.pin in the instance directory for a container)',
   ),
   new Option(
     '--broker-id <spiffe-id>',
-    "the broker's SPIFFE ID; default /lastmile/broker of the trust domain",
+    "the broker's SPIFFE ID (default: /lastmile/broker in the trust domain)",
   ),
-  new Option('--certificate <file>', "the broker's X.509-SVID; default svid/svid.pem of the directory"),
-  new Option('--private-key <file>', 'its private key; default svid/svid_key.pem'),
-  new Option('--trust-bundle <file>', 'CA certificates of the trust domain; default svid/svid_bundle.pem'),
-  new Option('--listen <address>', 'IP address for workloads').default('0.0.0.0'),
-  new Option('--data <dir>', 'for state and log').default('/var/lib/lastmile'),
+  new Option(
+    '--certificate <file>',
+    "the broker's X.509-SVID (default: svid/svid.pem in the instance directory)",
+  ),
+  new Option('--private-key <file>', "the broker's private key (default: svid/svid_key.pem)"),
+  new Option('--trust-bundle <file>', 'CA certificates of the trust domain (default: svid/svid_bundle.pem)'),
+  new Option('--listen <address>', 'IP address of the workload listener').default('0.0.0.0'),
+  new Option('--data <dir>', 'directory for the state and the audit log').default('/var/lib/lastmile'),
 ] as const;
 
-const PLACE = '/etc/lastmile';
+const DEFAULT_DIRECTORY = '/etc/lastmile';
 /**
  * Matches `[registry[:port]/]name[:tag][@digest]`. Excludes shell metacharacters and anything that looks like an
  * option.
@@ -82,7 +91,7 @@ const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*
 export function withProduction(command: Command): Command {
   command.option(
     '--production',
-    `write a first configuration for an HSM and a SPIFFE issuer that are there, and say the next steps; in ${PLACE} unless --directory says otherwise. The options below are for it`,
+    `write an initial configuration for an existing HSM and SPIFFE issuer to --directory (default: ${DEFAULT_DIRECTORY}), and print the next steps; the options below require it`,
   );
   for (const option of OPTIONS) command.addOption(option);
   return command;
@@ -92,7 +101,7 @@ export function refuseProductionOptions(asGiven: Command): void {
   refuseGiven(
     asGiven,
     OPTIONS.map((option) => option.attributeName()),
-    'a development instance makes its own; --production takes it',
+    '--production is required, because a development instance generates its own settings',
   );
 }
 
@@ -101,19 +110,19 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   if (name !== 'kubernetes') refuseGiven(asGiven, ['hsm'], 'only --for kubernetes writes a network policy');
   if (name === undefined || name === 'systemd') {
     refuseGiven(asGiven, ['image'], 'only --for container and --for kubernetes run an image');
-    if (name === undefined) refuseGiven(asGiven, ['metricsPort'], 'it goes with --for');
+    if (name === undefined) refuseGiven(asGiven, ['metricsPort'], 'it requires --for');
     return name === undefined ? undefined : { name, metricsPort };
   }
   if (image === undefined || !IMAGE.test(image))
     throw new CliError(
       EXIT.usage,
-      `--for ${name} needs --image, such as registry.example.org/lastmile-hsm:1: Lastmile's image with the module in it`,
+      `--for ${name} needs --image, such as registry.example.org/lastmile-hsm:1: a Lastmile image that includes the PKCS#11 module`,
     );
   if (name === 'container') return { name, image, metricsPort };
   refuseGiven(
     asGiven,
     ['pinFile', 'certificate', 'privateKey', 'listen', 'data', 'workloadsPort', 'controlPort', 'metricsPort'],
-    'the pod has its own places and ports, and its X.509-SVID from the Workload API',
+    'the pod has fixed paths and ports, and gets its X.509-SVID from the Workload API',
   );
   return { name, image, hsms: flags.hsm };
 }
@@ -129,15 +138,15 @@ export async function initProduction(
   if (administrator === undefined || module === undefined)
     throw new CliError(EXIT.usage, '--production needs --administrator and --module');
   if ((flags.label === undefined) === (flags.serial === undefined))
-    throw new CliError(EXIT.usage, '--production needs --label or --serial: which token of the module it is');
+    throw new CliError(EXIT.usage, '--production needs --label or --serial to select the token');
   if (flags.for === 'kubernetes' && given === undefined)
-    throw new CliError(EXIT.usage, '--for kubernetes needs --directory: where the overlay is kept');
+    throw new CliError(EXIT.usage, '--for kubernetes needs --directory to write the overlay to');
   const at = (path: string): string => resolve(context.cwd, path);
   const maybeAt = (path: string | undefined): string | undefined =>
     path === undefined ? undefined : at(path);
   const steps = await tasks.initProduction({
     platform: platformOf(flags, asGiven),
-    directory: at(given ?? PLACE),
+    directory: at(given ?? DEFAULT_DIRECTORY),
     administrator,
     brokerId: flags.brokerId,
     certificate: maybeAt(flags.certificate),
@@ -154,5 +163,8 @@ export async function initProduction(
     pinFile: maybeAt(flags.pinFile),
     environment: environmentOf(flags.env),
   });
-  await write(context.stdout, flags.json === true ? json({ directory: at(given ?? PLACE), steps }) : steps);
+  await write(
+    context.stdout,
+    flags.json === true ? json({ directory: at(given ?? DEFAULT_DIRECTORY), steps }) : steps,
+  );
 }

@@ -28,24 +28,29 @@ export function addInit(program: Command, context: CliContext): void {
   const command = program
     .command('init')
     .description(
-      'Makes a development instance: a CA of its own, X.509-SVIDs, two SoftHSM2 tokens, keys, lastmile.yaml and policy.yaml. Software tokens protect nothing: not for production. With --production it writes a configuration and makes no keys.',
+      'Create a development instance or a production configuration. A development instance has its own CA, X.509-SVIDs, two SoftHSM2 tokens, keys, lastmile.yaml and policy.yaml. Software tokens do not protect keys, so never use it in production. With --production, the command writes a configuration and creates no keys.',
     )
     .addOption(instanceOption(context))
-    .option('--directory <dir>', 'the same as --instance')
+    .option('--directory <dir>', 'alias for --instance')
     .option(
       '--workloads-port <n>',
-      'for workloads, on the loopback; 0 lets the system choose',
+      'port of the workload listener, on loopback in development; 0 picks a free port',
       port,
       WORKLOADS_PORT,
     )
-    .option('--control-port <n>', 'for operators and auditors, on the loopback', port, CONTROL_PORT)
+    .option(
+      '--control-port <n>',
+      'loopback port of the control listener, for operators and auditors',
+      port,
+      CONTROL_PORT,
+    )
     .addOption(jsonOption())
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile init --directory .lastmile\n  lastmile init --production --administrator spiffe://example.org/human/alice --module /opt/hsm/lib/libpkcs11.so --label payments --for systemd\n',
     )
     .action(async (flags: Flags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseGiven(asGiven, ['instance'], '--directory says where');
+      if (flags.directory !== undefined) refuseGiven(asGiven, ['instance'], '--directory takes precedence');
       if (flags.production === true) {
         const isNamed = asGiven.getOptionValueSource('instance') === 'cli';
         return initProduction(context, asGiven, flags.directory ?? (isNamed ? flags.instance : undefined));

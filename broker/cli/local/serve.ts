@@ -15,15 +15,13 @@ interface Flags {
 export function addServe(program: Command, context: CliContext): void {
   program
     .command('serve')
-    .description(
-      'Runs the broker until it is told to stop (SIGTERM). SIGHUP reads configuration and policy again.',
-    )
+    .description('Run the broker. SIGTERM stops it. SIGHUP reloads the configuration and the policy.')
     .addOption(instanceOption(context))
-    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
+    .option('--config <file>', "configuration file (default: the instance's lastmile.yaml)")
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile serve --config /etc/lastmile/lastmile.yaml\n')
     .action((flags: Flags, asGiven: Command) => {
-      if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
+      if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config takes precedence');
       return tasks.serve(
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')

@@ -19,15 +19,15 @@ interface Flags extends ConnectionFlags {
 
 const POLL_MS = 200;
 /** How long to keep polling without a response. After a failed handover, the broker may have to restart. */
-const SILENCE_MS = 90_000;
+const UNREACHABLE_LIMIT_MS = 90_000;
 
 export function addUpgrade(program: Command, context: CliContext): void {
   const upgrade = program
     .command('upgrade')
     .description(
-      'Replaces the running broker by the build that is installed now, without a failed request: by what the path that it was started with leads to. If that build cannot take over, the old one serves on. For operators.',
+      'Upgrade the running broker without failing any request. Starts the build that the original start path now resolves to. If that build cannot take over, the old one keeps serving. For operators.',
     )
-    .requiredOption('--reason <text>', 'goes into the log')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .option('--back', 'roll back to the build that served before the last upgrade')
     .addHelpText(
       'after',
@@ -39,17 +39,17 @@ export function addUpgrade(program: Command, context: CliContext): void {
   const drain = program
     .command('drain')
     .description(
-      'The broker fails health checks at once and serves on until load balancers have noticed. Then it finishes its calls and ends, as on SIGTERM. For operators.',
+      'Shut down the broker gracefully behind a load balancer. Health checks fail immediately, but the broker keeps serving for the --after period. It then finishes its calls and exits, as on SIGTERM. For operators.',
     )
-    .requiredOption('--reason <text>', 'goes into the log')
-    .option('--after <duration>', 'how long it serves on, such as 15s', delay, 0)
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .option('--after <duration>', 'how long to keep serving, such as 15s', delay, 0)
     .addHelpText('after', '\nExample:\n  lastmile drain --after 5s --reason "kernel update"\n')
     .action(async (flags: Flags) => {
       const { reason, after: afterSeconds } = flags;
       const { log } = await atControl(context, flags, (client) =>
         client.admin('DrainBroker', { reason, afterSeconds }),
       );
-      const text = `The broker fails health checks, and ends ${afterSeconds === 0 ? 'now' : `in ${afterSeconds} s`} (log entry ${log?.leafIndex}).\n`;
+      const text = `The broker now fails health checks, and shuts down ${afterSeconds === 0 ? 'immediately' : `in ${afterSeconds} s`} (log entry ${log?.leafIndex}).\n`;
       await write(context.stdout, flags.json === true ? json({ afterSeconds, log }) : text);
     });
   withConnection(drain, context);
@@ -64,18 +64,16 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
   });
   if (flags.json !== true) await write(context.stderr, `starting ${printable(program)}\n`);
   const now = await outcomeOf(client, id);
-  const serves = `${now.program} (${now.version}) serves`;
+  const serves = `${now.program} (${now.version}) is serving`;
   if (now.id !== id)
-    throw new CliError(
-      EXIT.failed,
-      `the upgrade was interrupted, and a broker was started afresh: ${serves}`,
-      { advice: `the broker's output says why; ${lastmile`status`} says how it is` },
-    );
+    throw new CliError(EXIT.failed, `the upgrade was interrupted and the broker restarted: ${serves}`, {
+      advice: `check the broker's operational log for the cause, and ${lastmile`status`} for its health`,
+    });
   if (now.state === 'failed') {
     const again = isBack ? lastmile`upgrade --back --reason '…'` : lastmile`upgrade --reason '…'`;
     throw new LastmileError(
       'CONFLICT',
-      `${program} has not taken over: ${now.problem}. ${serves} on; when that is mended, ${again}`,
+      `${program} did not take over: ${now.problem}. ${serves} as before; fix the problem, then run ${again}`,
       { code: 'FAILED_PRECONDITION', performed: 'no' },
     );
   }
@@ -84,23 +82,24 @@ async function replace(context: CliContext, client: ControlClient, flags: Flags)
     ['version', now.version],
     ['process', now.pid],
     ['log entry', log?.leafIndex],
-    ['way back', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
-    ['no way back', now.noWayBack],
-    ['next', isBack ? `have ${now.installed} lead to this build again: a restart runs what it leads to` : ''],
+    ['rollback', now.previous === '' ? '' : lastmile`upgrade --back --reason '…'`],
+    ['cannot roll back', now.noWayBack],
+    ['next', isBack ? `point ${now.installed} at this build again, because a restart runs its target` : ''],
   ]);
   await write(context.stdout, flags.json === true ? json({ ...now, log }) : text);
 }
 
 /** Polls until the upgrade finishes. Either the old or the new broker may respond. */
 async function outcomeOf(client: ControlClient, id: string) {
-  for (let heardAt = performance.now(); ; await pause(POLL_MS)) {
+  for (let lastResponseAt = performance.now(); ; await pause(POLL_MS)) {
     try {
       const now = await client.admin('GetUpgrade', {});
       if (now.id !== id || now.state !== 'running') return now;
-      heardAt = performance.now();
+      lastResponseAt = performance.now();
     } catch (error) {
-      const mayPass = (error instanceof LastmileError && error.performed === 'unknown') || isRetryable(error);
-      if (!mayPass || performance.now() - heardAt > SILENCE_MS) throw error;
+      const isTransient =
+        (error instanceof LastmileError && error.performed === 'unknown') || isRetryable(error);
+      if (!isTransient || performance.now() - lastResponseAt > UNREACHABLE_LIMIT_MS) throw error;
     }
   }
 }

@@ -9,9 +9,7 @@ import { json, write } from '../shared/output.ts';
 export function addVersion(program: Command, context: CliContext): void {
   program
     .command('version')
-    .description(
-      'Prints the version of this command, the commit that it was built from, and its Node version.',
-    )
+    .description('Print the Lastmile version, its source commit and the Node version.')
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile version\n')
     .action((flags: { readonly json?: boolean }) => {

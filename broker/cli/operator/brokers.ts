@@ -9,18 +9,18 @@ import { fields, json, printable, table, write } from '../shared/output.ts';
 type Status = Pick<GetStatusResponse__Output, 'brokers' | 'durability' | 'warnings'>;
 
 const DURABILITY: Readonly<Record<string, string>> = {
-  '': 'not reached',
+  '': 'unreachable',
   single: 'without a standby',
   synchronous: 'with a synchronous standby',
   asynchronous: 'with an asynchronous standby',
-  'standby-away': 'waits for its standby',
+  'standby-away': 'waiting for its standby',
 };
 
 const seconds = (milliseconds: number): string => `${(milliseconds / 1000).toFixed(1)} s`;
 const isServing = ({ state }: BrokerStatus__Output): boolean => state === 'serving';
 
 function viewAge(broker: BrokerStatus__Output): string {
-  return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'not known';
+  return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'unknown';
 }
 
 /** Returns the cluster summary, or no lines for a standalone broker. */
@@ -28,8 +28,8 @@ export function clusterText({ brokers, durability }: Status): readonly string[] 
   const [own] = brokers;
   if (own === undefined) return [];
   return [
-    `${brokers.filter(isServing).length} of ${brokers.length} brokers are known to serve`,
-    `view: version ${own.viewVersion}, age ${viewAge(own)}`,
+    `${brokers.filter(isServing).length} of ${brokers.length} brokers are known to be serving`,
+    `local replica: version ${own.viewVersion}, age ${viewAge(own)}`,
     `database: ${DURABILITY[durability] ?? durability}${own.obstacle === '' ? '' : ', as last seen'}`,
   ];
 }
@@ -49,15 +49,15 @@ export async function showAll({ stdout }: CliContext, status: Status, isJson: bo
 }
 
 function allText(status: Status): string {
-  const rows = status.brokers.map((broker, place) => {
+  const rows = status.brokers.map((broker, index) => {
     const { origin, state, silentMs, viewVersion, clockAheadMs, unsent, version, policyHash } = broker;
     if (state === 'never-heard') return [origin, state];
     return [
       origin,
       state,
-      place === 0 ? 'asked' : `${seconds(silentMs)} ago`,
+      index === 0 ? 'this broker' : `${seconds(silentMs)} ago`,
       viewVersion,
-      state === 'silent' || state === 'stopped' ? 'not known' : viewAge(broker),
+      state === 'silent' || state === 'stopped' ? 'unknown' : viewAge(broker),
       `${clockAheadMs <= -50 ? '-' : '+'}${seconds(Math.abs(clockAheadMs))}`,
       unsent,
       version,
@@ -73,7 +73,10 @@ function allText(status: Status): string {
       ['cluster', clusterText(status)],
       ['not serving', reasons],
     ]),
-    table(['BROKER', 'STATE', 'HEARD', 'VIEW', 'VIEW AGE', 'CLOCK', 'UNSENT', 'VERSION', 'POLICY'], rows),
+    table(
+      ['BROKER', 'STATE', 'LAST SEEN', 'REPLICA', 'REPLICA AGE', 'CLOCK', 'PENDING', 'VERSION', 'POLICY'],
+      rows,
+    ),
   ]
     .filter((section) => section !== '')
     .join('\n');

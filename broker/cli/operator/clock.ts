@@ -11,10 +11,12 @@ interface AcceptFlags extends ConnectionFlags {
 }
 
 export function addClock(program: Command, context: CliContext): void {
-  const clock = program.command('clock').description('The clock that windows and expiry go by.');
+  const clock = program
+    .command('clock')
+    .description('Manage the clock that the broker uses for time windows and expiry.');
   const show = clock
     .command('show')
-    .description('The broker’s time, the machine’s, and how far the first may be wrong. For operators.')
+    .description('Show the broker’s time, the system time and the clock uncertainty. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile clock show\n')
     .action(async (flags: ConnectionFlags) => {
       const { clock: now } = await atControl(context, flags, (client) => client.admin('GetStatus', {}));
@@ -24,9 +26,9 @@ export function addClock(program: Command, context: CliContext): void {
   const accept = clock
     .command('accept')
     .description(
-      'Says that the machine’s time is right, after a jump or a restart in the past: windows open again. Compare it with another clock first. For operators.',
+      'Confirm that the system time is correct. Use it after the clock has jumped, or the broker has restarted with an earlier time, so that time windows open again. Compare the time with an independent clock first. For operators.',
     )
-    .requiredOption('--reason <text>', 'how that is known; goes into the log')
+    .requiredOption('--reason <text>', 'how you verified the time; recorded in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile clock accept --reason "NTP was down, INC-12; compared"\n')
     .action(async (flags: AcceptFlags) => {
       const { clock: now, log } = await atControl(context, flags, (client) =>
@@ -46,11 +48,11 @@ function clockText(clock: ClockStatus__Output | null | undefined): string {
   return fields([
     ['clock', clock?.now],
     ['machine', clock?.machine],
-    ['doubt', doubtText(clock)],
+    ['uncertainty', doubtText(clock)],
   ]);
 }
 
 export function doubtText(clock: ClockStatus__Output | null | undefined): string {
   if (clock?.inDoubt !== true) return '';
-  return clock.doubtMs === 0 ? 'nobody knows how far it is wrong' : `it may be wrong by ${clock.doubtMs} ms`;
+  return clock.doubtMs === 0 ? 'may be wrong by an unknown amount' : `may be wrong by ${clock.doubtMs} ms`;
 }
