@@ -11,7 +11,7 @@ import { onIgnoredOptions } from './shared/dropped.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
 import { VERBS } from './verbs.ts';
 
-const EXIT_CODES = `
+export const EXIT_CODES = `
 Exit codes:
   0  done
   1  refused or failed; the reason is on standard error

@@ -26,7 +26,7 @@ test.each([
   const files = list();
   const documents = files.filter((path) => path.endsWith('.md'));
   expect(documents).toEqual(
-    expect.arrayContaining(['README.md', '.github/SECURITY.md', 'deploy/rotation.md']),
+    expect.arrayContaining(['README.md', '.github/SECURITY.md', 'docs/guides/rotate-keys.md']),
   );
   const isPresent = (path) => files.some((file) => `${file}/`.startsWith(join(path, '/')));
   const dead = documents.flatMap((document) =>

@@ -29,7 +29,7 @@ function advised(details: Status__Output['details']): number | undefined {
 }
 
 describe('C5: advice to try again', () => {
-  // README.md, "Errors": the rest has to change first, the request, the rights, the key or the time that it is given.
+  // docs/reference/errors.md: the rest has to change first, the request, the rights, the key or the time that it is given.
   const LATER = new Set(['BUSY', 'TOKEN_UNREACHABLE', 'AUDIT_UNAVAILABLE', 'STATE_UNAVAILABLE']);
 
   test.each(REASONS)(

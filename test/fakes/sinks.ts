@@ -40,7 +40,7 @@ export async function sinkCertificates(directory: string, name: string) {
   };
 }
 
-/** JSON lines from the MSG of each syslog message, with parts put together as deploy/audit/sinks.md says. */
+/** JSON lines from the MSG of each syslog message, with parts put together as docs/guides/export-audit-log.md says. */
 export function joinParts(messages: readonly string[]): string[] {
   let line = '';
   return messages.flatMap((message) => {

@@ -28,7 +28,7 @@ interface FailureReport {
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 
 /** What to do next. For readers who did not write the policy and do not know the broker from inside. */
-const ADVICE: Readonly<Record<LastmileReason, string>> = {
+export const ADVICE: Readonly<Record<LastmileReason, string>> = {
   SVID_MISSING:
     'check the paths of the profile, or of --certificate, --private-key and --trust-bundle; with `workloadApi`, that the agent runs and has an entry for this process',
   SVID_INVALID:

@@ -10,7 +10,7 @@ import {
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 'vitest';
-import { type MetricSources, metricTable } from './metric-table.ts';
+import { sources } from '../../../test/fakes/metric-sources.ts';
 import { Metrics } from './metrics.ts';
 import { startMetricsFile } from './metrics-file.ts';
 import { RequestCounter } from './request-counter.ts';
@@ -22,57 +22,6 @@ beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'lastmile-metrics-'));
 });
 afterEach(() => rmSync(directory, { recursive: true }));
-
-const requests = new RequestCounter();
-requests.count('KeyUse.Sign', 'OK');
-requests.count('KeyUse.Sign', 'OK');
-requests.count('KeyUse.Sign', 'POLICY_DENIED');
-const sources: MetricSources = {
-  requests: () => requests.all(),
-  refusedHandshakes: () => new Map([['no-certificate', 3]]),
-  tokens: () => [
-    {
-      name: 'a',
-      state: 'ready',
-      states: ['down', 'ready'],
-      inFlight: 2,
-      sessions: 8,
-      serviceSeconds: 0.0005,
-      errors: new Map([['CKR_DEVICE_ERROR', 4]]),
-      restarts: 1,
-    },
-  ],
-  log: () => ({ entries: 40, signed: 38, isWritable: true, pruned: 0, isRetentionStuck: false }),
-  witnessing: () => ({ witnessedSize: 3, witnesses: [{ name: 'w', problem: 'away' }] }),
-  isServing: () => true,
-  sinks: () => [{ name: 's', state: 'behind', waiting: 9, lagSeconds: 61, queueBytes: 512 }],
-  heads: () => ({ subjects: 3, newest: { leaf: 30 } }),
-  reconciliation: () => ({ findings: 1, problems: 0 }),
-  keys: () => ({ unusable: 1, short: 4 }),
-  otlp: () => [{ signal: 'traces', exported: 12, dropped: { 'queue-full': 6, rejected: 0 } }],
-  emergencyUses: () => 2,
-  publicationAnswers: () => new Map([['304', 5]]),
-  wrongHolders: () => ({ EVIDENCE_REPLAYED: 0 }),
-  queued: () => 7,
-  gateways: () => [{ name: 'gateway-1', restarts: 2 }],
-  approvals: () => ({ pending: 3, approved: 1, oldestPendingSeconds: 90, isStopped: false }),
-  courier: () => ({ queued: 6, lost: 1 }),
-  certificates: () => [{ source: 'broker.certificate', notBefore: 1_000_000, notAfter: 4_600_000 }],
-  disks: async () => [{ directory: 'log', freeBytes: 10, sizeBytes: 100 }],
-  filesNotInForce: async () => ({ policy: true, configuration: false }),
-  problems: () => ({ clock: 1 }),
-  freezes: () => ({ workload: 2 }),
-  cluster: () => ({
-    viewAgeSeconds: Number.POSITIVE_INFINITY,
-    graceSeconds: 3600,
-    version: 7,
-    isInTouch: false,
-    mayLoseSpends: false,
-    unsent: 1,
-    peers: [{ origin: 'b', isLive: true, aheadSeconds: -90 }],
-  }),
-  rotations: () => ({ running: 4, paused: 0, stopped: 1 }),
-};
 
 describe('the metrics', () => {
   it('are each in the text that Prometheus reads', async () => {
@@ -146,20 +95,6 @@ describe('the metrics', () => {
     tokens = [];
     expect(await told()).toBeNull();
     expect(await metrics.text()).toContain('service_name="lastmile"');
-  });
-
-  it('are those of the reference in deploy/observability.md, with their types, labels and meanings', async () => {
-    const metrics = new Metrics(sources);
-    await metrics.collect();
-    metrics.took('KeyUse.Sign', 3);
-    const text = await metrics.text();
-    const rows = [...text.matchAll(/^# HELP (lastmile_\w+) (.*)\n# TYPE \1 (\w+)\n\w+(.*) \S+$/gm)].map(
-      ([, name, help, type, labels]) =>
-        `| \`${name}\` | ${type} | ${[...labels!.matchAll(/(\w+)="/g)].map(([, label]) => `\`${label}\``).join(', ')} | ${help} |`,
-    );
-    expect(rows).toHaveLength(metricTable(sources).length + 1);
-    const page = readFileSync(new URL('../../../deploy/observability.md', import.meta.url), 'utf8');
-    expect(page.match(/^\| `lastmile_.*/gm)?.sort()).toEqual(rows.sort());
   });
 
   it('are not turned off by the environment, which stays as it is', async () => {

@@ -1,5 +1,5 @@
 /**
- * Defines the schema of lastmile.yaml. `node broker/server/config/reference.ts` generates
+ * Defines the schema of lastmile.yaml. `npm run docs` generates
  * docs/reference/configuration.md and the JSON Schema for editors from the descriptions.
  *
  * The configuration only refers to secrets and never contains them.

@@ -7,7 +7,7 @@ For somebody who has a copy of a log's directory and its verifier keys (`lastmil
 neither the broker nor its programs: it needs Python 3.8 or later with nothing but its standard library, and `openssl`
 3.0 or later for the signatures of the log's keys. What it checks is of public documents: RFC 6962 (hashes of the
 log), c2sp.org/tlog-tiles (its files), c2sp.org/signed-note and c2sp.org/tlog-checkpoint. Where the log's key was
-replaced, the signed key lists among the entries lead from the given key to the new one (broker/audit/README.md).
+replaced, the signed key lists among the entries lead from the given key to the new one (docs/reference/audit-formats.md).
 
 The file may be a signature as it came (r and s side by side for ECDSA, as `lastmile sign` writes it), in DER
 (`--der`), either of them in base64 or hex, a JWS or JWT, a DSSE envelope, or a certificate in DER or PEM.

@@ -5,7 +5,7 @@
 
 One file, to be handed over with a bundle. It needs Python 3.8 or later with its standard library, `openssl` 3.0 or
 later, and `ssh-keygen` 8.2 or later if approvers sign with SSH keys. The format is in
-broker/audit/tlog/bundle/README.md; it builds on RFC 6962 and on signed-note, tlog-checkpoint, tlog-cosignature and
+docs/reference/bundle-format.md; it builds on RFC 6962 and on signed-note, tlog-checkpoint, tlog-cosignature and
 tlog-policy of c2sp.org. Take keys and witness policy from somebody you trust, not from whoever gave you the bundle.
 
 Exit codes: 0 sound; 2 the command line or a given file is wrong, or a tool is missing; 4 the bundle does not hold;
@@ -324,7 +324,7 @@ NO_HEAD = (-1, "", -1)
 
 
 def proven_head(commitment, subject, proof):
-    """The subject's head in the map of an entry `log.heads` (broker/audit/tlog/heads/README.md)."""
+    """The subject's head in the map of an entry `log.heads` (docs/reference/audit-formats.md)."""
     said = [commitment[name] for name in ("kind", "subject", "operation")]
     need(said == ["log", "lastmile", "log.heads"], f"entry {commitment['leaf']} is no `log.heads`")
     need(set(proof) - {"siblings"} in (set(), {"head"}, {"other"}), "the map proof is malformed")

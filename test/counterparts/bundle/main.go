@@ -1,5 +1,5 @@
 // Checks an audit bundle with nothing of Lastmile. Notes and Merkle proofs are verified by golang.org/x/mod: every short
-// proof is completed to the proof of RFC 6962 first. The rest is written from broker/audit/tlog/bundle/README.md.
+// proof is completed to the proof of RFC 6962 first. The rest is written from docs/reference/bundle-format.md.
 //
 //	bundle -origins-key VKEY [-witness VKEY]... FILE
 //

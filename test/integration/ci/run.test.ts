@@ -19,8 +19,8 @@ beforeEach(() => {
     'case "$3" in test:fresh) exit 0 ;; esac; for last; do :; done; cp "reports/$3" "$(expr "$last" : "--outputFile.json=\\(.*\\)")"',
   );
   for (const script of ['test', 'test:integration', 'test:all', 'test:counterparts']) report(script, []);
-  mkdirSync(join(clone, 'broker/server/config'), { recursive: true });
-  writeFileSync(join(clone, 'broker/server/config/reference.ts'), '');
+  mkdirSync(join(clone, 'test/conformance/reference'), { recursive: true });
+  writeFileSync(join(clone, 'test/conformance/reference/main.ts'), '');
 });
 afterEach(() => rmSync(clone, { recursive: true }));
 

@@ -13,7 +13,7 @@ import { FakeWitness, witnessPolicyText } from '../../fakes/witness.ts';
 
 const MUTATIONS_OF_A_FILE = Number(process.env['MUTATIONS'] ?? 12);
 
-/** Each file, what a refusal has to name, and whether `audit verify` may pass over a change: deploy/audit/storage.md says why. */
+/** Each file, what a refusal has to name, and whether `audit verify` may pass over a change: docs/guides/verify-audit-log.md says why. */
 const PARTS: readonly { file: RegExp; named: RegExp; mayPass?: true }[] = [
   { file: /^tile\/entries\//, named: /entry|entries|pruned/ },
   { file: /^tile\/\d\//, named: /tile\// },

@@ -19,7 +19,7 @@ const valuesOf = (key: string): readonly string[] =>
 
 /** Where the guides have what the broker writes outside its own directory. */
 const PROPOSED = {
-  metrics: /metrics_file.*such as `(.*?)`/.exec(read('deploy/configuration.md'))![1]!,
+  metrics: /metrics_file.*such as `(.*?)`/.exec(read('docs/reference/configuration.md'))![1]!,
   sink: /^ +file: (\S+)$/m.exec(read('docs/guides/export-audit-log.md'))![1]!,
   archive: /^ +archive: (\S+)$/m.exec(read('docs/guides/audit-retention.md'))![1]!,
 };

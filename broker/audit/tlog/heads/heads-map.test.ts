@@ -12,7 +12,7 @@ const headOf = (n: number, seq = 0): SubjectHead => ({
   leaf: 2 ** 40 + n,
 });
 
-// README.md, word for word.
+// docs/reference/audit-formats.md, word for word.
 const H = (prefix: number, ...parts: Buffer[]) =>
   hash('sha256', Buffer.concat([Buffer.of(prefix), ...parts]), 'buffer');
 const u64 = (n: number) => Buffer.from(n.toString(16).padStart(16, '0'), 'hex');

@@ -1,0 +1,60 @@
+/** Generates the CLI reference from the command definitions. */
+
+import { Command, type Option } from 'commander';
+import { EXIT_CODES } from '../../../broker/cli/program.ts';
+import { withConnection } from '../../../broker/cli/shared/connection.ts';
+import { examplesOf, VERBS, type Verb } from '../lastmile-program.ts';
+import { code, table } from './markdown.ts';
+
+const optionsOf = (command: Command) => command.options.filter(({ hidden }) => !hidden);
+const idOf = ({ flags, description }: Option) => `${flags} ${description}`;
+const optionRow = (command: Command, option: Option) => [
+  code(option.flags),
+  `${option.mandatory ? '(required) ' : ''}${command.createHelp().optionDescription(option)}`,
+];
+
+export function cliPage(): string {
+  const verbs = VERBS.filter(({ path, command }) => path.split(' ').at(-1) === command.name());
+  const connected = withConnection(new Command(), { env: {} });
+  const common = new Set(optionsOf(connected).map(idOf));
+  const section = (verb: Verb) => {
+    const { path, command } = verb;
+    const rows = [
+      ...command.registeredArguments.map((argument) => [
+        code(argument.name()),
+        command.createHelp().argumentDescription(argument),
+      ]),
+      ...optionsOf(command)
+        .filter((option) => !common.has(idOf(option)))
+        .map((option) => optionRow(command, option)),
+    ];
+    const examples = verb.isGroup ? [] : examplesOf(verb);
+    return [
+      `${path.includes(' ') ? '###' : '##'} ${path}\n`,
+      `${command.description()}\n`,
+      ...(verb.isGroup ? [] : [`Usage: ${code(`${path} ${command.usage()}`)}\n`]),
+      ...(rows.length === 0 ? [] : [table(['Argument or option', 'Meaning'], rows)]),
+      ...(examples.length === 0 ? [] : [`\`\`\`\n${examples.join('\n')}\n\`\`\`\n`]),
+    ].join('\n');
+  };
+  const top = verbs.filter(({ path }) => !path.includes(' '));
+  return `# CLI reference
+
+Every command takes \`--help\` and \`--json\`. With \`--json\`, errors and warnings go to standard error as one JSON document.
+
+${table(
+  ['Command', 'Purpose'],
+  top.map(({ path, command }) => [`[${code(path)}](#${path})`, command.summary()]),
+)}
+\`\`\`text${EXIT_CODES}\`\`\`
+
+## Common options
+
+Commands that call a broker take these options. A [client profile](../guides/client-profiles.md) supplies their defaults.
+
+${table(
+  ['Option', 'Meaning'],
+  optionsOf(connected).map((option) => optionRow(connected, option)),
+)}
+${verbs.map(section).join('\n')}`;
+}

@@ -1,0 +1,97 @@
+/** Generates the JSON schemas and the configuration reference from the zod schemas. */
+
+import { z } from 'zod';
+import { needsRestart } from '../../../broker/server/config/changes.ts';
+import { configSchema } from '../../../broker/server/config/schema.ts';
+import { policySchema } from '../../../policy/schema/schema.ts';
+import { table } from './markdown.ts';
+
+interface SchemaNode {
+  readonly type?: string;
+  readonly description?: string;
+  readonly default?: unknown;
+  readonly const?: unknown;
+  readonly enum?: readonly unknown[];
+  readonly properties?: Readonly<Record<string, SchemaNode>>;
+  readonly required?: readonly string[];
+  readonly items?: SchemaNode;
+  readonly anyOf?: readonly SchemaNode[];
+}
+
+export const CONFIG_SCHEMA = jsonSchema(configSchema, 'lastmile.yaml');
+export const POLICY_SCHEMA = jsonSchema(policySchema, 'Lastmile policy');
+
+function jsonSchema(schema: z.ZodType, title: string): SchemaNode {
+  const { $schema, ...rest } = z.toJSONSchema(schema, { io: 'input' });
+  return { $schema, title, ...withoutSafeIntegerBounds(rest) } as SchemaNode;
+}
+
+// zod bounds every whole number by what a double holds exactly; that is noise in a schema for editors.
+function withoutSafeIntegerBounds(node: unknown): object {
+  const plain: unknown = JSON.parse(
+    JSON.stringify(node, (name, value: unknown) =>
+      name === 'maximum' && value === Number.MAX_SAFE_INTEGER ? undefined : value,
+    ),
+  );
+  return typeof plain === 'object' && plain !== null ? plain : {};
+}
+
+export function configurationPage(): string {
+  return `# Configuration reference
+
+This page lists every key of \`lastmile.yaml\` and of the policy. Both files are single YAML 1.2 documents without anchors, aliases or tags.
+Unknown keys are errors. For completion in an editor, start the file with
+\`# yaml-language-server: $schema=…/deploy/lastmile.schema.json\` (or \`policy.schema.json\`).
+
+## lastmile.yaml
+
+Relative paths start at the file's directory. Write durations as \`500ms\`, \`10s\`, \`15m\`, \`2h\` or \`1d\`, and sizes as \`512B\`,
+\`64KiB\`, \`1MiB\` or \`2GiB\`. A file with a secret must be readable only by its owner, who must be root or the broker's user.
+
+Keys marked *live* can be [reloaded](../guides/reload-configuration.md). A running broker rejects a file that changes any other key, and
+names that key.
+
+${keyTable(CONFIG_SCHEMA, howItChanges)}
+## Policy
+
+The [policy reference](policy.md) explains how rules are evaluated.
+
+${keyTable(POLICY_SCHEMA)}`;
+}
+
+function howItChanges(key: string): string {
+  const why = needsRestart(key);
+  return why === undefined ? '' : why === '' ? 'live' : `restart: ${why}`;
+}
+
+function keyTable(schema: SchemaNode, changes?: (key: string) => string): string {
+  const head = ['Name', 'Value', 'Default', ...(changes === undefined ? [] : ['Change']), 'Meaning'];
+  const rows = [...describe(schema, '')].map((cells) =>
+    changes === undefined ? cells : cells.toSpliced(3, 0, changes(cells[0].slice(1, -1))),
+  );
+  return table(head, rows);
+}
+
+function* describe(schema: SchemaNode, prefix: string): Generator<readonly [string, string, string, string]> {
+  for (const [name, node] of Object.entries(schema.properties ?? {})) {
+    const inner = node.items ?? node;
+    const path = `${prefix}${name}${node.items?.properties === undefined ? '' : '[]'}`;
+    const fallback =
+      node.default === undefined || node.type === 'object' ? '' : `\`${JSON.stringify(node.default)}\``;
+    const required = schema.required?.includes(name) === true ? 'required' : fallback;
+    yield [`\`${path}\``, kind(node), required, node.description ?? inner.description ?? ''];
+    yield* describe(inner, `${path}.`);
+  }
+}
+
+function kind(node: SchemaNode): string {
+  if (node.const !== undefined) return `\`${String(node.const)}\``;
+  if (node.enum !== undefined) return node.enum.map((value) => `\`${String(value)}\``).join(', ');
+  if (node.anyOf !== undefined) return node.anyOf.map(kind).join(', or ');
+  if (node.type === 'array')
+    return `list of ${node.items?.properties === undefined ? kind(node.items ?? {}) : 'groups'}`;
+  if (node.type === 'object') return node.properties === undefined ? 'names and values' : 'group';
+  if (node.type === 'boolean') return '`true` or `false`';
+  if (node.type === 'number') return 'number';
+  return node.type === 'string' ? 'text' : 'whole number';
+}

@@ -1,0 +1,68 @@
+/** Generates the error reference from the lists of reasons, their comments, and the advice that the CLI prints. */
+
+import { readFileSync } from 'node:fs';
+import { status } from '@grpc/grpc-js';
+import { wireStatus } from '../../../broker/api/wire/status.ts';
+import { ADVICE } from '../../../broker/cli/shared/failure.ts';
+import { CLIENT_REASONS } from '../../../broker/client/transport/errors.ts';
+import { Failure } from '../../../broker/common/errors/failure.ts';
+import { REASONS } from '../../../broker/proto/reasons.ts';
+import { isTransient } from '../../../broker/proto/retry-advice.ts';
+import { code, table } from './markdown.ts';
+
+const SOURCE = ['proto/reasons.ts', 'client/transport/errors.ts']
+  .map((path) => readFileSync(new URL(`../../../broker/${path}`, import.meta.url), 'utf8'))
+  .join('');
+
+function meaningOf(reason: string): string {
+  const found = new RegExp(`/\\*\\*((?:(?!\\*/)[^])*)\\*/\\n  '${reason}',`).exec(SOURCE);
+  if (found === null) throw new Error(`${reason} has no doc comment`);
+  return found[1].replaceAll(/\n +\*?/g, '').trim();
+}
+
+export function errorsPage(): string {
+  return `# Errors
+
+An error is a gRPC status with \`google.rpc.ErrorInfo { reason, domain: "lastmile", metadata }\`. Match on the reason, never on the
+message text. The [CLI reference](cli.md) lists the exit codes.
+
+\`metadata.performed\` says whether the key was used:
+
+| Value | Meaning |
+| --- | --- |
+| \`no\` | The key was not used. You can retry at any broker. |
+| \`unknown\` | The key may have been used. Retry with the same \`request_id\` ([idempotency](../concepts/idempotency.md)). |
+| \`yes\` | The key was used, but the broker withheld the result. |
+
+## Reasons from the broker
+
+${table(
+  ['Reason', 'gRPC code', 'Meaning', 'Next step'],
+  REASONS.map((reason) => [
+    code(reason),
+    status[wireStatus(new Failure(reason, '')).code],
+    meaningOf(reason),
+    ADVICE[reason],
+  ]),
+)}
+## Reasons from the SDK and the CLI
+
+${table(
+  ['Reason', 'Meaning', 'Next step'],
+  CLIENT_REASONS.map((reason) => [code(reason), meaningOf(reason), ADVICE[reason]]),
+)}
+## Retries
+
+${REASONS.filter(isTransient).map(code).join(', ')} and a rate limit that will refill are transient. If \`performed\` is \`no\`, they
+carry \`google.rpc.RetryInfo\` and the \`grpc-retry-pushback-ms\` trailer. No other error does.
+
+A stock gRPC retry policy for RESOURCE_EXHAUSTED and UNAVAILABLE honours that delay. It also retries requests that may have used the
+key, so give every request a \`request_id\`. The SDK does both.
+
+## TLS handshake failures
+
+TLS cannot carry a reason, so a stock client sees a rejected certificate as UNAVAILABLE. The SDK inspects its own certificate and reports
+the rule that it breaks. The broker's operational log records the rule, the certificate's SHA-256, its claimed SPIFFE ID and the peer
+address. \`lastmile status\` and the audit log count rejections by rule.
+`;
+}

@@ -1,0 +1,23 @@
+import { expect, test } from 'vitest';
+import { metricTable } from '../../../broker/common/telemetry/metric-table.ts';
+import { sources } from '../../fakes/metric-sources.ts';
+import { GENERATED, outdatedFiles } from './main.ts';
+import { metricRows } from './metrics.ts';
+
+test('the generated files are up to date (run `npm run docs`)', () => {
+  expect(outdatedFiles(new URL('../../../', import.meta.url))).toEqual([]);
+});
+
+test('a missing file counts as out of date', () => {
+  expect(outdatedFiles(new URL('./', import.meta.url))).toEqual(Object.keys(GENERATED));
+});
+
+test.each(['configuration', 'cli', 'metrics'])('every row of the %s reference has a description', (name) => {
+  const rows = GENERATED[`docs/reference/${name}.md`].split('\n').filter((line) => line.startsWith('| `'));
+  expect(rows.length).toBeGreaterThan(50);
+  expect(rows.filter((row) => row.endsWith('|  |'))).toEqual([]);
+});
+
+test('the metrics reference has every metric, and the latency histogram', async () => {
+  expect(await metricRows()).toHaveLength(metricTable(sources).length + 1);
+});
