@@ -113,10 +113,10 @@ describe('refusals, each where it stands', () => {
       'a nearly known name',
       /^trust_bundle:/m,
       'trust_bundel:',
-      '4:1: unknown name `trust_bundel` (did you mean `trust_bundle`?)',
+      '4:1: unknown field `trust_bundel` (did you mean `trust_bundle`?)',
     ],
     ['an inline PIN', /pin: .*/, 'pin: "1234"', '15:10: `tokens[0].pin` is the text `1234`'],
-    ['a PIN by another way', /pin: .*/, 'pin: { env: PIN }', '15:12: unknown name `env`'],
+    ['a PIN by another way', /pin: .*/, 'pin: { env: PIN }', '15:12: unknown field `env`'],
     ['two PIN references', /pin: .*/, 'pin: { file: a, credential: b }', '15:10: needs exactly one of'],
     ['no PIN reference', /pin: .*/, 'pin: {}', '15:10: needs exactly one of'],
     [
@@ -191,7 +191,7 @@ describe('refusals, each where it stands', () => {
       'an administrator from elsewhere',
       /example.org\/operator/,
       'other.org/operator',
-      'is not of the trust domain `example.org`',
+      'is not in the trust domain `example.org`',
     ],
     ['no administrators', /administrators: .*/, 'administrators: []', '6:17: `administrators` is too small'],
     [

@@ -86,7 +86,7 @@ describe('who is told', () => {
   it.each<[string, string | RegExp, string, string]>([
     ['plain http', 'https:', 'http:', 'must begin with https://'],
     ['another scheme', 'https:', 'file:', 'must begin with https://'],
-    ['a password in the address', '//chat', '//user:pw@chat', 'holds a secret'],
+    ['a password in the address', '//chat', '//user:pw@chat', 'must not contain a user or password'],
     ['a fragment', '/hook"', '/hook#x"', 'fragment'],
     ['no URL', '"https://chat.example.org/hook"', 'chat', 'is not a URL'],
     ['a secret itself', '{ file: secret }', 'whsec_abc', 'secret'],

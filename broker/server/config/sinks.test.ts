@@ -23,11 +23,11 @@ it.each([
   ['format: syslog, url: "tcp://siem.example:514"', 'only for loopback'],
   ['format: otlp, url: "http://10.0.0.1:4318"', 'only for loopback'],
   ['format: syslog, url: "tls://siem.example"', 'HOST:PORT'],
-  ['format: otlp, url: "https://me:secret@siem.example"', 'holds a secret'],
+  ['format: otlp, url: "https://me:secret@siem.example"', 'must not contain a user or password'],
   ['format: otlp, file: a', 'only for the format `jsonl`'],
   ['format: jsonl, file: a, max_message: 2KiB', 'only for the format `syslog`'],
   ['format: syslog, url: "tcp://127.0.0.1:514", ca: a', 'only for https:// and tls://'],
-  ['format: otlp, url: "https://siem.example", key: a', 'go together'],
+  ['format: otlp, url: "https://siem.example", key: a', 'must be set together'],
   ['format: jsonl, file: a, max_lag: 1s', '4 times `interval`'],
 ])('refuses %s', (sink, why) => {
   expect(() => read(sink)).toThrow(why);

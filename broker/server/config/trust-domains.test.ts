@@ -34,7 +34,7 @@ test.each<[object, string]>([
   [{ broker: undefined }, 'needs both'],
   [{ broker: { key: 'k' }, workload_api: {} }, 'needs both'],
   [{ workload_api: {} }, 'supplies nothing'],
-  [{ broker: {}, workload_api: { spiffe_id: 'spiffe://other.org/b' } }, 'must be of example.org'],
+  [{ broker: {}, workload_api: { spiffe_id: 'spiffe://other.org/b' } }, 'must be in example.org'],
   [{ broker: {}, workload_api: { socket: '/run/agent.sock' } }, 'unix:///path'],
   [at({}, 'example.org'), 'never merged'],
   [{ trust_domains: Array(2).fill({ name: 'a', bundle_file: 'a' }) }, 'never merged'],

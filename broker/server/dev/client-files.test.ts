@@ -28,8 +28,8 @@ afterEach(() => rmSync(parent, { recursive: true }));
 const profileOf = (name: string): Record<string, string> =>
   JSON.parse(readFileSync(join(directory, 'client', `${name}.json`), 'utf8')) as Record<string, string>;
 
-describe('N14: client add', () => {
-  test('N14: one more identity reaches the broker as those that are there do', async () => {
+describe('client add', () => {
+  test('gives the new identity the connection settings of the existing profiles', async () => {
     const made = await addClientTo({ directory, ...ALICE });
     expect(made.profile).toBe(join(directory, 'client/alice.json'));
     expect(new X509Certificate(readFileSync(made.certificate)).subjectAltName).toBe(`URI:${ALICE.spiffeId}`);
@@ -41,7 +41,7 @@ describe('N14: client add', () => {
     });
   });
 
-  test('N14: where all profiles are taken over, lastmile.yaml says how', async () => {
+  test('takes the addresses from lastmile.yaml if no profile is managed', async () => {
     for (const name of readdirSync(join(directory, 'client'))) rmSync(join(directory, 'client', name));
     await addClientTo({ directory, ...ALICE });
     expect(profileOf('alice')).toMatchObject({
@@ -52,23 +52,23 @@ describe('N14: client add', () => {
   });
 
   test.each([
-    ['spiffe://example.com/human/alice', 'is of example.com'],
+    ['spiffe://example.com/human/alice', 'is in example.com'],
     ['spiffe://example.org', 'needs a path'],
-    ['alice', 'is none'],
+    ['alice', 'is invalid'],
     ['spiffe://example.org/lastmile/broker', 'could impersonate the broker'],
-  ])('N14: %s is nobody here', async (spiffeId, why) => {
+  ])('rejects the SPIFFE ID %s', async (spiffeId, why) => {
     await expect(addClientTo({ directory, name: 'alice', spiffeId })).rejects.toThrow(why);
     expect(readdirSync(join(directory, 'pki'))).not.toContain('alice.key');
   });
 
-  test('N14: nothing is made where somebody has that name, nor in an instance of others', async () => {
+  test('creates nothing if the name is taken or the instance is not for development', async () => {
     await expect(addClientTo({ directory, ...ALICE, name: 'payments' })).rejects.toMatchObject({
       reason: 'NAME_TAKEN',
     });
     rmSync(join(directory, 'pki/DEVELOPMENT'));
     writeFileSync(join(directory, 'lastmile.yaml'), 'profile: production\n');
     await expect(addClientTo({ directory, ...ALICE })).rejects.toThrow(
-      /is not a development instance .* your SPIFFE issuer.*deploy\/clients\.md/,
+      /is not a development instance .* your SPIFFE issuer.*docs\/guides\/client-profiles\.md/,
     );
   });
 });

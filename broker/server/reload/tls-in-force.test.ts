@@ -260,7 +260,7 @@ describe('F4: the pages’ certificate', () => {
     });
     expect(tls.material('workload').pages).toBeUndefined();
     const found = await having(() => put('pages.key', first.keyPem));
-    expect(found).toEqual([expect.stringMatching(/^listen\.pages\.certificate: the file is not in force/)]);
+    expect(found).toEqual([expect.stringMatching(/^listen\.pages\.certificate: the file was rejected/)]);
   });
 });
 
@@ -281,7 +281,7 @@ describe('F4: the trust bundle', () => {
       await put('broker.key', 'half');
       await put('bundle.pem', next.rootPem);
     });
-    expect(found[0]).toContain('broker.certificate: the file is not in force');
+    expect(found[0]).toContain('broker.certificate: the file was rejected');
     expect(tls.bundle.roots).toHaveLength(1);
   });
 
@@ -306,7 +306,7 @@ describe('F4: the trust bundle', () => {
     await open();
     const found = await having(change);
     expect(found).toHaveLength(1);
-    expect(found[0]).toMatch(new RegExp(`^trust_bundle: the file is not in force.*${why}`));
+    expect(found[0]).toMatch(new RegExp(`^trust_bundle: the file was rejected.*${why}`));
     expect(tls.bundle.roots.map(({ subject }) => subject)).toEqual(['CN=old']);
   });
 });
@@ -327,7 +327,7 @@ describe('F4: what ends soon', () => {
     const [ending, ...others] = await look(2);
     expect(others).toEqual([]);
     expect(ending).toMatch(
-      /^broker\.certificate: the certificate ends 20.*Z, in 3\d minutes \(\/broker\.pem\): clients refuse/,
+      /^broker\.certificate: the certificate expires 20.*Z, in 3\d minutes \(\/broker\.pem\): once it has expired, clients and operators cannot connect/,
     );
     for (let minute = 0; minute < 20; minute++) await look(1);
     expect(lines).toEqual([
@@ -357,7 +357,7 @@ describe('F4: what ends soon', () => {
     );
     expect(warnings()).toEqual([
       expect.stringMatching(
-        /^trust_bundle: the root CN=soon ends .* in 1\d minutes \(\/bundle\.pem\): 1 open connection rests on it/,
+        /^trust_bundle: the root CN=soon expires .* in 1\d minutes \(\/bundle\.pem\): 1 open connection depends on it/,
       ),
     ]);
     resting = 0;

@@ -63,7 +63,7 @@ test.each<[string, Parameters<typeof warnings>, RegExp[]]>([
   [
     'an old view, whose silent peers mean nothing',
     [{}, 2000, [{ isLive: false }]],
-    [/view is 2 s old.*go on for 60 min/],
+    [/local replica is 2 s old.*keep working for 60 min/],
   ],
   ['a view of no known age', [{}, Number.POSITIVE_INFINITY], [/older than cluster.grace \(1h\)/]],
   [

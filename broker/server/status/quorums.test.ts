@@ -26,5 +26,5 @@ it.each([
   [['anna', 'ben', 'cleo'], `governance (0 of 3), new-keys (0 of 1), ${RULE.id} (0 of 2)`],
 ])('with %j frozen, no quorum is left for %s', (frozen: string[], named) => {
   const warnings = quorumWarnings(policy, ({ id }) => frozen.includes(id));
-  expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (deploy/`)]);
+  expect(warnings).toEqual(named === undefined ? [] : [expect.stringContaining(`for: ${named} (docs/`)]);
 });

@@ -13,7 +13,7 @@ const judge = (
     isTokenFrozen: (name) => name === more.frozen,
   });
 
-describe('N8: whether the broker serves', () => {
+describe('whether the broker serves', () => {
   test.each(TOKEN_STATES)('with one token that is %s', (state) => {
     const serves = state === 'ready' || state === 'degraded';
     expect(judge([state])).toEqual(serves ? [] : [`no token serves: a is ${state}`]);
@@ -25,6 +25,6 @@ describe('N8: whether the broker serves', () => {
       'no token serves: a is frozen, b is draining',
     ]);
     expect(judge(['ready'], { audit: 'disk full' })).toEqual(['the log cannot be written: disk full']);
-    expect(judge(['ready'], { isClosing: true })).toEqual(['the broker is ending']);
+    expect(judge(['ready'], { isClosing: true })).toEqual(['the broker is shutting down']);
   });
 });
