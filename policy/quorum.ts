@@ -1,7 +1,6 @@
-/**
- * Defines the types for approvers and quorums. `GOVERNANCE_RULE` is the rule id under which policy changes are
- * approved.
- */
+/** Defines the types for approvers, quorums and governance. */
+
+/** The rule id under which policy changes are approved. */
 export const GOVERNANCE_RULE = 'governance';
 
 /** The signature formats that approvers can use. */

@@ -94,7 +94,7 @@ describe('content', () => {
     ['a method of every object', 'request.jwt.toString == "a"', 'No such key: toString'],
     ['another kind of content', 'request.x509.profile == "web"', 'No such key: x509'],
     ['a comparison that means nothing', 'request.jwt.iss < 5', 'no such overload'],
-    ['what is not true or false', 'request.jwt.seq', 'the value is not true or false'],
+    ['what is not true or false', 'request.jwt.seq', 'the value is not a boolean'],
     ['division by zero', '1 / (request.jwt.seq - 7) == 1', 'division by zero'],
     ['overflow', '9223372036854775807 + request.jwt.seq > 0', 'overflow'],
     ['an index that is not there', 'request.jwt.aud[1] == ""', 'index out of bounds'],
@@ -174,11 +174,11 @@ describe('the language', () => {
     ['"a', '0: Unterminated string'],
     ['', '0: '],
     ['true &&', 'Unexpected token'],
-    ['request.bytes', '0: is a whole number, where true or false is needed'],
-    ['"a"', '0: is of the type string'],
+    ['request.bytes', '0: is an integer, but must be a boolean'],
+    ['"a"', '0: is of type string'],
     ['size(5) == 1', 'no matching overload'],
-    ['request.operation.foo() == 1', 'there is no method `foo`'],
-    ['exec("a")', 'there is no function `exec`'],
+    ['request.operation.foo() == 1', 'unknown method `foo`'],
+    ['exec("a")', 'unknown function `exec`'],
     ['[1].all(x + 1, true)', 'variable'],
     ['a.?b == 1', ''],
     ['request.jwt.?iss == 1', ''],
@@ -195,17 +195,25 @@ describe('is bounded', () => {
     ['length', `"${'a'.repeat(5000)}" == ""`, 'longer than 4096'],
     ['loops in loops', '[1].all(a, [1].all(b, [1].all(c, true)))', 'more than 2 deep'],
     ['work in loops', 'request.jwt.a.all(a, request.jwt.b.all(b, a.contains(b)))', 'could take too long'],
-    ['texts that double', 'cel.bind(a, "aa", cel.bind(b, a + a, b == ""))', 'there is no method `bind`'],
-    ['split', '"a".split("") == []', 'there is no method `split`'],
-    ['join', '["a"].join() == "a"', 'there is no method `join`'],
-    ['a computed pattern', '"a".matches("a" + "b")', 'takes a pattern that stands there'],
-    ['a pattern of the request', '"a".matches(request.operation)', 'takes a pattern that stands there'],
-    ['a pattern that RE2 has not', '"a".matches("(?=a)")', 'is none of RE2'],
-    ['a pattern that explodes', '"a".matches("((a{100}){100}){100}")', 'is none of RE2'],
-    ['a time without a zone', 'now > timestamp("2026-01-01T00:00:00.000")', 'takes a text such as'],
-    ['a computed time', 'now > timestamp(request.operation)', 'takes a text that stands there'],
-    ['another zone', 'now.getHours("Europe/Berlin") == 1', 'for other zones there are windows'],
-    ['names out of the blue', 'request[request.operation] == 1', 'write `request.` and a name'],
+    ['texts that double', 'cel.bind(a, "aa", cel.bind(b, a + a, b == ""))', 'unknown method `bind`'],
+    ['split', '"a".split("") == []', 'unknown method `split`'],
+    ['join', '["a"].join() == "a"', 'unknown method `join`'],
+    ['a computed pattern', '"a".matches("a" + "b")', 'requires a string literal, not a computed pattern'],
+    [
+      'a pattern of the request',
+      '"a".matches(request.operation)',
+      'requires a string literal, not a computed pattern',
+    ],
+    ['a pattern that RE2 has not', '"a".matches("(?=a)")', 'is not valid RE2'],
+    ['a pattern that explodes', '"a".matches("((a{100}){100}){100}")', 'is not valid RE2'],
+    ['a time without a zone', 'now > timestamp("2026-01-01T00:00:00.000")', 'requires a string such as'],
+    [
+      'a computed time',
+      'now > timestamp(request.operation)',
+      'requires a string literal, not a computed value',
+    ],
+    ['another zone', 'now.getHours("Europe/Berlin") == 1', 'use `windows` for other time zones'],
+    ['names out of the blue', 'request[request.operation] == 1', 'write `request.` followed by a field name'],
   ])('%s', (_, text, message) => {
     expect(refusal(text)).toContain(message);
   });
@@ -224,9 +232,9 @@ describe('is bounded', () => {
     for (let i = 0; i < 3; i++) expect(holds(host, facts)).toBe(true);
     expect(holds(large, { text: 'ab'.repeat(1000) })).toBe(false);
     expect(holds(large, facts)).toBe(false);
-    expect(holds(`${large} || ${large}`, facts)).toContain('too much text to look through');
+    expect(holds(`${large} || ${large}`, facts)).toContain('would take too many steps');
     expect(holds(`!(${large}) && true || 1 / 0 == 1`, { text: 'ab'.repeat(4000) })).not.toBe(true);
-    expect(refusal('"a".matches("(a{1,100}b){9}")')).toContain('too large once its repetitions');
+    expect(refusal('"a".matches("(a{1,100}b){9}")')).toContain('too large after its repetitions');
   });
 
   it('takes the worst that is accepted in bounded time', () => {
@@ -255,7 +263,7 @@ describe('is bounded', () => {
 it('looks at the time only when it is known', () => {
   expect(evaluate('now > timestamp("2026-01-01T00:00:00Z")', asked(), 'condition', false)).toEqual({
     ok: false,
-    message: 'the clock is in doubt',
+    message: 'the clock uncertainty is too high',
   });
   expect(evaluate('true', asked(), 'condition', false)).toEqual({ ok: true, value: true });
 });
@@ -308,7 +316,7 @@ describe('values of guards', () => {
     expect(evaluate(text, asked(facts), kind).ok).toBe(false);
   });
   it('are of a kind that can be one, at load', () => {
-    expect(refusal('"a"', 'monotonic')).toContain('where a whole number is needed');
-    expect(refusal('true', 'unique')).toContain('is of the type bool');
+    expect(refusal('"a"', 'monotonic')).toContain('but must be an integer');
+    expect(refusal('true', 'unique')).toContain('is of type bool');
   });
 });

@@ -26,55 +26,52 @@ describe('F6: a comparison that can never be true is refused', () => {
   it.each([
     [
       'request.jwt.aud == "https://evil"',
-      '`request.jwt.aud` is a list of texts, and is never equal to a text: write `"https://evil" in request.jwt.aud`',
+      '`request.jwt.aud` is a list of strings, and is never equal to a string: write `"https://evil" in request.jwt.aud`',
     ],
     [
       '"https://evil" != request.jwt.aud',
-      '`"https://evil"` is a text, and is always unequal to `request.jwt.aud`, a list of texts: write `!("https://evil" in request.jwt.aud)`',
+      '`"https://evil"` is a string, and is always unequal to `request.jwt.aud`, a list of strings: write `!("https://evil" in request.jwt.aud)`',
     ],
     [
       'request.jwt["aud"] == request.jwt.iss',
-      '`request.jwt["aud"]` is a list of texts, and is never equal to `request.jwt.iss`, a text: write `request.jwt.iss in request.jwt["aud"]`',
+      '`request.jwt["aud"]` is a list of strings, and is never equal to `request.jwt.iss`, a string: write `request.jwt.iss in request.jwt["aud"]`',
     ],
     [
       'true || request.jwt.lifetime == 900',
-      '`request.jwt.lifetime` is a duration, and is never equal to a whole number: write `request.jwt.lifetime == duration("900s")`',
+      '`request.jwt.lifetime` is a duration, and is never equal to an integer: write `request.jwt.lifetime == duration("900s")`',
     ],
     [
       'request.jwt.lifetime <= "15m"',
-      '`request.jwt.lifetime` is a duration, and cannot be compared with a text: write `request.jwt.lifetime <= duration("15m")`',
+      '`request.jwt.lifetime` is a duration, and cannot be compared with a string: write `request.jwt.lifetime <= duration("15m")`',
     ],
     [
       'request.jwt.exp < now',
-      '`request.jwt.exp` is a whole number, and cannot be compared with `now`, a moment',
+      '`request.jwt.exp` is an integer, and cannot be compared with `now`, a timestamp',
     ],
     [
       'request.jwt.exp == "1700000000"',
-      '`request.jwt.exp` is a whole number, and is never equal to a text: write `request.jwt.exp == 1700000000`',
+      '`request.jwt.exp` is an integer, and is never equal to a string: write `request.jwt.exp == 1700000000`',
     ],
     [
       'request.x509.notAfter > "2027-01-01T00:00:00Z"',
-      'cannot be compared with a text: write `request.x509.notAfter > timestamp("2027-01-01T00:00:00Z")`',
+      'cannot be compared with a string: write `request.x509.notAfter > timestamp("2027-01-01T00:00:00Z")`',
     ],
     [
       'request.x509.ca == "true"',
-      '`request.x509.ca` is true or false, and is never equal to a text: write `request.x509.ca`',
+      '`request.x509.ca` is a boolean, and is never equal to a string: write `request.x509.ca`',
     ],
     ['request.x509.ca != "true"', 'write `!request.x509.ca`'],
     [
       'request.jwt.sub == null',
-      '`request.jwt.sub` is a text, and is never equal to null: write `!has(request.jwt.sub)`',
+      '`request.jwt.sub` is a string, and is never equal to null: write `!has(request.jwt.sub)`',
     ],
-    [
-      '5 in request.jwt.aud',
-      '`5` is a whole number, and is never in `request.jwt.aud`: only values that are a text are in it',
-    ],
+    ['5 in request.jwt.aud', '`5` is an integer, and is never in `request.jwt.aud`: each item is a string'],
     [
       '"evil" in request.jwt.iss',
-      '`request.jwt.iss` is a text, and nothing is in it: write `request.jwt.iss.contains("evil")`',
+      '`request.jwt.iss` is a string, but `in` requires a list or a map: write `request.jwt.iss.contains("evil")`',
     ],
     ['request.jwt.aud == ["a", 5]', 'List elements must have the same type'],
-    ['request.jwt.aud == [5]', '`request.jwt.aud` is a list of texts, and is never equal to a list'],
+    ['request.jwt.aud == [5]', '`request.jwt.aud` is a list of strings, and is never equal to a list'],
     [
       'request.x509.keyUsage == ["digitalsignature"]',
       '`request.x509.keyUsage` is never equal to `["digitalsignature"]`: did you mean "digitalSignature"?',
@@ -86,7 +83,7 @@ describe('F6: a comparison that can never be true is refused', () => {
     ],
     ['request.x509.publicKey.type == "EC"', 'It is one of RSA, P-256'.toLowerCase()],
     ['request.x509.profile == "wep"', 'did you mean "web"? It is one of web, ca'],
-    ['request.x509.subject == {"CommonName": "a"}', 'there is no `CommonName`'],
+    ['request.x509.subject == {"CommonName": "a"}', 'there is no field `CommonName`'],
     [
       'request.content in ["message", "digets"]',
       '`request.content` is never equal to `"digets"`: did you mean "digest"?',
@@ -97,22 +94,22 @@ describe('F6: a comparison that can never be true is refused', () => {
       'request.algorithm != "es256"',
       '`request.algorithm` is always unequal to `"es256"`: did you mean "ES256"?',
     ],
-    ['"tpm" in evidence', '`"tpm"` is a text, and is never in `evidence`: it is one of x509-svid'],
+    ['"tpm" in evidence', '`"tpm"` is a string, and is never in `evidence`: it is one of x509-svid'],
     [
       'connection.peerAddress == "::ffff:10.0.0.7"',
       '`connection.peerAddress` is never equal to `"::ffff:10.0.0.7"`: write "10.0.0.7"',
     ],
     ['connection.peerAddress in ["10.0.0.7", "2001:DB8::1"]', 'write "2001:db8::1"'],
-    ['connection.peerAddress == "10.0.0.0/8"', 'it is one IP address'],
+    ['connection.peerAddress == "10.0.0.0/8"', 'it is a single IP address'],
     ['connection.peerAddress.startsWith("::ffff:10.")', 'write `startsWith("10.")`'],
     ['evidence.exists(e, e == "x509svid")', '`e` is never equal to `"x509svid"`: did you mean "x509-svid"?'],
     [
       'request.dsse.subjects.exists(s, s.name == ["app"])',
-      '`s.name` is a text, and is never equal to a list',
+      '`s.name` is a string, and is never equal to a list',
     ],
     [
       'request.dsse.subjects.all(s, s.digest.all(name, name == 256))',
-      '`name` is a text, and is never equal to a whole number',
+      '`name` is a string, and is never equal to an integer',
     ],
     ['"a" == 5 || request.bytes > 5', 'no such overload: string == int'],
   ])('%s', (text, message) => {
@@ -124,46 +121,40 @@ describe('F6: a step that is an error for every request is refused', () => {
   it.each([
     [
       'request.jwt.aud.startsWith("https://")',
-      '`request.jwt.aud` is a list of texts, which has no startsWith(): write `request.jwt.aud.exists(x, x.startsWith("https://"))`, or `all`',
+      '`request.jwt.aud` is a list of strings, which has no startsWith(): write `request.jwt.aud.exists(x, x.startsWith("https://"))`, or `all`',
     ],
     ['request.jwt.aud.contains("a")', 'which has no contains()'],
-    ['request.jwt.iss.all(c, c == "a")', '`request.jwt.iss` is a text, and all() is for lists and maps'],
-    [
-      'request.jwt.aud.https == "a"',
-      '`request.jwt.aud` is a list of texts, which has nothing called `https`',
-    ],
-    [
-      'request.jwt.aud["0"] == "a"',
-      '`"0"` is a text, where a whole number, as the place in a list is needed',
-    ],
-    ['request.jwt.iss[0] == "a"', '`request.jwt.iss` is a text, which has no parts'],
+    ['request.jwt.iss.all(c, c == "a")', '`request.jwt.iss` is a string, but all() requires a list or a map'],
+    ['request.jwt.aud.https == "a"', '`request.jwt.aud` is a list of strings, which has no field `https`'],
+    ['request.jwt.aud["0"] == "a"', '`"0"` is a string, but must be an integer index'],
+    ['request.jwt.iss[0] == "a"', '`request.jwt.iss` is a string, which cannot be indexed'],
     [
       'request.jwt.iat + "s" == "1s"',
-      '`request.jwt.iat` is a whole number, and `+` cannot join it with a text',
+      '`request.jwt.iat` is an integer, and `+` cannot combine it with a string',
     ],
-    ['request.jwt.iat + 1.5 > 2.0', 'an error for every request: make both of one kind, with `double()`'],
-    ['request.jwt.lifetime * 2 > duration("1s")', 'it is an error for every request'],
-    ['request.jwt.lifetime.matches("1")', '`request.jwt.lifetime` is a duration, where a text is needed'],
-    ['request.jwt.iat.getHours() == 3', '`request.jwt.iat` is a whole number, where a moment is needed'],
+    ['request.jwt.iat + 1.5 > 2.0', 'cannot combine it with a number: convert the integer with `double()`'],
+    ['request.jwt.lifetime * 2 > duration("1s")', 'is a duration, and `*` cannot combine it with an integer'],
+    ['request.jwt.lifetime.matches("1")', '`request.jwt.lifetime` is a duration, but must be a string'],
+    ['request.jwt.iat.getHours() == 3', '`request.jwt.iat` is an integer, but must be a timestamp'],
     [
       'request.x509.ca.size() == 1',
-      '`request.x509.ca` is true or false, where something that has a size is needed',
+      '`request.x509.ca` is a boolean, but must be a string, list, map or bytes',
     ],
-    ['!request.x509.dns', '`request.x509.dns` is a list of texts, where true or false is needed'],
-    ['request.x509.profile && true', '`request.x509.profile` is a text, where true or false is needed'],
-    ['request.x509.profile ? true : false', 'where true or false is needed'],
-    ['-request.jwt.iss == 1', 'where a number is needed'],
-    ['request.jwt.aud.exists(a, a)', '`a` is a text, where true or false is needed'],
-    ['5 in request.x509.subject', '`5` is a whole number, where a text, as a name is needed'],
-    ['request.x509.dns', 'is a list of texts, where true or false is needed'],
+    ['!request.x509.dns', '`request.x509.dns` is a list of strings, but must be a boolean'],
+    ['request.x509.profile && true', '`request.x509.profile` is a string, but must be a boolean'],
+    ['request.x509.profile ? true : false', 'but must be a boolean'],
+    ['-request.jwt.iss == 1', 'but must be a number'],
+    ['request.jwt.aud.exists(a, a)', '`a` is a string, but must be a boolean'],
+    ['5 in request.x509.subject', '`5` is an integer, but must be a string key'],
+    ['request.x509.dns', 'is a list of strings, but must be a boolean'],
   ])('%s', (text, message) => {
     expect(refusal(text)).toContain(message);
   });
 
   it.each([
-    ['unique', 'request.jwt.aud', 'is a list of texts, where a text or a whole number is needed'],
-    ['unique', 'request.x509.notBefore', 'is a moment'],
-    ['monotonic', 'request.jwt.sub', 'is a text, where a whole number is needed'],
+    ['unique', 'request.jwt.aud', 'is a list of strings, but must be a string or an integer'],
+    ['unique', 'request.x509.notBefore', 'is a timestamp'],
+    ['monotonic', 'request.jwt.sub', 'is a string, but must be an integer'],
     ['monotonic', 'request.jwt.lifetime', 'is a duration'],
   ] as const)('%s: %s', (kind, text, message) => {
     expect(refusal(text, kind)).toContain(message);
@@ -172,30 +163,30 @@ describe('F6: a step that is an error for every request is refused', () => {
 
 describe('F6: a name that is never there is refused', () => {
   it.each([
-    ['request.x509.dnsNames == []', '`request.x509` never has `dnsNames`: '],
-    ['has(request.x509.dnsName)', '`request.x509` never has `dnsName`: '],
+    ['request.x509.dnsNames == []', '`request.x509` has no field `dnsNames`: '],
+    ['has(request.x509.dnsName)', '`request.x509` has no field `dnsName`: '],
     ['request.x509["profil"] == "web"', 'did you mean `profile`?'],
-    ['"CommonName" in request.x509.subject', '`request.x509.subject` never has `CommonName`'],
-    ['request.x509.publicKey.size == 2048', 'never has `size`: there is type, bits, sha256'],
+    ['"CommonName" in request.x509.subject', '`request.x509.subject` has no field `CommonName`'],
+    ['request.x509.publicKey.size == 2048', 'has no field `size`: its fields are type, bits, sha256'],
     [
       'request.x509.serial == "01"',
-      '`request.x509` never has `serial`: it is drawn when the rules have decided',
+      '`request.x509` has no field `serial`: it is generated after the policy decision',
     ],
-    ['request.jwt.jti == "a"', '`request.jwt` never has `jti`: it is drawn when the rules have decided'],
-    ['has(request.jwt.jti)', 'never has `jti`'],
+    ['request.jwt.jti == "a"', '`request.jwt` has no field `jti`: it is generated after the policy decision'],
+    ['has(request.jwt.jti)', 'has no field `jti`'],
     [
       'request.jwt.header.alg == "ES256"',
-      'never has `alg`: it follows from the key: look at `request.algorithm`',
+      'has no field `alg`: it is determined by the key; use `request.algorithm`',
     ],
-    ['request.dsse.predicate.builder == "a"', '`request.dsse` never has `predicate`'],
-    ['request.dsse.subjects.all(s, has(s.digests))', '`s` never has `digests`: did you mean `digest`?'],
+    ['request.dsse.predicate.builder == "a"', '`request.dsse` has no field `predicate`'],
+    ['request.dsse.subjects.all(s, has(s.digests))', '`s` has no field `digests`: did you mean `digest`?'],
   ])('%s', (text, message) => {
     expect(refusal(text)).toContain(message);
   });
 
   it('of another operation, or of the key of random bytes', () => {
     expect(refusal('request.jwt.iss == "a"', 'condition', ['sign'])).toContain(
-      '`request` never has `jwt`: it is only there for `sign-jwt`, which is none of the operations',
+      "`request` has no field `jwt`: it exists only for `sign-jwt`, which is not in the rule's `operations`",
     );
     expect(refusal('has(request.jwt)', 'condition', ['sign', 'sign-jwt'])).toBe('accepted');
     expect(refusal('key.name == "a"', 'condition', ['random'])).toContain(

@@ -212,7 +212,7 @@ class FactCheck {
       case 'list': {
         const obstacle = mismatch(a, b.of);
         if (obstacle === undefined) return BOOL;
-        const what = typeof obstacle === 'string' ? obstacle : `it contains ${wordsOf(b.of)}`;
+        const what = typeof obstacle === 'string' ? obstacle : `each item is ${wordsOf(b.of)}`;
         throw this.#error(
           value,
           `${this.#messages.named(value, a)}, and is never in \`${this.#messages.text(list)}\`: ${what}`,

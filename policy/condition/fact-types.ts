@@ -44,8 +44,8 @@ export function nameOf(shape: Shape): string {
 
 export function wordsOf(shape: Shape): string {
   return shape.kind === 'text' && shape.words !== undefined
-    ? `only ${shape.words.filter((word) => word !== '').join(', ')}`
-    : `only values that are ${NAMES[shape.kind]}`;
+    ? `one of ${shape.words.filter((word) => word !== '').join(', ')}`
+    : NAMES[shape.kind];
 }
 
 /** Returns undefined if the two values can be equal. Otherwise returns the reason, or `true` if their types differ. */

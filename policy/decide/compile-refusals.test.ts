@@ -23,7 +23,7 @@ describe('refused at load', () => {
     [
       'a name that is nearly known',
       'version: 1\nroels: []',
-      'p.yaml:2:1: unknown name `roels` (did you mean `roles`?)',
+      'p.yaml:2:1: unknown field `roels` (did you mean `roles`?)',
     ],
     [
       'an effect that is none',
@@ -43,17 +43,17 @@ describe('refused at load', () => {
     [
       'a reserved key',
       rules('{id: a, workloads: ["spiffe://e.org/w"], keys: [lastmile/log], operations: [sign]}'),
-      'p.yaml:3:53: `lastmile/log` names keys under `lastmile/`',
+      'p.yaml:3:53: `lastmile/log` matches keys under `lastmile/`',
     ],
     [
       'the same id twice',
       rules(`{id: a, ${OK}}`, `{id: a, ${OK}}`),
-      'p.yaml:4:10: the id `a` is used by rules[0] already',
+      'p.yaml:4:10: the id `a` is already used by rules[0]',
     ],
     [
       'the id of the administrators',
       rules(`{id: administrators, ${OK}}`),
-      'p.yaml:3:10: the id `administrators` stands for',
+      'p.yaml:3:10: the id `administrators` is reserved for',
     ],
     [
       'no keys',
@@ -68,7 +68,7 @@ describe('refused at load', () => {
     [
       'random among others',
       rules('{id: a, workloads: ["spiffe://e.org/w"], keys: [k], operations: [sign, random]}'),
-      'a rule of its own',
+      'write it as a separate rule',
     ],
     ['no workloads', rules('{id: a, workloads: [], keys: [k], operations: [sign]}'), 'too small'],
     [
@@ -79,12 +79,12 @@ describe('refused at load', () => {
     [
       'a scope where none is obeyed',
       'version: 1\nroles: [{id: a, members: ["spiffe://e.org/x"], allow: {methods: [Audit.*, Admin.*], scope: {keys: [k]}}}]',
-      'means nothing for `Admin.*`',
+      'move `Admin.*` to a separate role',
     ],
     [
-      'an empty scope',
+      '`scope` is empty',
       'version: 1\nroles: [{id: a, members: ["spiffe://e.org/x"], allow: {methods: [Audit.*], scope: {}}}]',
-      'an empty scope',
+      '`scope` is empty',
     ],
   ])('%s', (_, text, expected) => {
     const found = refusals(text);

@@ -55,8 +55,13 @@ describe('what a rule asks of an identity', () => {
       'is too old: issued 2m ago, and max_age is 1m',
     ],
     ['evidence: {max_age: 1m}', { svidIssuedAt: NOW }, { ...showing({}), clockDoubtMs: 1 }, 'is too old'],
-    ['evidence: {max_age: 1m}', showing({}), { ...showing({}), clockDoubtMs: Infinity }, 'clock is in doubt'],
-    ['evidence: {max_age: 1m}', showing({}), showing({ issuedAt: 0 }), 'does not say when'],
+    [
+      'evidence: {max_age: 1m}',
+      showing({}),
+      { ...showing({}), clockDoubtMs: Infinity },
+      'clock is uncertain',
+    ],
+    ['evidence: {max_age: 1m}', showing({}), showing({ issuedAt: 0 }), 'has no issue time'],
     // One piece is strong and the other is young.
     [
       'evidence: {max_age: 1m, strength: observed}',

@@ -82,7 +82,7 @@ describe('windows of an allow rule', () => {
       'does not match: window mon-fri',
     );
     expect(set.explain(asked({ clockDoubtMs: 5000 })).considered[0]?.missing).toEqual([
-      'the clock is in doubt by 5000 ms, more than 1000 ms',
+      'the clock uncertainty is 5000 ms, more than 1000 ms',
     ]);
     expect(set.explain({ ...asked(), circumstances: undefined }).considered[0]?.missing).toEqual([
       'the time is not known',
@@ -142,7 +142,7 @@ describe('a condition of an allow rule', () => {
     ['request.bytes < 100', 'allow', []],
     ['request.bytes > 100', 'deny', ['condition is false']],
     ['1 / 0 == 1', 'deny', ['condition failed: division by zero']],
-    ['dyn(1)', 'deny', ['condition failed: the value is not true or false']],
+    ['dyn(1)', 'deny', ['condition failed: the value is not a boolean']],
   ])('%s: %s', (when, effect, missing) => {
     const set = policySet(`{id: a, ${OK}, when: '${when}'}`);
     expect(set.decide(asked()).effect).toBe(effect);
@@ -222,12 +222,12 @@ describe('typed rules', () => {
   };
   it.each([
     ['all of it', good, []],
-    ['another issuer', { ...good, iss: 'https://j.example' }, ['jwt `iss` is not among those of the rule']],
+    ['another issuer', { ...good, iss: 'https://j.example' }, ['jwt `iss` is not allowed by the rule']],
     ['no issuer', { aud: good.aud, lifetime: 1n }, ['jwt `iss` is missing']],
     [
       'one audience too many',
       { ...good, aud: ['https://b.example', 'evil'] },
-      ['jwt `aud` has one that is not among those of the rule'],
+      ['jwt `aud` includes a value that is not allowed by the rule'],
     ],
     ['no audience', { ...good, aud: [] }, ['jwt `aud` is missing']],
     ['a claim more', { ...good, admin: true }, ['jwt has a claim that is not among `claims`']],
@@ -334,7 +334,7 @@ describe('a rule on probation', () => {
     ]);
     expect(set.explain(asked()).considered[0]).toMatchObject({
       matched: true,
-      missing: ['observed only: condition is false'],
+      missing: ['dry run: condition is false'],
     });
     expect(set.decide(asked({ bytes: 5 })).observed?.[0]?.missing).toEqual([]);
     expect(set.observing).toEqual([{ rule: 'trial', until: NOON + 14 * DAY }]);

@@ -39,10 +39,10 @@ it.each<[string, object, object, string]>([
   ['a deny rule more', [rule()], [rule(), deny()], 'may deny less'],
   ['a deny rule about more', [deny()], [deny({ keys: ['k/*'] })], 'may deny less'],
   ['an allow rule that denies', [rule()], [rule({ effect: 'deny' })], 'is new'],
-  ['fewer workloads', [rule()], [rule({ workloads: ['spiffe://example.org/w/a'] })], 'names more'],
-  ['fewer keys', [rule()], [rule({ keys: ['k/a/*'] })], 'names more'],
-  ['fewer operations', [rule()], [rule({ operations: ['verify'] })], 'names more'],
-  ['fewer algorithms', [rule()], [rule({ algorithms: ['ES256'] })], 'names more'],
+  ['fewer workloads', [rule()], [rule({ workloads: ['spiffe://example.org/w/a'] })], 'matches more requests'],
+  ['fewer keys', [rule()], [rule({ keys: ['k/a/*'] })], 'matches more requests'],
+  ['fewer operations', [rule()], [rule({ operations: ['verify'] })], 'matches more requests'],
+  ['fewer algorithms', [rule()], [rule({ algorithms: ['ES256'] })], 'matches more requests'],
   ['a first condition', [rule()], [rule({ when: 'request.bytes < 9' })], '`when` of the rule `a`'],
   ['a lower limit', [limit(9)], [limit(8)], '`limits` of the rule `a`'],
   ['a role less', role(['Audit.*']), {}, 'the role `r`'],
@@ -60,7 +60,7 @@ it('nobody gains by words for people, another order, or less typed signing where
 });
 
 it.each<[string, object, object, string]>([
-  ['a key that signs bare bytes again', [jwt(), rule()], [rule()], 'may sign bare bytes'],
+  ['a key that signs bare bytes again', [jwt(), rule()], [rule()], 'may allow raw signing'],
   [
     'a guard that is out of the way',
     [jwt({ guards }), jwt({ id: 'k' })],

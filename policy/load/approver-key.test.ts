@@ -58,7 +58,7 @@ describe('keys of ssh-keygen', () => {
     expect(identity.startsWith(kind)).toBe(true);
   });
 
-  it('refuses DSA', () => expect(() => ssh(SSH.dsa)).toThrow('of a type that cannot approve'));
+  it('refuses DSA', () => expect(() => ssh(SSH.dsa)).toThrow('has an unsupported type'));
 });
 
 describe('one private key is one identity', () => {
@@ -110,20 +110,24 @@ it('keeps of a JWK what belongs to the key', () => {
 describe('refuses', () => {
   const jwk = ed25519;
   it.each<[string, () => unknown, string]>([
-    ['a private JWK', () => jws({ ...jwk, d: 'AAAA' }), 'holds a secret'],
-    ['a shared secret', () => jws({ kty: 'oct', k: 'AAAA' }), 'holds a secret'],
-    ['a secret of no value', () => jws({ kty: 'oct', alg: 'HS256' }), 'of a type that cannot approve'],
-    ['no key', () => jws([]), 'is no JWK'],
-    ['no JSON', () => readApproverKey({ method: 'jws', publicKey: '{' }), 'is no JWK'],
-    ['a key for agreement', () => jws({ kty: 'OKP', crv: 'X25519', x: jwk.x }), 'does not sign'],
-    ['a key for encryption', () => jws({ ...jwk, use: 'enc' }), 'is not for signatures'],
-    ['another algorithm', () => jws({ ...p256, alg: 'ES384' }), '`alg` that does not fit'],
-    ['no algorithm', () => jws({ ...jwk, alg: 'none' }), '`alg` that does not fit'],
+    ['a private JWK', () => jws({ ...jwk, d: 'AAAA' }), 'contains private key material'],
+    ['a shared secret', () => jws({ kty: 'oct', k: 'AAAA' }), 'contains private key material'],
+    ['a secret of no value', () => jws({ kty: 'oct', alg: 'HS256' }), 'has an unsupported type'],
+    ['no key', () => jws([]), 'is not a JWK'],
+    ['no JSON', () => readApproverKey({ method: 'jws', publicKey: '{' }), 'is not a JWK'],
+    ['a key for agreement', () => jws({ kty: 'OKP', crv: 'X25519', x: jwk.x }), 'unsupported curve'],
+    ['a key for encryption', () => jws({ ...jwk, use: 'enc' }), 'is not a signing key'],
+    ['another algorithm', () => jws({ ...p256, alg: 'ES384' }), '`alg` that does not match'],
+    ['no algorithm', () => jws({ ...jwk, alg: 'none' }), '`alg` that does not match'],
     ['another curve', () => jws({ ...p256, crv: 'secp256k1' }), 'on a curve other than'],
     ['a curve of no such name', () => jws({ ...p256, crv: 'constructor' }), 'P-521'],
-    ['a short coordinate', () => jws({ ...p256, x: 'AAAA' }), 'is no point of P-256'],
-    ['padding', () => jws({ ...jwk, x: `${jwk.x}=` }), 'not in base64url'],
-    ['a key that anybody can sign for', () => jws({ ...jwk, x: `AQ${'A'.repeat(41)}` }), 'anybody can sign'],
+    ['a short coordinate', () => jws({ ...p256, x: 'AAAA' }), 'is not a P-256 point'],
+    ['padding', () => jws({ ...jwk, x: `${jwk.x}=` }), 'must be base64url without padding'],
+    [
+      'a key that anybody can sign for',
+      () => jws({ ...jwk, x: `AQ${'A'.repeat(41)}` }),
+      'small-order Ed25519 key',
+    ],
     [
       'a short RSA key',
       // Odd, whatever the key: an even modulus is refused for that.
@@ -141,25 +145,37 @@ describe('refuses', () => {
       'has the public exponent 3; it must be odd and 65537',
     ],
     ['an even modulus', () => jws({ ...rsa, n: `${'A'.repeat(342).replace('A', '_')}` }), 'RSA key'],
-    ['options of authorized_keys', () => ssh(`no-pty ${SSH.ed25519}`), 'is no line of a public key file'],
+    ['options of authorized_keys', () => ssh(`no-pty ${SSH.ed25519}`), 'is not an OpenSSH public key line'],
     ['two lines', () => ssh(`${SSH.ed25519}\n${SSH.p256}`), 'must be one line'],
-    ['another type in front', () => ssh(SSH.ed25519.replace('ssh-ed25519', 'ssh-rsa')), 'another type than'],
-    ['a certificate', () => ssh(sshLine('ssh-ed25519-cert-v01@openssh.com', bytes(jwk.x))), 'cannot approve'],
-    ['something after the key', () => ssh(sshLine('ssh-ed25519', bytes(jwk.x), text('x'))), 'more in it'],
-    ['half a key', () => ssh(SSH.p256.slice(0, 80)), 'is cut short'],
+    [
+      'another type in front',
+      () => ssh(SSH.ed25519.replace('ssh-ed25519', 'ssh-rsa')),
+      'type prefix that does not match',
+    ],
+    [
+      'a certificate',
+      () => ssh(sshLine('ssh-ed25519-cert-v01@openssh.com', bytes(jwk.x))),
+      'has an unsupported type',
+    ],
+    [
+      'something after the key',
+      () => ssh(sshLine('ssh-ed25519', bytes(jwk.x), text('x'))),
+      'has trailing data',
+    ],
+    ['half a key', () => ssh(SSH.p256.slice(0, 80)), 'is truncated'],
     [
       'a FIDO key of nothing',
       () => ssh(sshLine('sk-ssh-ed25519@openssh.com', bytes(jwk.x), text(''))),
       'without',
     ],
-    ['no COSE key', () => passkey('AAAA'), 'is no COSE key'],
-    ['something after a COSE key', () => passkey(`${cbor({ 1: 2 })}AA`), 'has more in it'],
-    ['a member twice', () => passkey('ogECAQI'), 'gives something twice'],
-    ['half a COSE key', () => passkey(cbor({ 1: 1, [-2]: bytes(jwk.x) }).slice(0, 20)), 'is cut short'],
+    ['no COSE key', () => passkey('AAAA'), 'is not a COSE key'],
+    ['something after a COSE key', () => passkey(`${cbor({ 1: 2 })}AA`), 'has trailing data'],
+    ['a member twice', () => passkey('ogECAQI'), 'has a duplicate label'],
+    ['half a COSE key', () => passkey(cbor({ 1: 1, [-2]: bytes(jwk.x) }).slice(0, 20)), 'is truncated'],
     [
       'a passkey of another algorithm',
       () => passkey(cbor({ 1: 2, 3: -47, [-1]: 8, [-2]: bytes(p256.x), [-3]: bytes(p256.y) })),
-      'another algorithm',
+      'an algorithm other than',
     ],
     ['an empty credential id', () => passkey(cbor({ 1: 1 }), ''), 'credential id'],
   ])('%s', (_, read, message) => {
@@ -175,7 +191,7 @@ describe('refuses', () => {
     } catch (error) {
       told = String(error);
     }
-    expect(told).toContain('holds a secret');
+    expect(told).toContain('contains private key material');
     expect(told).not.toContain(secret);
   });
 });

@@ -16,7 +16,7 @@ describe('warned about', () => {
     [
       'a rule that has ended',
       `{id: a, ${OK}, not-after: "2026-11-23T12:00:00Z"}`,
-      'p.yaml:3:94: the rule `a` has ended',
+      'p.yaml:3:94: the rule `a` has expired',
     ],
     [
       'a window that never opens',
@@ -31,12 +31,12 @@ describe('warned about', () => {
     [
       'a limit that another ends',
       `{id: a, ${OK}, limits: [{max: 1000, per: 1s, by: key}, {max: 500, per: 1d, by: key}]}`,
-      'the limit of 1000 calls per 1s is never reached: 500 calls per 1d ends first',
+      'the limit of 1000 calls per 1s is never reached: 500 calls per 1d is exhausted first',
     ],
     [
       'a limit above the budget',
       `{id: a, ${OK}, limits: [{max: 10, per: 1d, by: key}, {max: 10, per: life, by: rule}]}`,
-      '10 calls for life ends first',
+      '10 calls for life is exhausted first',
     ],
   ])('%s', (_, rule, message) => {
     expect(warnings(rules(rule), { now: NOW }).join('\n')).toContain(message);
@@ -57,10 +57,12 @@ describe('warned about', () => {
     const wide =
       '{id: wide, workloads: ["spiffe://example.org/**"], keys: ["**"], operations: [sign, verify]}';
     expect(warnings(rules(wide, `{id: a, ${OK}, when: 'true'}`))).toEqual([
-      expect.stringContaining('the rule `a` changes nothing: the rule `wide` allows all of it, always'),
+      expect.stringContaining(
+        'the rule `a` has no effect: the rule `wide` allows the same requests unconditionally',
+      ),
     ]);
     expect(warnings(rules(`{id: a, ${OK}}`, `{id: b, ${OK}}`))).toEqual([
-      expect.stringContaining('`b` changes nothing'),
+      expect.stringContaining('`b` has no effect'),
     ]);
     expect(warnings(rules(wide.replace('}', ", when: 'true'}"), `{id: a, ${OK}}`))).toEqual([]);
   });
@@ -68,7 +70,7 @@ describe('warned about', () => {
   it('signing of what is not understood, with keys of typed rules', () => {
     const wide = '{id: t, workloads: ["spiffe://example.org/x"], keys: ["*"], operations: [sign-jwt]}';
     expect(warnings(rules(`{id: a, ${OK}}`, wide))).toEqual([
-      expect.stringContaining('the rule `a` allows `sign` to nobody: the rule `t` allows typed signing'),
+      expect.stringContaining('the rule `a` cannot allow `sign`: the rule `t` allows typed signing'),
     ]);
     expect(warnings(rules(`{id: a, ${base('sign, sign-jwt')}}`))).toEqual([
       expect.stringContaining('it also allows typed signing'),
@@ -97,8 +99,8 @@ describe('warned about', () => {
     );
     const known = { knownKeys: ['other', 'a/k'], knownWorkloads: ['spiffe://example.org/x/y'] };
     expect(warnings(text, known)).toEqual([
-      expect.stringContaining('the rule `a` matches no workload that is known'),
-      expect.stringContaining('the rule `a` matches no key that there is'),
+      expect.stringContaining('the rule `a` matches no known workload'),
+      expect.stringContaining('the rule `a` matches no existing key'),
     ]);
     expect(
       warnings(text, {

@@ -21,7 +21,7 @@ function unguarded(...rules) {
 it('warns about the methods that a rule for key creation leaves unguarded', () => {
   expect(unguarded([['CreateKey', 'ImportKey'], ['a/**']])).toEqual([REST]);
   expect(unguarded([['RotateKey', ...REST]])).toEqual([
-    ['CreateKey', 'ImportKey', 'BindKeyVersion', 'PrepareKeyVersion'],
+    ['CreateKey', 'ImportKey', 'PrepareKeyVersion', 'BindKeyVersion'],
   ]);
 });
 

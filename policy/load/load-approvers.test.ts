@@ -21,7 +21,7 @@ describe('people who are one person', () => {
     refusals(file({ approvers, groups: { treasury: ['anna'] } }));
   it('by a key', () => {
     expect(withPeople(person('anna', ANNA), person('ben', ANNA))).toContain(
-      'this key is `anna` already: `ben` would be the same person counted twice',
+      'this key already belongs to `anna`: `ben` would count the same person twice',
     );
   });
   it('by a key in another form, beside others', () => {
@@ -32,7 +32,9 @@ describe('people who are one person', () => {
         { method: 'sshsig', publicKey: `${sshLine(ANNA)} ben@home` },
       ],
     };
-    expect(withPeople(person('anna', ANNA), ben)).toMatch(/p\.yaml:3:\d+: this key is `anna` already/);
+    expect(withPeople(person('anna', ANNA), ben)).toMatch(
+      /p\.yaml:3:\d+: this key already belongs to `anna`/,
+    );
   });
   it('by a passkey', () => {
     const cose = (key: string): string =>
@@ -47,34 +49,34 @@ describe('people who are one person', () => {
     });
     expect(withPeople(passkey('anna', ANNA, 'AQID'), passkey('ben', BEN, 'AQIE'))).toBe('');
     expect(withPeople(passkey('anna', ANNA, 'AQID'), passkey('ben', BEN, 'AQID'))).toContain(
-      'this key is `anna`',
+      'this key already belongs to `anna`',
     );
     expect(withPeople(passkey('anna', ANNA, 'AQID'), passkey('ben', ANNA, 'AQIE'))).toContain(
-      'this key is `anna`',
+      'this key already belongs to `anna`',
     );
     expect(withPeople({ id: 'anna', keys: [{ method: 'webauthn', publicKey: cose(ANNA) }] })).toContain(
-      '`credentialId` is missing',
+      '`credentialId` is required',
     );
   });
   it('by a SPIFFE ID', () => {
     const spiffeId = 'spiffe://example.org/human/anna';
     expect(withPeople(person('anna', ANNA, { spiffeId }), person('ben', BEN, { spiffeId }))).toContain(
-      'this SPIFFE ID is `anna` already',
+      'this SPIFFE ID already belongs to `anna`',
     );
     const alsoRequestsAs = ['spiffe://example.org/human/*'];
     expect(withPeople(person('anna', ANNA, { spiffeId }), person('ben', BEN, { alsoRequestsAs }))).toContain(
-      'this SPIFFE ID is `ben` already',
+      'this SPIFFE ID already belongs to `ben`',
     );
   });
   it('by a name', () => {
-    expect(withPeople(person('anna', ANNA), person('anna', BEN))).toContain('`anna` is used already');
-    expect(withPeople(person('anna', ANNA), person('Anna', BEN))).toContain('differ in case alone');
+    expect(withPeople(person('anna', ANNA), person('anna', BEN))).toContain('`anna` is already used');
+    expect(withPeople(person('anna', ANNA), person('Anna', BEN))).toContain('differ only in case');
   });
   it('with a key twice, or of a group twice', () => {
     const key = { method: 'jws', publicKey: ANNA };
-    expect(withPeople({ id: 'anna', keys: [key, key] })).toContain('this key is given twice');
+    expect(withPeople({ id: 'anna', keys: [key, key] })).toContain('this key is listed twice');
     expect(refusals(file({ approvers: PEOPLE, groups: { treasury: ['anna', 'anna'] } }))).toContain(
-      '`anna` is in `treasury` already, and counts once',
+      '`anna` is listed twice in `treasury`',
     );
   });
   it('but with the same key for two methods is one person still', () => {
@@ -90,7 +92,11 @@ describe('people as they are written', () => {
   it.each<[string, object, string]>([
     ['without a key', { approvers: [{ id: 'anna', keys: [] }] }, '`approvers[0].keys` is too small'],
     ['with half a key', { approvers: [person('anna', '{}')] }, 'p.yaml:3:'],
-    ['with a secret', { approvers: [person('anna', '{"kty":"OKP","d":"AA"}')] }, 'the key holds a secret'],
+    [
+      'with a secret',
+      { approvers: [person('anna', '{"kty":"OKP","d":"AA"}')] },
+      'the key contains private key material',
+    ],
     [
       'with a credential id of no passkey',
       { approvers: [{ id: 'anna', keys: [{ method: 'jws', publicKey: ANNA, credentialId: 'AQID' }] }] },
@@ -123,12 +129,12 @@ describe('who asks does not approve', () => {
   });
   it('alone: refused', () => {
     expect(refusals(policyOf(QUORUM, {}, asks(SETTLE)))).toContain(
-      '`anna` is the only one who asks for this',
+      '`anna` is the only requester under this rule',
     );
     const spiffeId = SETTLE;
     expect(
       refusals(policyOf(QUORUM, {}, { approvers: [person('anna', ANNA, { spiffeId }), ...PEOPLE.slice(1)] })),
-    ).toContain('`anna` is the only one who asks for this');
+    ).toContain('`anna` is the only requester under this rule');
     expect(refusals(policyOf(QUORUM, {}, asks('spiffe://example.org/ns/treasury/**')))).toContain(
       '`anna` is',
     );
@@ -141,7 +147,7 @@ describe('who asks does not approve', () => {
     const workloads = [SETTLE, 'spiffe://example.org/ns/treasury/sa/other'];
     const three = { ...QUORUM, approvals: 3 };
     expect(warnings(policyOf(three, { workloads }, asks(SETTLE)))).toEqual([
-      expect.stringContaining(`what \`${SETTLE}\` asks for cannot get 3 approvals of treasury`),
+      expect.stringContaining(`requests from \`${SETTLE}\` cannot get 3 approvals from treasury`),
     ]);
   });
   it('and leaves too few for whoever asks: refused', () => {

@@ -31,10 +31,10 @@ describe('governance', () => {
   it.each<[string, object, string]>([
     ['of none', { ...GOVERNANCE, approvals: 0 }, '`governance.approvals` is too small'],
     ['of nobody knows how many', { of: 'treasury', within: '1d' }, '`governance.approvals` is missing'],
-    ['of too many', { ...GOVERNANCE, approvals: 4 }, 'but treasury are 3 different people'],
-    ['in an emergency', { ...GOVERNANCE, emergency: true }, 'unknown name `emergency`'],
-    ['blind', { ...GOVERNANCE, blind: true }, 'unknown name `blind`'],
-    ['more than once', { ...GOVERNANCE, uses: 2 }, 'unknown name `uses`'],
+    ['of too many', { ...GOVERNANCE, approvals: 4 }, 'but there are only 3 distinct approvers in treasury'],
+    ['in an emergency', { ...GOVERNANCE, emergency: true }, 'unknown field `emergency`'],
+    ['blind', { ...GOVERNANCE, blind: true }, 'unknown field `blind`'],
+    ['more than once', { ...GOVERNANCE, uses: 2 }, 'unknown field `uses`'],
   ])('%s is refused', (_, governance, message) => {
     expect(refusals(governed(governance))).toContain(message);
   });
@@ -49,7 +49,7 @@ describe('governance', () => {
   });
   it('warns of people who may approve what they proposed', () => {
     expect(warnings(governed(GOVERNANCE))).toEqual([
-      expect.stringContaining('nothing says under which SPIFFE ID `anna`, `ben`, `cleo` would propose'),
+      expect.stringContaining('cannot prevent `anna`, `ben`, `cleo` from approving their own proposals'),
     ]);
   });
 });
@@ -92,11 +92,11 @@ describe('lifecycle', () => {
       [{ ...ALL, methods: ['Admin.Freeze'] }],
       '`lifecycle[0].methods[0]` is `Admin.Freeze`',
     ],
-    ['of one key twice', [ALL, { ...ALL, id: 'more', keys: ['a/*'] }], 'are about one method and one key'],
+    ['of one key twice', [ALL, { ...ALL, id: 'more', keys: ['a/*'] }], 'can match the same method and key'],
     [
       'with an id that is taken',
       [ALL, { ...ALL, methods: ['Admin.CreateKey'] }],
-      'is used by lifecycle[0] already',
+      'is already used by lifecycle[0]',
     ],
     ['without a quorum', [{ id: 'a', methods: ['Admin.CreateKey'] }], '`lifecycle[0].quorum` is missing'],
   ])('%s is refused', (_, lifecycle, message) => expect(refusals(managed(...lifecycle))).toContain(message));

@@ -61,17 +61,17 @@ describe('keys', () => {
     [
       'two about one key',
       [TOKENS, { id: 'b', keys: ['*/jwt'], publish: { as: 'b' } }],
-      '`b` and `tokens` are about one key',
+      '`b` and `tokens` can match the same key',
     ],
     [
       'two for one path',
       [TOKENS, { ...TOKENS, id: 'b', keys: ['b'] }],
-      '`tokens` publishes as `payments` already',
+      '`tokens` already publishes as `payments`',
     ],
     [
       'one id twice',
       [TOKENS, { ...TOKENS, keys: ['b'], publish: { as: 'b' } }],
-      'is used by keys[0] already',
+      'is already used by keys[0]',
     ],
     ['a path with a slash', [{ ...TOKENS, publish: { as: 'a/b' } }], 'must be 1 to 63 of a-z, 0-9 and dash'],
     ['no time to keep it', [{ ...TOKENS, publish: { as: 'a', maxAge: '9s' } }], '`maxAge` must be 10s to 1d'],
@@ -79,7 +79,7 @@ describe('keys', () => {
     [
       'one audience twice',
       [{ ...TOKENS, publish: { as: 'a', verifiers: [BANK, { ...BANK, algorithms: ['RS256'] }] } }],
-      'what `https://bank.example` accepts is said twice',
+      'the audience `https://bank.example` is listed twice',
     ],
     [
       'verifiers of what is no signature',
@@ -94,17 +94,17 @@ describe('keys', () => {
     [
       'an entry that says nothing',
       [{ id: 'a', keys: ['a'] }],
-      'it needs `publish`, `rotation`, `residency`, `destroyAfter` or `owner`',
+      'add `publish`, `rotation`, `residency`, `destroyAfter` or `owner`',
     ],
     [
       'windows for no rotation',
       [{ ...ROTATING, rotation: { windows: [{ from: '02:00', to: '04:00', zone: 'UTC' }] } }],
-      'there is neither',
+      'set `every` or `afterUses`',
     ],
     [
       'a rotation without end',
       [{ ...ROTATING, rotation: { every: '1d' } }],
-      'longer than 1d, and than `overlap`',
+      'longer than 1d, and longer than `overlap`',
     ],
     [
       'one that is over before it begins',
@@ -114,12 +114,12 @@ describe('keys', () => {
     [
       'one that is not over when the next is due',
       [{ ...ROTATING, rotation: { every: '9d', overlap: '2d', keep: '7d' } }],
-      '`overlap` and `keep` together',
+      '`overlap` plus `keep`',
     ],
     [
       'the same with the overlap of keys that sign',
       [{ ...ROTATING, rotation: { every: '8d', keep: '7d' } }],
-      '`overlap` and `keep` together',
+      '`overlap` plus `keep`',
     ],
     [
       'a look further back than anybody remembers',
@@ -129,7 +129,7 @@ describe('keys', () => {
     [
       'an overlap that verifiers may not notice',
       [{ ...TOKENS, rotation: { overlap: '4m' } }],
-      'verifiers may not have the next version by then',
+      'verifiers may not have the next version in time',
     ],
   ])('%s: refused', (_, entries, message) => expect(refusals(keys(...entries))).toContain(message));
 

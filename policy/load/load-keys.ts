@@ -19,7 +19,7 @@ export interface LoadedKeyTerms extends KeyTerms {
   readonly windows: readonly Window[];
 }
 
-/** The broker renews the published keys' validity only every few seconds, so it could not honour a shorter age. */
+/** The broker confirms the published keys to the gateway only every few seconds, so a shorter age cannot be met. */
 const MIN_AGE_MS = 10_000;
 const DAY_MS = 86_400_000;
 const LONGEST_WAIT_MS = 3650 * DAY_MS;

@@ -76,28 +76,34 @@ describe('a quorum that lets pass, or that nobody can fulfil, is refused with it
     ['of nobody in particular', { approvals: 2, within: '1h' }, {}, {}, 'must be the name of a group'],
     ['of no groups', { ...QUORUM, of: [] }, {}, {}, '`rules[0].quorum.of` is too small'],
     ['of a group that is not there', { ...QUORUM, of: 'tresury' }, {}, {}, 'did you mean `treasury`?'],
-    ['of a group twice', { ...QUORUM, of: ['treasury', 'treasury'] }, {}, {}, 'is named twice'],
+    ['of a group twice', { ...QUORUM, of: ['treasury', 'treasury'] }, {}, {}, 'is listed twice'],
     ['of an empty group', QUORUM, {}, { groups: { treasury: [] } }, '`groups.treasury` is too small'],
     ['without an end', { approvals: 2, of: 'treasury' }, {}, {}, 'quorum.within` is missing'],
-    ['of an instant', { ...QUORUM, within: '5s' }, {}, {}, '`5s` is not 1m to 30d'],
-    ['of ages', { ...QUORUM, within: '31d' }, {}, {}, '`31d` is not 1m to 30d'],
+    ['of an instant', { ...QUORUM, within: '5s' }, {}, {}, '`5s` is not between 1m and 30d'],
+    ['of ages', { ...QUORUM, within: '31d' }, {}, {}, '`31d` is not between 1m and 30d'],
     ['of no use', { ...QUORUM, uses: 0 }, {}, {}, 'quorum.uses` is too small'],
     ['by no method', { ...QUORUM, methods: [] }, {}, {}, 'quorum.methods` is too small'],
-    ['larger than its group', { ...QUORUM, approvals: 4 }, {}, {}, 'but treasury are 3 different people'],
-    ['larger than one person', QUORUM, {}, solo, 'but treasury is one person'],
+    [
+      'larger than its group',
+      { ...QUORUM, approvals: 4 },
+      {},
+      {},
+      'but there are only 3 distinct approvers in treasury',
+    ],
+    ['larger than one person', QUORUM, {}, solo, 'but there is only 1 approver in treasury'],
     [
       'larger than its groups, who share people',
       { ...QUORUM, approvals: 4, of: ['treasury', 'seniors'] },
       {},
       { groups: { ...GROUPS, seniors: ['anna', 'ben'] } },
-      'but treasury and seniors are 3 different people',
+      'but there are only 3 distinct approvers in treasury and seniors',
     ],
     [
       'of keys that nobody has',
       { ...QUORUM, methods: ['webauthn'] },
       {},
       {},
-      'nobody of treasury has a key for',
+      'no approver in treasury can sign with',
     ],
     [
       'of keys that too few have',
@@ -109,20 +115,32 @@ describe('a quorum that lets pass, or that nobody can fulfil, is refused with it
           ...PEOPLE.slice(1),
         ],
       },
-      'only 1 of treasury has a key for sshsig, webauthn',
+      'only 1 in treasury can sign with sshsig, webauthn',
     ],
-    ['with a word that it does not know', { ...QUORUM, aprovals: 1 }, {}, {}, 'unknown name `aprovals`'],
-    ['in a deny rule', QUORUM, { effect: 'deny' }, {}, 'a deny rule has no `quorum`'],
+    ['with a word that it does not know', { ...QUORUM, aprovals: 1 }, {}, {}, 'unknown field `aprovals`'],
+    ['in a deny rule', QUORUM, { effect: 'deny' }, {}, 'a deny rule cannot have `quorum`'],
     [
       'on probation',
       QUORUM,
       { mode: 'observe', until: '2026-12-01T00:00:00Z' },
       {},
-      '`quorum` is never only observed',
+      '`quorum` cannot be used with `mode: observe`',
     ],
-    ['for random bytes', QUORUM, { operations: ['random'], keys: undefined }, {}, '`random` needs nobody'],
-    ['for verification', QUORUM, { operations: ['sign', 'verify'] }, {}, '`verify` needs nobody'],
-    ['for verification of MACs', QUORUM, { operations: ['verify-mac'] }, {}, '`verify-mac` needs nobody'],
+    [
+      'for random bytes',
+      QUORUM,
+      { operations: ['random'], keys: undefined },
+      {},
+      '`random` cannot require approval',
+    ],
+    ['for verification', QUORUM, { operations: ['sign', 'verify'] }, {}, '`verify` cannot require approval'],
+    [
+      'for verification of MACs',
+      QUORUM,
+      { operations: ['verify-mac'] },
+      {},
+      '`verify-mac` cannot require approval',
+    ],
   ])('%s', (_, quorum, rule, parts, message) => {
     const told = refusals(policyOf(quorum, rule, parts));
     expect(told).toContain(message);
@@ -130,7 +148,9 @@ describe('a quorum that lets pass, or that nobody can fulfil, is refused with it
   });
 
   it('on a rule that is called what governance is', () => {
-    expect(refusals(policyOf(QUORUM, { id: 'governance' }))).toContain('stands for `governance`');
+    expect(refusals(policyOf(QUORUM, { id: 'governance' }))).toContain(
+      'is reserved for the `governance` section',
+    );
   });
 });
 
@@ -156,14 +176,14 @@ it('is explained in words', () => {
   );
   const { circumstances: _, ...unknown } = asked;
   expect(explainText(explainRequest(policy, unknown))).toContain(
-    'what is asked for is not known, and it needs 2 approvals of treasury, within 15m',
+    "the request's content is not known, and it needs 2 approvals of treasury, within 15m",
   );
 });
 
 describe('warned about', () => {
   it('a method that nobody has a key for', () => {
     expect(warnings(policyOf({ ...QUORUM, methods: ['jws', 'webauthn'] }))).toEqual([
-      expect.stringContaining('nobody of treasury has a key for `webauthn`'),
+      expect.stringContaining('no approver in treasury has a key for `webauthn`'),
     ]);
   });
   it('another rule that allows the same without approvals', () => {
@@ -174,7 +194,7 @@ describe('warned about', () => {
       when: 'request.bytes < 10',
     };
     const bytes = file({ approvers: PEOPLE, groups: GROUPS, rules: [{ ...RULE, quorum: QUORUM }, around] });
-    expect(warnings(bytes)).toEqual([expect.stringContaining('the rule `around` allows without approvals')]);
+    expect(warnings(bytes)).toEqual([expect.stringContaining('the rule `around` bypasses the quorum')]);
   });
 });
 
@@ -186,7 +206,7 @@ it('refuses a rule on probation beside one with a quorum: it would let everythin
       groups: GROUPS,
       rules: [{ ...RULE, keys: ['treasury/*'], quorum: QUORUM }, rule],
     });
-  expect(refusals(both(trial))).toContain('the rule `settles` asks for approvals of the same');
+  expect(refusals(both(trial))).toContain('would bypass the quorum of the rule `settles`');
   expect(refusals(both({ ...trial, keys: ['other/key'] }))).toBe('');
   expect(refusals(both({ ...trial, operations: ['mac'] }))).toBe('');
 });
@@ -197,7 +217,7 @@ describe('an operation that nobody can be shown', () => {
     (operation) => {
       const rule = { operations: [operation] };
       expect(refusals(policyOf(QUORUM, rule))).toContain(
-        `nobody can be shown what \`${operation}\` is asked for`,
+        `approvers cannot inspect the content of \`${operation}\` requests`,
       );
       expect(refusals(policyOf({ ...QUORUM, covers: 'rule', uses: 10 }, rule))).toBe('');
     },

@@ -121,7 +121,7 @@ export class People {
     return [...this.#membersOf(groups)].find((id) => requesters.every((pattern) => this.#isOwn(id, pattern)));
   }
 
-  /** Returns the members without `spiffeId` or `alsoRequestsAs`, for whom self-approval cannot be detected. */
+  /** Returns the members without `spiffeId` or `alsoRequestsAs`, whose self-approval cannot be detected. */
   unmapped(groups: readonly string[]): readonly string[] {
     return [...this.#membersOf(groups)].filter((id) => this.#requestsAs.get(id)?.length === 0);
   }

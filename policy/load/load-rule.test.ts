@@ -8,12 +8,16 @@ describe('refused, each where it stands', () => {
   it.each([
     ['a time zone', `{id: a, ${OK}, windows: [{zone: Mars/Base}]}`, '`Mars/Base` is not a known time zone'],
     ['an offset for a zone', `{id: a, ${OK}, windows: [{zone: "+01:00"}]}`, 'is not a known time zone'],
-    ['days', `{id: a, ${OK}, windows: [{zone: UTC, days: weekdays}]}`, '`weekdays` are no days'],
+    [
+      'days',
+      `{id: a, ${OK}, windows: [{zone: UTC, days: weekdays}]}`,
+      '`weekdays` is not a list or range of weekdays',
+    ],
     ['a time of day', `{id: a, ${OK}, windows: [{zone: UTC, from: "8:00"}]}`, '`8:00` is not a time of day'],
     [
       'an empty window',
       `{id: a, ${OK}, windows: [{zone: UTC, from: "08:00", to: "08:00"}]}`,
-      'does not end when it begins',
+      '`from` and `to` must differ',
     ],
     [
       'a calendar that is not there',
@@ -21,32 +25,32 @@ describe('refused, each where it stands', () => {
       'there is no calendar `holidays`',
     ],
     ['a date', `{id: a, ${OK}, windows: [{zone: UTC, dates: ["2026-02-30"]}]}`, '`2026-02-30` is not a date'],
-    ['a moment without a zone', `{id: a, ${OK}, not-after: "2026-12-01T00:00:00"}`, 'is not a moment'],
+    ['a moment without a zone', `{id: a, ${OK}, not-after: "2026-12-01T00:00:00"}`, 'is not a timestamp'],
     [
       'an end before the beginning',
       `{id: a, ${OK}, not-before: "2026-12-01T00:00:00Z", not-after: "2026-12-01T00:00:00Z"}`,
-      'not later than `not-before`',
+      'must be later than `not-before`',
     ],
     [
       'a length of a limit',
       `{id: a, ${OK}, limits: [{max: 1, per: 1w, by: key}]}`,
-      '`1w` is not a length of time for a limit',
+      '`1w` is not a valid period for a limit',
     ],
     [
       'a limit below a second',
       `{id: a, ${OK}, limits: [{max: 1, per: 500ms, by: key}]}`,
-      'is not a length of time',
+      'is not a valid period',
     ],
     ['a limit of none', `{id: a, ${OK}, limits: [{max: 0, per: 1s, by: key}]}`, 'too small'],
     [
       'two limits of one kind',
       `{id: a, ${OK}, limits: [{max: 1, per: 60s, by: key}, {max: 2, per: 1m, by: key}]}`,
-      'an earlier limit counts the same',
+      'an earlier limit has the same',
     ],
     [
       'a burst above the limit',
       `{id: a, ${OK}, limits: [{max: 1, per: 1s, by: key, burst: 2}]}`,
-      '`burst` is more than `max`',
+      '`burst` must be at most `max`',
     ],
     [
       'a burst in fixed windows',
@@ -71,25 +75,29 @@ describe('refused, each where it stands', () => {
     [
       'guards on raw signing',
       `{id: a, ${OK}, guards: [{monotonic: request.bytes}]}`,
-      'are for typed signing only',
+      'require typed signing',
     ],
     [
       'a guard of two kinds',
       `{id: a, ${JWT}, guards: [{monotonic: "1", unique: "2"}]}`,
-      'either `monotonic` or `unique`',
+      'exactly one of `monotonic` and `unique`',
     ],
     [
       'a guard twice',
       `{id: a, ${JWT}, guards: [{unique: request.jwt.a}, {unique: request.jwt.a}]}`,
-      'an earlier guard says the same',
+      'this guard duplicates an earlier one',
     ],
     [
       'a guard of a wrong type',
       `{id: a, ${JWT}, guards: [{monotonic: request.operation}]}`,
-      'where a whole number is needed',
+      'but must be an integer',
     ],
-    ['a type of another operation', `{id: a, ${OK}, jwt: {issuers: [a]}}`, '`jwt` is about `sign-jwt`'],
-    ['an empty type', `{id: a, ${JWT}, jwt: {}}`, 'an empty `jwt` says nothing'],
+    [
+      'a type of another operation',
+      `{id: a, ${OK}, jwt: {issuers: [a]}}`,
+      '`jwt` applies only to `sign-jwt`',
+    ],
+    ['an empty type', `{id: a, ${JWT}, jwt: {}}`, '`jwt` is empty'],
     [
       'a profile that is not there',
       `{id: a, ${base('sign-certificate')}, certificate: {profiles: [web]}}`,
@@ -98,43 +106,43 @@ describe('refused, each where it stands', () => {
     [
       'limits in a deny rule',
       `{id: a, effect: deny, ${OK}, limits: [{max: 1, per: 1s, by: key}]}`,
-      'a deny rule has no `limits`',
+      'a deny rule cannot have `limits`',
     ],
     [
       'guards in a deny rule',
       `{id: a, effect: deny, ${JWT}, guards: [{unique: request.jwt.a}]}`,
-      'a deny rule has no `guards`',
+      'a deny rule cannot have `guards`',
     ],
     [
       'types in a deny rule',
       `{id: a, effect: deny, ${JWT}, jwt: {issuers: [a]}}`,
-      'a deny rule has no `jwt`; say it with `when`',
+      'a deny rule cannot have `jwt`; use `when` instead',
     ],
     [
       'a deny rule on probation',
       `{id: a, effect: deny, ${OK}, mode: observe}`,
       'a deny rule is always enforced',
     ],
-    ['probation without an end', `{id: a, ${OK}, mode: observe}`, '`mode: observe` needs its end'],
+    ['probation without an end', `{id: a, ${OK}, mode: observe}`, '`mode: observe` needs an end time'],
     [
       'an end without probation',
       `{id: a, ${OK}, until: "2026-12-01T00:00:00Z"}`,
-      '`until` is for `mode: observe`',
+      '`until` requires `mode: observe`',
     ],
     [
       'probation of many workloads',
       '{id: a, workloads: ["spiffe://e.org/*"], keys: [k], operations: [sign], mode: observe, until: "2026-12-01T00:00:00Z"}',
-      'names workloads without wildcards',
+      'does not allow wildcards in `workloads`',
     ],
     [
       'probation of many keys',
       '{id: a, workloads: ["spiffe://e.org/w"], keys: ["**"], operations: [sign], mode: observe, until: "2026-12-01T00:00:00Z"}',
-      'names keys without wildcards',
+      'does not allow wildcards in `keys`',
     ],
     [
       'probation with guards',
       `{id: a, ${JWT}, guards: [{unique: request.jwt.a}], mode: observe, until: "2026-12-01T00:00:00Z"}`,
-      '`guards` is never only observed',
+      '`guards` cannot be used with `mode: observe`',
     ],
     [
       'a limit by another word',
@@ -163,13 +171,13 @@ describe('refused, each where it stands', () => {
     expect(refusals(both(''))).toBe('');
     expect(refusals(both(', guards: [{unique: request.jwt.a}]'))).toContain('p.yaml:4:');
     expect(refusals(both(', guards: [{unique: request.jwt.a}]'))).toContain(
-      'the rule `guarded` guards the same',
+      'would bypass the guards of the rule `guarded`',
     );
   });
 
   it('a clock that is none', () => {
     expect(refusals('version: 1\nclock: {maxDoubt: 10m}')).toContain(
-      'p.yaml:2:19: `clock.maxDoubt` is more than 5m',
+      'p.yaml:2:19: `clock.maxDoubt` must be at most 5m',
     );
     expect(refusals('version: 1\nclock: {maxDoubt: soon}')).toContain('is not a duration');
   });
@@ -190,19 +198,23 @@ describe('refused, each where it stands', () => {
 
 describe('expressions are placed in the file', () => {
   it.each([
-    ['plain', `when: request.bytes + "a" == 1`, 'p.yaml:8:11: the expression: no such overload'],
+    ['plain', `when: request.bytes + "a" == 1`, 'p.yaml:8:11: invalid expression: no such overload'],
     [
       'plain, further in',
       'when: true && request.operaton == ""',
-      'p.yaml:8:27: the expression: No such key: operaton',
+      'p.yaml:8:27: invalid expression: No such key: operaton',
     ],
-    ['in double quotes', 'when: "true && request.operaton == \'\'"', 'p.yaml:8:28: the expression'],
-    ['in single quotes', `when: 'true && nothing'`, 'p.yaml:8:20: the expression: Unknown variable: nothing'],
-    ['with escapes: at its start', 'when: "true && \\x6eothing"', 'p.yaml:8:11: the expression'],
+    ['in double quotes', 'when: "true && request.operaton == \'\'"', 'p.yaml:8:28: invalid expression'],
+    [
+      'in single quotes',
+      `when: 'true && nothing'`,
+      'p.yaml:8:20: invalid expression: Unknown variable: nothing',
+    ],
+    ['with escapes: at its start', 'when: "true && \\x6eothing"', 'p.yaml:8:11: invalid expression'],
     [
       'in lines: at their start',
       'when: |\n      true &&\n      nothing',
-      'p.yaml:8:11: the expression: Unknown variable: nothing (line 2, column 1 of the expression)',
+      'p.yaml:8:11: invalid expression: Unknown variable: nothing (line 2, column 1 of the expression)',
     ],
   ])('%s', (_, written, expected) => {
     const text = `version: 1\n\nrules:\n  - id: a\n    workloads: ["spiffe://example.org/w"]\n    keys: [k]\n    operations: [sign]\n    ${written}\n`;
@@ -211,10 +223,10 @@ describe('expressions are placed in the file', () => {
 
   it('and refused when they look at what is never there', () => {
     expect(refusals(rules(`{id: a, ${OK}, when: 'request.jwt.a == 1'}`))).toContain(
-      'never has `jwt`: it is only there for `sign-jwt`, which is none of the operations',
+      "has no field `jwt`: it exists only for `sign-jwt`, which is not in the rule's `operations`",
     );
     expect(refusals(rules(`{id: a, effect: deny, ${JWT}, when: 'request.dsse.a == 1'}`))).toContain(
-      'only there for `sign-dsse`',
+      'exists only for `sign-dsse`',
     );
   });
 });

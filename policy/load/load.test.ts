@@ -65,12 +65,12 @@ describe('certificate profiles', () => {
     [
       'a private key',
       (text: string) => text.replace('issuer: self', 'issuer: "-----BEGIN PRIVATE KEY-----"'),
-      'hold it for disclosed',
+      'treat it as compromised',
     ],
     [
       'an issuer that is none',
       (text: string) => text.replace('issuer: self', 'issuer: ca.pem'),
-      'is neither `self` nor certificates',
+      'must be `self` or contain only PEM certificates',
     ],
     [
       'an issuer that is commented out',
@@ -79,20 +79,20 @@ describe('certificate profiles', () => {
           'issuer: self',
           'issuer: "# -----BEGIN CERTIFICATE-----\\nAQID\\n-----END CERTIFICATE-----"',
         ),
-      'is neither `self` nor certificates',
+      'must be `self` or contain only PEM certificates',
     ],
     [
       'CA usage without ca',
       (text: string) => text.replace('digitalSignature', 'keyCertSign'),
-      '`keyCertSign` and `ca` go together',
+      '`keyCertSign` and `ca` must be set together',
     ],
     [
       'a default beyond the maximum',
       (text: string) => text.replace('default: 1d', 'default: 91d'),
-      'not within `max`',
+      'must be between 1s and `max`',
     ],
-    ['backdating for long', (text: string) => text.replace('5m', '2h'), '`backdate` is more than 1h'],
-    ['half seconds', (text: string) => text.replace('90d', '1500ms'), 'is less than whole seconds'],
+    ['backdating for long', (text: string) => text.replace('5m', '2h'), '`backdate` must be at most 1h'],
+    ['half seconds', (text: string) => text.replace('90d', '1500ms'), 'must be a whole number of seconds'],
     [
       'a SPIFFE pattern',
       (text: string) => text.replace('names: {', 'names: { uri: ["spiffe://*/a"],'),
@@ -108,7 +108,7 @@ describe('certificate profiles', () => {
       (text: string) => text.replace('serverAuth', 'anything'),
       'is neither a known name',
     ],
-    ['the same id twice', (text: string) => `${text}\n  - ${text}`, 'is used already'],
+    ['the same id twice', (text: string) => `${text}\n  - ${text}`, 'is already used'],
   ])('refuse %s', (_, change, message) => {
     expect(profile((text) => text)).toBe('');
     expect(profile(change)).toContain(message);

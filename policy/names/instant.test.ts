@@ -72,6 +72,6 @@ rules:
     when: 'request.jwt.lifetime <= duration("${text}")'
 `;
     const [issue] = checkPolicy(Buffer.from(policy), { administrators: [] }).issues;
-    expect(issue?.message).toContain('duration() takes');
+    expect(issue?.message).toContain('duration() requires');
   },
 );

@@ -84,11 +84,11 @@ ${more}`;
   test('say what is waited for', () => {
     expect(run(settles('    expect: allow\n'), APPROVED).failures).toEqual([
       expect.stringContaining(
-        'settles: expected allow, but it is pending by settles: needs 1 approval of treasury, within 15m',
+        'settles: expected allow, but got pending by settles: needs 1 approval of treasury, within 15m',
       ),
     ]);
     expect(run(settles('    expect: pending\n    content: digest\n'), APPROVED).failures).toEqual([
-      expect.stringContaining('a bare digest shows approvers nothing'),
+      expect.stringContaining('approvers cannot inspect a digest'),
     ]);
   });
 });
@@ -143,8 +143,8 @@ cases:
     rule: other
 `);
     expect(failures).toEqual([
-      'cases.yaml:8:13: signs with ES384: expected allow, but it is deny: no rule allows it; nearest is signs: algorithm ES384 is not among ES256',
-      'cases.yaml:15:11: by another rule: expected allow by other, but it is allow by signs',
+      'cases.yaml:8:13: signs with ES384: expected allow, but got deny: no rule allows it; nearest is signs: algorithm ES384 is not among ES256',
+      'cases.yaml:15:11: by another rule: expected allow by other, but got allow by signs',
     ]);
   });
 
@@ -203,7 +203,7 @@ cases:
       limited,
     );
     expect(failures).toEqual([
-      'cases.yaml:8:13: five (time 4 of 5): expected allow, but it is deny by few: the limit `few/calls` of 3 calls is used up for another 1000 ms',
+      'cases.yaml:8:13: five (repetition 4 of 5): expected allow, but got deny by few: the limit `few/calls` of 3 calls is exhausted for another 1000 ms',
     ]);
   });
 
@@ -315,16 +315,16 @@ cases:
   test.each([
     ['', ':1:1: the file is empty'],
     ['version: 1\ncases: []\n', ':2:8: `cases` is too small'],
-    ['version: 1\ncases:\n  - name: a\n    wrkload: x\n    expect: deny\n', ':4:5: unknown name `wrkload`'],
+    ['version: 1\ncases:\n  - name: a\n    wrkload: x\n    expect: deny\n', ':4:5: unknown field `wrkload`'],
     [
       `version: 1\ncases:\n  - name: a\n    ${complete}at: soon\n    expect: deny\n`,
-      ':7:9: `cases[0].at` must be a time',
+      ':7:9: `cases[0].at` must be a timestamp',
     ],
     ['version: 1\ncases:\n  - name: a\n    expect: deny\n', ':3:5: `workload` is missing'],
-    [`version: 1\ncases:\n  - name: a\n    ${complete}\n`, ':3:5: the case says neither'],
+    [`version: 1\ncases:\n  - name: a\n    ${complete}\n`, ':3:5: the case needs `expect` or `requests`'],
     [
       `version: 1\ncases:\n  - name: a\n    ${complete}expect: deny\n    requests: [{ expect: deny }]\n`,
-      ':7:13: `expect` belongs to',
+      ':7:13: `expect` must be set on each item',
     ],
     [
       'version: 1\ncases:\n  - name: a\n    workload: example.org/a\n    key: k\n    operation: sign\n    expect: deny\n',
@@ -332,15 +332,15 @@ cases:
     ],
     [
       `version: 1\ncases:\n  - name: a\n    ${complete}expect: deny\n  - name: a\n    ${complete}expect: deny\n`,
-      ':8:11: `a` is the name of a case already',
+      ':8:11: another case is already named `a`',
     ],
     [
       `version: 1\ncases:\n  - name: a\n    ${typed('sign-jwt')}request: { jwt: [1] }\n    expect: deny\n`,
-      ':7:21: must be names and values',
+      ':7:21: must be a mapping',
     ],
     [
       `version: 1\ncases:\n  - name: a\n    ${complete}request: { jwt: { aud: a } }\n    expect: deny\n`,
-      ':7:21: is what `sign` never builds',
+      ':7:21: `jwt` does not apply to `sign`',
     ],
     [
       `version: 1\ncases:\n  - name: a\n    ${complete}content: plaintext\n    expect: deny\n`,
@@ -348,14 +348,14 @@ cases:
     ],
     ...[
       ['sign-jwt', 'jwt: { lifetime: 15m }', ':7:33: must be a whole number of seconds'],
-      ['sign-jwt', 'jwt: { aud: [5] }', ':7:29: must be a text'],
-      ['sign-jwt', 'jwt: { jti: a }', ':7:28: is never there: it is drawn when the rules have decided'],
+      ['sign-jwt', 'jwt: { aud: [5] }', ':7:29: must be a string'],
+      ['sign-jwt', 'jwt: { jti: a }', ':7:28: cannot be set: it is generated after the policy decision'],
       ['sign-certificate', 'x509: { dns: a.example }', ':7:29: must be a list'],
-      ['sign-certificate', 'x509: { dnsNames: [a] }', ':7:34: `dnsNames` is never there: '],
-      ['sign-certificate', 'x509: { notAfter: tomorrow }', ':7:34: must be a moment such as'],
+      ['sign-certificate', 'x509: { dnsNames: [a] }', ':7:34: unknown field `dnsNames`: '],
+      ['sign-certificate', 'x509: { notAfter: tomorrow }', ':7:34: must be a timestamp such as'],
       ['sign-certificate', 'x509: { possession: CSR }', ':7:36: must be one of csr, none, self'],
       ['sign-certificate', 'x509: { publicKey: { bits: "2048" } }', ':7:43: must be a whole number'],
-      ['sign-dsse', 'dsse: { subjects: [{ nam: a }] }', ':7:42: `nam` is never there: did you mean `name`?'],
+      ['sign-dsse', 'dsse: { subjects: [{ nam: a }] }', ':7:42: unknown field `nam`: did you mean `name`?'],
     ].map(([operation, facts, message]) => [
       `version: 1\ncases:\n  - name: a\n    ${typed(operation!)}request: { ${facts} }\n    expect: deny\n`,
       message!,

@@ -209,7 +209,7 @@ describe('a simulation', () => {
     expect(report).toMatchObject({ stillAllowed: 3, nowDenied: 2 });
     expect(report.flips[0]).toMatchObject({
       ruleAfter: 'costs',
-      why: 'the limit `costs/calls` of 1 calls is used up for another 100 ms',
+      why: 'the limit `costs/calls` of 1 calls is exhausted for another 100 ms',
     });
   });
 
@@ -217,7 +217,7 @@ describe('a simulation', () => {
     const guarded = costing({ guards: [{ id: 'costs/seq', kind: 'unique', value: 'a' }] });
     const report = simulate(guarded, [entry(), entry()]);
     expect(report).toMatchObject({ stillAllowed: 1, nowDenied: 1 });
-    expect(report.flips[0]?.why).toBe('the guard `costs/seq` does not hold: the value was used before');
+    expect(report.flips[0]?.why).toBe('the guard `costs/seq` failed: the value was used before');
   });
 
   test('says so when what a rule looks at was not recorded', () => {

@@ -124,7 +124,7 @@ describe('a suggestion', () => {
         const { flips } = simulation.report();
         const lost = flips.filter(({ change }) => change === 'now denied');
         expect(lost.reduce((sum, { requests }) => sum + requests, 0)).toBe(uncovered);
-        expect(yaml.includes(`${uncovered} requests would be denied`)).toBe(uncovered > 0);
+        expect(yaml.includes(`would deny ${uncovered} requests`)).toBe(uncovered > 0);
       }),
       { numRuns: 300 },
     );
@@ -178,8 +178,8 @@ rules:
       entryOf({ ...sign, operation: 'decrypt', algorithm: '' }, true, 2),
     ]);
     expect(notes).toEqual([
-      `${workloads[3]} was also refused sign ES256 with payments/jwt, 1 times: by a window, a limit or a condition that this file does not have`,
-      `${workloads[3]} named no algorithm for decrypt with payments/jwt: every algorithm of the key is allowed`,
+      `${workloads[3]} was also denied sign ES256 with payments/jwt 1 times, by a window, limit or condition that this policy lacks`,
+      `${workloads[3]} specified no algorithm for decrypt with payments/jwt, so all of the key's algorithms are allowed`,
     ]);
   });
 
@@ -190,7 +190,7 @@ rules:
       entryOf({ ...sign, key: 'other', operation: 'sign-dsse' }, true, 2),
     ]);
     expect(notes).toEqual([
-      'payments/jwt was used for typed signing and 1 times for signing bare bytes: with these rules it takes the first alone, unless it was made with --raw-signing',
+      'payments/jwt was used for typed signing and 1 times for raw signing: these rules allow only typed signing, unless the key was created with --raw-signing',
     ]);
   });
 
@@ -202,7 +202,7 @@ rules:
     ]);
     expect(rules).toBe(0);
     expect(notes).toEqual([
-      `${sign.workload} used ${sign.key} 1 times after people had agreed: not in it, write a rule with \`quorum\``,
+      `${sign.workload} used ${sign.key} 1 times with approval, which is not covered: add a rule with \`quorum\``,
     ]);
   });
 

@@ -39,7 +39,7 @@ describe('SPIFFE ID patterns', () => {
   it.each([
     ['spiffe://*/a', /wildcard in the trust domain/],
     ['spiffe://**', /wildcard in the trust domain/],
-    ['spiffe://example.org', /no workload is/],
+    ['spiffe://example.org', /not a workload/],
     ['spiffe://Example.org/a', /trust domain/],
     ['spiffe://example.org/', /empty segment/],
     ['spiffe://example.org/a//b', /empty segment/],
@@ -69,7 +69,7 @@ describe('key patterns', () => {
   it.each(['lastmile/log', 'lastmile/**', 'lastmile/*', 'lastmile'])(
     'refuses %s, the keys that make authority',
     (text) => {
-      expect(() => parseKeyPattern(text)).toThrow(/broker's own/);
+      expect(() => parseKeyPattern(text)).toThrow(/reserved for the broker/);
     },
   );
 

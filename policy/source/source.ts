@@ -1,8 +1,8 @@
 /**
- * YAML as people write configuration and policy in it: YAML 1.2, core schema, one document, nothing that expands.
+ * Parses policy and configuration files: a single YAML 1.2 document with the core schema.
  *
- * The text is untrusted until it is accepted: size and depth are bounded while the parser runs, anchors, aliases,
- * tags and directives are refused (no billion laughs, no types by name), and names are strings without duplicates.
+ * The input is untrusted. Size and depth are bounded during parsing. Anchors, aliases, tags and directives are
+ * rejected, which prevents billion laughs attacks and custom types. Mapping keys must be unique strings.
  */
 
 import { Composer, CST, isMap, isNode, isScalar, isSeq, Lexer, LineCounter, type Node, Parser } from 'yaml';

@@ -40,12 +40,12 @@ describe("a tenant's file", () => {
   });
 
   it.each<[object | string, string]>([
-    [shopRule({ keys: ['shopping/k'] }), 'reaches beyond'],
-    [shopRule({ effect: 'deny', keys: ['**'] }), 'reaches beyond'],
+    [shopRule({ keys: ['shopping/k'] }), 'matches keys outside'],
+    [shopRule({ effect: 'deny', keys: ['**'] }), 'matches keys outside'],
     [shopRule({ keys: ['shop/../bank/k'] }), 'dot segment'],
-    [shopRule({ keys: undefined, operations: ['random'] }), 'is about `keys`'],
+    [shopRule({ keys: undefined, operations: ['random'] }), '`keys` is required'],
     [shopRule({ id: 'bank.signs' }), 'must begin with `shop.`'],
-    [shopRule({ id: 'shop.owners' }), 'stands for the owners'],
+    [shopRule({ id: 'shop.owners' }), 'is reserved for the owners'],
     [shopRule({ workloads: [id('bank/api')] }), 'not among the `workloads`'],
     [shopRule({ quorum: quorum('bank.all') }), 'not among the `groups` of this file'],
     [shopRule({ windows: [{ zone: 'UTC', except: ['holidays'] }] }), 'not among the `calendars`'],
@@ -54,14 +54,17 @@ describe("a tenant's file", () => {
       'not among the `cert',
     ],
     [{ groups: { 'shop.all': ['bank.anna'] } }, 'not among the `approvers` of this file'],
-    [{ approvers: [person('shop.a', ANNA, { spiffeId: id('bank/api') })] }, 'not among the `approvers` that'],
+    [
+      { approvers: [person('shop.a', ANNA, { spiffeId: id('bank/api') })] },
+      'not among the `approvers` assigned',
+    ],
     [{ approvers: [person('shop.a', ANNA, { alsoRequestsAs: [id('**')] })] }, 'not among the identities'],
     [{ keys: [{ id: 'shop.k', keys: ['shop/k'], publish: { as: 'shop-x' } }] }, 'not a path of this tenant'],
-    [lifecycle({ keys: undefined }), 'is about `keys`'],
-    [lifecycle({ methods: ['Admin.BindKeyVersion'] }), "is the platform's"],
+    [lifecycle({ keys: undefined }), '`keys` is required'],
+    [lifecycle({ methods: ['Admin.BindKeyVersion'] }), 'is reserved for the platform'],
     ...['roles', 'weights', 'governance', 'clock', 'tenants'].map((name): [object, string] => [
       { [name]: [] },
-      `unknown name \`${name}\``,
+      `unknown field \`${name}\``,
     ]),
     ['version: 1\nrules: [{ id: "shop.open\n', 'not YAML'],
     [`version: 1\n#${'-'.repeat(MAX_TENANT_BYTES)}\n`, 'is larger than'],
@@ -94,7 +97,7 @@ describe("a tenant's file", () => {
     expect(refusals(withTenants({ shop: lifecycle({}) }))).toBe('');
     expect(
       refusals(withTenants({ platform: { ...people('', BEN), lifecycle: [steps] }, shop: lifecycle({}) })),
-    ).toContain("the platform's `steps` says who agrees");
+    ).toContain("the platform's rule `steps` already sets the quorum");
   });
 
   it('keeps nobody from changing the policy by a trial that has ended', () => {
@@ -119,7 +122,9 @@ describe("a tenant's file", () => {
     const [platform, shop, bank] = [people('', ANNA), people('shop.', ANNA), people('bank.', ANNA)];
     expect(refusals(withTenants({ platform, shop, bank }))).toBe('');
     const twice = { approvers: [person('shop.a', ANNA), person('shop.b', ANNA)] };
-    expect(refusals(withTenants({ platform, shop: twice }))).toContain('this key is `shop.a` already');
+    expect(refusals(withTenants({ platform, shop: twice }))).toContain(
+      'this key already belongs to `shop.a`',
+    );
   });
 
   it("cannot take over another approver's passkey sign-in, and is not told whose it is", () => {
@@ -153,18 +158,18 @@ describe("the platform's text", () => {
     [bank({ prefix: 'shop/bank' }), 'would own the same keys'],
     [bank({ prefix: 'lastmile' }), 'cannot be the prefix'],
     [bank({ prefix: '*' }), 'cannot be the prefix'],
-    [bank({ owners: [id('owner/*')] }), 'no other tenant'],
+    [bank({ owners: [id('owner/*')] }), 'or own another tenant'],
     [bank({ workloads: [id('**')] }), 'both use keys and operate'],
-    [bank({ approvers: [id('shop/api')] }), "somebody else's workload"],
+    [bank({ approvers: [id('shop/api')] }), "another team's workload"],
     [
       { roles: [{ id: 'r', members: [id('owner/shop')], allow: { methods: ['Audit.*'] } }] },
-      'an owner has no role',
+      'an owner cannot hold a role',
     ],
     [{ rules: [ruleOf('own', { workloads: [id('owner/shop')] })] }, 'both use keys and operate'],
-    [{ rules: [ruleOf('shop')] }, 'is a name of the tenant `shop`'],
-    [{ governance: quorum('shop.all') }, 'is a name of the tenant `shop`'],
+    [{ rules: [ruleOf('shop')] }, 'belongs to the tenant `shop`'],
+    [{ governance: quorum('shop.all') }, 'belongs to the tenant `shop`'],
     [{ keys: [{ id: 'k', keys: ['k'], publish: { as: 'shop--x' } }] }, 'belongs to the tenant'],
-    [{ tenants: [tenant('shop')] }, 'a file of `bank`, and no such tenant'],
+    [{ tenants: [tenant('shop')] }, 'a file for `bank`, which is not declared'],
   ])('is refused: %#, $1', (platform, message) => {
     expect(refusals(withTenants({ platform, shop: people('shop.', ANNA) }))).toContain(message);
   });
