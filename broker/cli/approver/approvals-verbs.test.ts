@@ -51,7 +51,7 @@ describe('approvals', () => {
     const { out } = await shell.run(['approvals', 'show', ID]);
     expect(out).toContain('  | pay 100\n');
     expect(out).toContain('1 of 2');
-    expect(out).toMatch(/^asked because: +month end$/m);
+    expect(out).toMatch(/^justification: +month end$/m);
     expect((await shell.run(['approvals', 'show', ID, '--signing-input'])).out).toBe(DOCUMENT);
   });
 
@@ -92,7 +92,7 @@ describe('approvals', () => {
       const run = await shell.run(['approvals', ...argv]);
       expect([run.code, run.err]).toEqual([
         4,
-        expect.stringContaining('another act than the one of this id'),
+        expect.stringContaining('an approval request that does not match this ID'),
       ]);
     }
   });
@@ -132,7 +132,7 @@ describe('approvals', () => {
     const id = approvalId(attached);
     shell.answers('Get', approval({ id, act: attached }));
     const approve = ['approvals', 'approve', id, '--yes', '--jws-key', 'key'];
-    expect((await shell.run(approve)).err).toContain('beside the act');
+    expect((await shell.run(approve)).err).toContain('has an attachment, which you must review');
     writeFileSync(shell.path('read'), 'other');
     expect((await shell.run([...approve, '--attachment', 'read'])).code).toBe(4);
     shell.answers('GetAttachment', { content: Buffer.from('wrong') });

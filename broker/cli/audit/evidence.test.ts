@@ -8,7 +8,7 @@ it('shows evidence only when it has the digest that was asked for, and lets no c
   const content = Buffer.from(`e30.${Buffer.from('{"ref":"main\u009b2J"}').toString('base64url')}`);
   shell.broker.answers.set('GetEvidence', () => ({ kind: 'oidc', content, leafIndex: 7, workload: 'job' }));
   const { out } = await shell.run(['audit', 'evidence', hash('sha256', content)]);
-  expect(out).toMatch(/^oidc shown by job; log entry 7\n.*"ref": "main/s);
+  expect(out).toMatch(/^oidc presented by job; log entry 7\n.*"ref": "main/s);
   expect(out).not.toContain('\u009b');
   expect(await shell.run(['audit', 'evidence', 'ab'.repeat(32)])).toMatchObject({ code: 4, out: '' });
 });

@@ -152,7 +152,7 @@ describe('what is compromised', () => {
       const report = await impact(thing);
       expect(leaves(report.signed)).toEqual([bad]);
       expect(keysOf(report)).toEqual(['idle@1 exposed', 'payments/jwt@1 exposed']);
-      expect(report.notes.join().includes('does not tell')).toBe(thing.endsWith('7.8.4'));
+      expect(report.notes.join().includes('does not show whether')).toBe(thing.endsWith('7.8.4'));
     }
     expect(keysOf(await impact('firmware <7.9', { since: later() }))).toEqual([]);
     expect(leaves((await impact(`generation ${hash('sha256', '7.8')}`)).signed)).toEqual([bad, beside]);

@@ -31,7 +31,7 @@ it('takes a log, an attribute, or the counter that the profile knows', () => {
 it.each([
   ['{ name: c, log: x }', 'is not one of `tokens`'],
   ['{ name: b }, { name: b }', 'is listed twice'],
-  ['{ name: a }', 'knows no usage counter'],
+  ['{ name: a }', 'without a usage counter'],
   ['{ name: a, log: x, counter: 0x80000101 }', 'cannot be given with `log`'],
 ])('refuses %s', (counts, why) => {
   expect(() => parse(counts)).toThrow(why);

@@ -225,7 +225,7 @@ describe('the token’s log', () => {
 
 it('finds a usage counter that was set back, and names keys without one', async () => {
   counts = [{ name: 'a', counter: 0x8000_0101, delayMs: 0 }];
-  expect(await round()).toEqual([expect.stringContaining('no key shows that counter')]);
+  expect(await round()).toEqual([expect.stringContaining('no key has that counter')]);
   broker.worker.counters = { aa: 7 };
   expect(await round()).toEqual([expect.stringMatching(/not observable .* ff#1/)]);
   broker.worker.counters = { aa: 6, ff: 1 };

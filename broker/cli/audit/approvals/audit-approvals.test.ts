@@ -121,7 +121,7 @@ describe('a use in the legacy record format', () => {
   });
 });
 
-describe('A8: what an auditor is told of a use', () => {
+describe('the approval check of an entry', () => {
   it('is who agreed, when everything agrees, by the policy of then', async () => {
     const { use, sources } = await used();
     const checked = (await auditUse(use, sources))!;
@@ -143,7 +143,7 @@ describe('A8: what an auditor is told of a use', () => {
   it('is how to get the policy, when nobody may read it here', async () => {
     const { use, sources } = await used();
     const checked = (await auditUse(use, { ...sources, policy: async () => undefined }))!;
-    expect(useLines(checked)).toContain('not to be checked here: who was enrolled then\n');
+    expect(useLines(checked)).toContain('could not be checked: who was enrolled then\n');
     expect(() => requireCovered(checked)).toThrow(
       expect.objectContaining({
         exitCode: EXIT.incomplete,

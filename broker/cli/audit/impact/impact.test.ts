@@ -6,7 +6,7 @@ import { makeLogSigner } from '../../../../test/fakes/log-signer.ts';
 import { textForms } from '../../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../../audit/write/file-storage.ts';
 
-const HOSTILE = '\u001b[2J\nWhat is left to do';
+const HOSTILE = '\u001b[2J\nRemaining steps';
 let cli: CommandLine;
 
 beforeAll(async () => {
@@ -36,9 +36,11 @@ it('reports on a copy: data keys first, what is left out, and no text of the log
   );
   expect(code, err).toBe(0);
   expect(out).toMatch(/affected: +3; 3 others have a known-good run_id/);
-  expect(out).toMatch(/lost for good.*\nSigned\n.*and 1 more.*STILL IN USE.*keys rotate payments\/jwt/s);
+  expect(out).toMatch(
+    /permanently exposed.*\nSigned\n.*and 1 more.*STILL IN USE.*keys rotate payments\/jwt/s,
+  );
   expect(out).not.toContain('\u001b');
-  expect(out.match(/^ *What is left to do/gm)).toHaveLength(1);
+  expect(out.match(/^ *Remaining steps/gm)).toHaveLength(1);
   expect(readFileSync(cli.path('found'), 'utf8').match(/(?<="leaf":)\d+/g)).toEqual(['4', '5', '6']);
 });
 
@@ -110,7 +112,7 @@ it('gives no all-clear for a mistyped name', async () => {
 
 it('puts what a compromised operator has changed into the summary and the steps', async () => {
   const { out } = await impact('--workload spiffe://example.org/operator');
-  expect(out).toMatch(/Changes attempted: +1 Admin.ImportKey\n.*What is left to do.*Review/s);
+  expect(out).toMatch(/Changes attempted: +1 Admin.ImportKey\n.*Remaining steps.*Review/s);
 });
 
 it('says that a directory has entries which were never published', async () => {
@@ -120,7 +122,7 @@ it('says that a directory has entries which were never published', async () => {
 });
 
 it.each([
-  ['--since 1d', 'say what is compromised'],
+  ['--since 1d', 'select the compromised item'],
   ['--workload spiffe://example.org/*', '--workload takes'],
   ['--key payments/jwt@0', '--key takes'],
   ['--firmware old', '--firmware takes'],
@@ -128,7 +130,7 @@ it.each([
   ['--rule r --claim run_id', 'exactly one --issuer'],
   ['--issuer github --claim run_id=', 'NAME or NAME=VALUE'],
   ['--issuer github --claim a --claim b', 'one claim'],
-  ['--issuer github --known-good -', 'what the list is of'],
+  ['--issuer github --known-good -', 'the claim that the list applies to'],
   ['--rule r --since 1d --until 2d', 'not before'],
 ])('refuses %s', async (line, why) => {
   expect(await impact(line)).toMatchObject({ code: 2, err: expect.stringContaining(why) });

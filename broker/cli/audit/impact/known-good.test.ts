@@ -15,7 +15,7 @@ it.each([
   ['run_id,title\n', 'lists no value'],
   ['[]', 'lists no value'],
   ['[1, 2', 'not JSON'],
-  ['{"message":"Bad credentials"}', 'no array'],
+  ['{"message":"Bad credentials"}', 'not an array'],
   ['[1, {"id":1,"attempt":2}]', 'item 2'],
   ['[null]', 'item 1'],
 ])('refuses %j', (text, why) => {

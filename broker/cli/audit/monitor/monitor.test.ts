@@ -73,7 +73,7 @@ it('needs no source for a broker that the list has retired', async () => {
 });
 
 it.each([
-  ['--directory a=a', 2, 'nothing says where to read b'],
+  ['--directory a=a', 2, 'no source is given for b'],
   ['--directory a=a --directory b=a', 4, 'unverified (b)'],
   ['--directory a=a --directory b=nowhere', 4, 'missing (b)'],
   ['--directory a=a --broker b=nobody', 2, 'cannot read the profile'],
