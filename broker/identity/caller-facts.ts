@@ -1,4 +1,4 @@
-/** What rules see of a caller and what entries say of it. Both are made here alone, so that they cannot differ. */
+/** Derives a caller's policy facts and audit fields in one place, so that the two always agree. */
 
 import type { Attested } from '../../policy/names/attested.ts';
 import type { IdentityFacts } from '../../policy/names/identity-facts.ts';
@@ -14,7 +14,7 @@ export function identityFacts({ identity: { credential }, isProven }: Caller): I
   return { evidence: attested.evidence.map(({ kind }) => kind), attested, isProven };
 }
 
-/** SPIFFE ID of whom the workload acts for; undefined: for itself. */
+/** Returns the SPIFFE ID of the subject that the workload acts for, or undefined if it acts for itself. */
 export function actsFor({ credential }: WorkloadIdentity): string | undefined {
   return credential.type === 'issued' ? credential.attested.onBehalfOf?.subject : undefined;
 }
@@ -28,7 +28,7 @@ interface CallerFields {
   proof?: true;
 }
 
-/** The fields of an entry that say who asked, and how that was proven. */
+/** Returns the audit entry fields that identify the caller and how it authenticated. */
 export function callerFields({ identity: { spiffeId, credential }, peer, isProven }: Caller): CallerFields {
   const fields: CallerFields = { subject: spiffeId.id, credential: credential.sha256, peer };
   if (credential.authorityKeys !== undefined) fields.authorities = credential.authorityKeys;

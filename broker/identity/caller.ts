@@ -1,40 +1,50 @@
-/** Who asks, over which connection: verified by the broker itself, when the connection opened or the request came. */
+/**
+ * Describes a caller and its connection. The broker itself verifies the identity, at connection time or per request.
+ */
 
 import type { WorkloadIdentity } from './identity.ts';
 
 interface Connection {
   /** `address:port`. */
   readonly peer: string;
-  /** DER of the client certificate. Absent where a caller is only imagined, as by `policy explain`. */
+  /** DER of the client certificate. Absent for simulated callers, as in `policy explain`. */
   readonly certificate?: Uint8Array | undefined;
-  /** Its own claim, such as `lastmile-client/0.1.0`: shown to operators, and decides nothing. */
+  /**
+   * The self-reported client version, such as `lastmile-client/0.1.0`. Shown to operators and never used in decisions.
+   */
   client?: string;
-  /** Set once, when the trust bundle that comes into force vouches for it no more. */
+  /** Set permanently when a reloaded trust bundle no longer validates the client certificate. */
   isDistrusted?: true;
 }
 
-/** A connection with an X.509-SVID, or one request that has shown a credential or a proof. */
+/** A connection authenticated by an X.509-SVID, or a single request that carried a credential or a proof. */
 export interface Caller extends Connection {
   readonly identity: WorkloadIdentity;
-  /** Of a caller that was made for one request: its connection, which may be distrusted while the request waits. */
+  /** The connection of a per-request caller. It may become distrusted while the request waits. */
   readonly over?: Connection;
-  /** This very request was signed with the workload's own key, and the broker has verified that. */
+  /** Set if the broker verified the workload's signature over this request. */
   readonly isProven?: true;
-  /** Its proof asks that the plaintext leave the broker encrypted, and this makes the JWE. */
+  /** Encrypts a plaintext result as a JWE. Set if the request's proof asks for an encrypted response. */
   readonly seal?: (plaintext: Uint8Array) => Promise<string>;
 }
 
-/** A connection with a self-signed certificate. It has no identity, so that no handler of a `Caller` can be given it. */
+/**
+ * A connection with a self-signed certificate. It has no identity, so it cannot be passed to a handler that takes a
+ * `Caller`.
+ */
 interface Stranger extends Connection {
   readonly identity?: undefined;
 }
 
 export type Connected = Caller | Stranger;
 
-/** The subject of entries about strangers. All share it, and so one quota of log bytes and one place in every queue. */
+/**
+ * The audit subject for unauthenticated peers. They all share it, and with it one audit log quota and one slot in each
+ * queue.
+ */
 export const UNAUTHENTICATED = 'unauthenticated';
 
-/** Under which name it is queued, counted and recorded. */
+/** Returns the name under which the caller is queued, counted and audited. */
 export function nameOf({ identity }: Connected): string {
   return identity?.spiffeId.id ?? UNAUTHENTICATED;
 }

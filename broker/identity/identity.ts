@@ -1,9 +1,9 @@
-/** Who a workload was proven to be and by what, and why evidence of it was not accepted. */
+/** Defines a verified workload identity and the errors for rejected evidence. */
 
 import type { Attested } from '../../policy/names/attested.ts';
 import type { SpiffeId } from '../../policy/names/spiffe-id.ts';
 
-/** Why evidence was not accepted. `api/wire/status.ts` maps each to UNAUTHENTICATED with this very reason. */
+/** Why evidence was rejected. `broker/api/wire/status.ts` maps each value to UNAUTHENTICATED with the same reason. */
 export type IdentityReason =
   | 'SVID_MISSING'
   | 'SVID_INVALID'
@@ -13,7 +13,7 @@ export type IdentityReason =
   | 'SVID_FOREIGN_TRUST_DOMAIN'
   | 'CREDENTIAL_FROZEN';
 
-/** The rule that a certificate or its chain broke, where its name tells more than the reason does. */
+/** The validation rules that an error names when they are more specific than its reason. */
 export const BROKEN_RULES = [
   'key-usage',
   'extended-key-usage',
@@ -43,37 +43,46 @@ interface X509SvidCredential {
   readonly type: 'x509-svid';
   /** SHA-256 of the leaf's DER, hex. */
   readonly sha256: string;
-  /** Other digests whose freeze stops it: of the leaf with the other form of its ECDSA signature. */
+  /** Other digests that a freeze can match: the leaf with its ECDSA signature malleated. */
   readonly aliases?: readonly string[];
   readonly serialNumber: string;
-  /** The earliest of the chain, milliseconds since the epoch. */
+  /** The earliest expiry in the chain, in milliseconds since the epoch. */
   readonly notAfter: number;
   readonly notBefore: number;
-  /** SHA-256 of the DER of the authority that vouches for it, one of the trust bundle's, hex. */
+  /** Hex SHA-256 of the DER of the trust bundle authority that anchors the chain. */
   readonly authority: string;
-  /** SHA-256, hex, of the SubjectPublicKeyInfo of each CA of its path, its issuer first: a stolen key outlives a renewal. */
+  /**
+   * Hex SHA-256 of the SubjectPublicKeyInfo of each CA in the path, issuer first. Identifies keys because a stolen CA
+   * key outlives a certificate renewal.
+   */
   readonly authorityKeys?: readonly string[];
 }
 
-/** What `Attestation.Attest` has issued, and a request has shown. */
+/** A credential issued by `Attestation.Attest` and presented with a request. */
 interface IssuedCredential {
   readonly type: 'issued';
-  /** SHA-256, hex, over its key, SPIFFE ID and subject: the same for every renewal, so that none escapes a freeze or a search. */
+  /**
+   * Hex SHA-256 of the key, SPIFFE ID and subject. It is stable across renewals, so renewing cannot evade a freeze or a
+   * search.
+   */
   readonly sha256: string;
-  /** Other digests whose freeze stops it: of its text, of its client certificate, and `sha256` as it is without a subject. */
+  /**
+   * Other digests that a freeze can match: the credential's text, its client certificate, and `sha256` computed without
+   * a subject.
+   */
   readonly aliases?: readonly string[];
   /** Milliseconds since the epoch. */
   readonly notAfter: number;
   readonly notBefore: number;
-  /** As of an X.509-SVID, where one is among its evidence. */
+  /** Copied from the X.509-SVID in the evidence, if there is one. */
   readonly authority?: string | undefined;
   readonly authorityKeys?: readonly string[] | undefined;
   readonly attested: Attested;
-  /** Why it counts no more although it has not expired; undefined: it counts. Asked anew each time. */
+  /** Returns the reason if the credential has been revoked, otherwise undefined. The result is never cached. */
   readonly revocation?: () => string | undefined;
 }
 
-/** Who is at the other end of a connection, verified by the broker itself. */
+/** A peer's identity, as verified by the broker itself. */
 export interface WorkloadIdentity {
   readonly spiffeId: SpiffeId;
   readonly credential: X509SvidCredential | IssuedCredential;

@@ -1,6 +1,6 @@
 /**
- * Whether a caller still is who it was when its connection opened. A connection lives longer than what it was opened with:
- * certificates expire, trust bundles change, and a freeze holds from the next request on.
+ * Revalidates the caller on every request. While a connection is open, its certificate can expire, the trust bundle can
+ * change or a freeze can begin.
  */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
@@ -13,7 +13,7 @@ export interface StandingOptions {
   readonly freezes: {
     isFrozen(kind: 'workload' | 'trust-domain' | 'credential' | 'issuer' | 'subject', name: string): boolean;
   };
-  /** Wall-clock time by the broker's own idea of it, milliseconds. */
+  /** The broker's wall clock, in milliseconds. */
   readonly clock: { now(): number };
   readonly audit: {
     appendRefusal(draft: {
@@ -28,11 +28,11 @@ export interface StandingOptions {
       readonly latencyMicros: number;
     }): Promise<unknown>;
   };
-  /** SPIFFE IDs of lastmile.yaml's administrators: a freeze does not keep them from lifting freezes. */
+  /** SPIFFE IDs of the administrators in lastmile.yaml, who can lift freezes even while frozen. */
   readonly administrators?: Pick<ReadonlySet<string>, 'has'> | undefined;
 }
 
-/** When the request came in. */
+/** Time elapsed since the request arrived. */
 interface Timed {
   readonly elapsedMicros: number;
 }
@@ -44,7 +44,7 @@ export class Standing {
     this.#options = options;
   }
 
-  /** Why nothing is done for this caller now; undefined: its identity stands. Leaves no entry. */
+  /** Returns the failure if the caller is no longer valid, otherwise undefined. Writes no audit entry. */
   objection({ identity, isDistrusted, over }: Caller): Failure | undefined {
     const { clock, freezes } = this.#options;
     const { credential } = identity;
@@ -78,7 +78,9 @@ export class Standing {
   readonly #isDigestFrozen = (digest: string): boolean =>
     this.#options.freezes.isFrozen('credential', digest);
 
-  /** Any of its evidence, an issuer of that, or whom it acts for. */
+  /**
+   * True if a freeze covers any of the credential's evidence, an issuer of that evidence, or the subject it acts for.
+   */
   #restsOnFrozen(credential: Caller['identity']['credential']): boolean {
     if (credential.type !== 'issued') return false;
     const { freezes } = this.#options;
@@ -95,7 +97,10 @@ export class Standing {
     );
   }
 
-  /** For what has no key: a refusal is on record before its caller hears of it. @throws Failure */
+  /**
+   * Validates the caller of an operation that uses no key. A denial is audited before it is thrown.
+   * @throws Failure
+   */
   async identify(caller: Caller, call: Timed, operation: string): Promise<void> {
     const failure = this.objection(caller);
     if (failure === undefined) return;
@@ -103,7 +108,7 @@ export class Standing {
     throw await this.refuse(caller, call, operation, failure);
   }
 
-  /** Otherwise a freeze of the trust domain, or of each administrator, could never be lifted again. */
+  /** Without this exception, a freeze of the trust domain or of every administrator could never be lifted. */
   #mayLiftFreezes({ identity: { spiffeId, credential } }: Caller, operation: string): boolean {
     return (
       (operation === 'Admin.Unfreeze' || operation === 'Admin.ListFreezes') &&
@@ -112,7 +117,7 @@ export class Standing {
     );
   }
 
-  /** A refusal of something that is no use of a key. On record; then what the caller is told. */
+  /** Audits the denial of an operation that uses no key, then returns the failure to send to the caller. */
   async refuse(caller: Caller, call: Timed, operation: string, failure: Failure): Promise<Failure> {
     try {
       await this.#options.audit.appendRefusal({

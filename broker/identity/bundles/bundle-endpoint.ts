@@ -1,4 +1,6 @@
-/** Follows the bundle endpoint of one trust domain (SPIFFE_Federation.md, section 5), and keeps its latest bundle in a file. */
+/**
+ * Polls one trust domain's bundle endpoint (SPIFFE_Federation.md, section 5) and caches the latest bundle in a file.
+ */
 
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
@@ -14,32 +16,32 @@ interface EndpointOptions {
   readonly url: string;
   readonly spiffeId: string | undefined;
   readonly egress?: Egress | undefined;
-  /** PEM roots of the server as they are now; undefined: the public ones. */
+  /** Returns the current PEM roots for verifying the server, or undefined to use the public roots. */
   readonly ca: () => string | undefined;
-  /** In force until one is fetched. */
+  /** The bootstrap bundle, used until a fetch succeeds. */
   readonly first: SpiffeBundle;
-  /** Holds the latest bundle over a restart, when `first` may be long out of date. */
+  /** Caches the latest bundle across restarts, because `first` may be long out of date by then. */
   readonly file: string;
   readonly fetch: Fetch;
-  /** `bundle` or `problem` may be another. */
+  /** Called when `bundle` or `problem` may have changed. */
   readonly changed: () => void;
 }
 
 const LIMITS = { maxBytes: 1 << 20, timeoutMs: 5_000 };
-/** `spiffe_refresh_hint` counts within these. */
+/** `spiffe_refresh_hint` is clamped to this range. */
 const REFRESH_MS = { least: 30_000, withoutHint: 300_000, most: 3_600_000 };
 const FIRST_RETRY_MS = 2_000;
-/** Between two fetches that JWT-SVIDs cause. */
+/** Minimum interval between fetches triggered by JWT-SVIDs with an unknown key. */
 const MISS_PAUSE_MS = 10_000;
 
 export class BundleEndpoint {
   bundle: SpiffeBundle;
-  /** Why the last fetch failed; empty when it did not. `bundle` stays then. */
+  /** The error from the last fetch, or empty if it succeeded. A failed fetch keeps the current `bundle`. */
   problem = '';
-  /** Of the latest bundle that is known: fetched by this process, or else found in the log. */
+  /** Summary of the newest known bundle, either fetched by this process or read from the audit log. */
   latest: BundleSummary | undefined;
   readonly #options: EndpointOptions;
-  /** What was in force before the first fetch. */
+  /** The bundle that was active before the first fetch. */
   #recalled: SpiffeBundle;
   #kept = '';
   #failures = 0;
@@ -58,7 +60,10 @@ export class BundleEndpoint {
     return this.#options.file;
   }
 
-  /** Goes on from the bundle that was fetched last. @throws Error when its file is there and cannot be used */
+  /**
+   * Loads the cached bundle, if there is one.
+   * @throws Error if the cache file exists but is unusable
+   */
   async recall(): Promise<void> {
     if (!existsSync(this.file)) return;
     this.#kept = await readFile(this.file, 'utf8');
@@ -66,7 +71,10 @@ export class BundleEndpoint {
     this.#recalled = this.bundle;
   }
 
-  /** Whether it has begun with less than the log knows: with an authority that has gone since, or a lower sequence number. */
+  /**
+   * True if the startup bundle is older than the audited one: it has a lower sequence number or a since-removed
+   * authority.
+   */
   isBehind({ sequence = -1n, authorities }: BundleSummary): boolean {
     return (
       (this.#recalled.sequence ?? -1n) < sequence ||
@@ -74,13 +82,16 @@ export class BundleEndpoint {
     );
   }
 
-  /** Drops the authorities that fetches have added and those that the log lacks. The next bundle has to follow the log's. */
+  /**
+   * Reverts to the startup bundle, minus any authority missing from the current or audited bundle. The next fetch must
+   * be a valid successor of `recorded`.
+   */
   goBackTo(recorded: BundleSummary = summaryOf(this.#recalled)): void {
     this.bundle = narrowed(narrowed(this.#recalled, summaryOf(this.bundle)), recorded);
     this.latest = recorded;
   }
 
-  /** Fetches now, unless a fetch is under way, and from then on at intervals. Does not reject. */
+  /** Starts a fetch unless one is running, then schedules periodic refreshes. Never rejects. */
   refresh(): Promise<void> {
     clearTimeout(this.#timer);
     this.#running ??= this.#fetch().then(
@@ -90,7 +101,9 @@ export class BundleEndpoint {
     return this.#running;
   }
 
-  /** No known key has signed a JWT-SVID, so the bundle may be stale. Only the request that causes the fetch waits for it. */
+  /**
+   * Refreshes the bundle after a JWT-SVID matched no known key. Only the request that triggers the fetch waits for it.
+   */
   async missed(): Promise<void> {
     if (this.#missPause !== undefined) return;
     this.#missPause = setTimeout(() => {
@@ -109,11 +122,11 @@ export class BundleEndpoint {
     const roots = ca();
     const text = decodeText(await fetch(url, { ...LIMITS, spiffeId, egress, ca: roots }), 'the bundle');
     if (this.#isClosed) return;
-    // The root that has vouched for the server may have been taken away meanwhile.
+    // The root that verified the server may have been removed during the fetch.
     if (ca() !== roots) return await this.#fetch();
     const next = checkSize(readSpiffeBundle(this.bundle.trustDomain, text));
     checkSequence(this.latest ?? summaryOf(this.bundle), next);
-    // Before it is written: a full disk must not keep a root in force.
+    // Apply the bundle before writing it, so that a full disk cannot keep a removed root trusted.
     this.bundle = next;
     this.latest = summaryOf(next);
     changed();

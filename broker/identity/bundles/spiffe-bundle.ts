@@ -1,11 +1,11 @@
-/** Reads the bundle of a trust domain: PEM certificates, or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
+/** Parses a trust bundle from PEM certificates or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
 
 import { createPublicKey } from 'node:crypto';
 import { IdentityError } from '../identity.ts';
 import { describeSkipped, readKey, withoutEmptyMembers } from '../jwt/jwks.ts';
 import { type TrustBundle, trustBundleFromPem, trustBundleOf } from '../x509/trust-bundle.ts';
 
-/** A public JWK that signs JWT-SVIDs: `kty`, `kid`, `use: jwt-svid` and the key's parameters, nothing else. */
+/** A public JWK for verifying JWT-SVIDs. Contains only `kty`, `kid`, `use: jwt-svid` and the key parameters. */
 export type JwtAuthority = Readonly<Record<string, string>> & { readonly kid: string };
 
 export interface SpiffeBundle extends TrustBundle {
@@ -23,20 +23,23 @@ type Members = Readonly<Record<string, unknown>>;
 const KEY_TYPES: readonly unknown[] = ['EC', 'RSA', 'OKP'];
 const MAX_JWT_AUTHORITIES = 64;
 const MAX_SKIPPED_LISTED = 16;
-/** Room for RSA with 8192 bits and a long `kid`. */
+/** Fits an 8192-bit RSA key with a long `kid`. */
 const MAX_JWK_LENGTH = 2048;
-/** A partner's bundle is read on the broker's event loop, where a megabyte of tiny values would take most of a second. */
+/**
+ * Federated bundles are parsed on the broker's event loop, which a megabyte of tiny values would block for most of a
+ * second.
+ */
 const MAX_VALUES = 4096;
 
-/** Vouches for nobody. */
+/** Returns a bundle that trusts no authority. */
 export function emptyBundle(trustDomain: string): SpiffeBundle {
   return { trustDomain, roots: [], jwtAuthorities: [] };
 }
 
 /**
- * The authorities of all trust domains reach a child process in one frame, which no partner may fill.
- *
- * @param isOwnFile `trust_bundle`, which has more room
+ * Limits a bundle's size. All trust domains' authorities go to a child process in one frame, so no federated bundle may
+ * fill it.
+ * @param isOwnFile true for `trust_bundle`, which has a higher limit
  * @throws IdentityError
  */
 export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle {
@@ -47,9 +50,9 @@ export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle
 }
 
 /**
- * Either form, told apart by the first character. A key with several certificates breaks X509-SVID.md, section 6.1, and is
- * refused here: whoever wrote the file would believe that all of them are trusted.
- *
+ * Parses a PEM or JWK Set bundle, detecting the format from the first character. Rejects a key with several
+ * certificates: it violates X509-SVID.md, section 6.1, and the file's author would wrongly assume that all of them are
+ * trusted.
  * @throws IdentityError
  */
 export function readBundleFile(trustDomain: string, text: string): SpiffeBundle {
@@ -63,9 +66,9 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
 }
 
 /**
- * Keys of an unknown `kty` or `use` are skipped. A bundle without usable keys is valid, and vouches for nobody.
- *
- * @param defaultUse for keys without `use`: the JWT bundles of the Workload API are plain JWK Sets
+ * Parses a JWK Set bundle, skipping keys with an unknown `kty` or `use`. A bundle without usable keys is valid and
+ * trusts nothing.
+ * @param defaultUse applied to keys without `use`, because the Workload API's JWT bundles are plain JWK Sets
  * @throws IdentityError
  */
 export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?: 'jwt-svid'): SpiffeBundle {
@@ -109,7 +112,7 @@ function whySkipped(key: Members): string | undefined {
   return typeof usable === 'string' ? usable : undefined;
 }
 
-/** Whole numbers become `bigint`: a sequence number has 64 bits. */
+/** Parses integers as `bigint`, because sequence numbers have 64 bits. */
 function parse(text: string): Members {
   if (text.split(/[,[{]/, MAX_VALUES + 1).length > MAX_VALUES)
     throw refused(`has more than ${MAX_VALUES} JSON values`);

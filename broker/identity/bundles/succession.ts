@@ -1,23 +1,23 @@
-/** Whether one bundle may follow another: an old one that comes back would bring back authorities that were taken away. */
+/** Protects trust bundles against rollback, which would restore authorities that were removed. */
 
 import { hash, type X509Certificate } from 'node:crypto';
 import { IdentityError } from '../identity.ts';
 import type { JwtAuthority, SpiffeBundle } from './spiffe-bundle.ts';
 
-/** SHA-256, hex: of a root's DER, or of a JWK as JSON. */
+/** Returns the hex SHA-256 of a root's DER or a JWK's JSON. */
 function digestOf(authority: X509Certificate | JwtAuthority): string {
   return hash('sha256', 'kid' in authority ? JSON.stringify(authority) : authority.raw);
 }
 
-/** The digests of all its authorities, sorted. */
+/** Returns the sorted digests of the bundle's authorities. */
 export function authoritiesOf({ roots, jwtAuthorities }: SpiffeBundle): readonly string[] {
   return [...roots, ...jwtAuthorities].map(digestOf).sort();
 }
 
-/** What the log holds of a bundle, and all that its successor is compared with. */
+/** The audited part of a bundle. The next bundle is checked against this alone. */
 export interface BundleSummary {
   readonly sequence: bigint | undefined;
-  /** As `authoritiesOf` gives them. */
+  /** The result of `authoritiesOf`. */
   readonly authorities: readonly string[];
 }
 
@@ -25,7 +25,7 @@ export function summaryOf(bundle: SpiffeBundle): BundleSummary {
   return { sequence: bundle.sequence, authorities: authoritiesOf(bundle) };
 }
 
-/** Without the authorities that the summary lacks. */
+/** Returns the bundle with only the authorities that the summary lists. */
 export function narrowed(bundle: SpiffeBundle, { authorities }: BundleSummary): SpiffeBundle {
   const isKept = (one: X509Certificate | JwtAuthority) => authorities.includes(digestOf(one));
   return {
@@ -36,9 +36,8 @@ export function narrowed(bundle: SpiffeBundle, { authorities }: BundleSummary): 
 }
 
 /**
- * `spiffe_sequence` grows with every change (SPIFFE_Trust_Domain_and_Bundle.md, section 4.1.1). Under the same number
- * authorities may still go: a forgotten number must not keep a root in force.
- *
+ * Checks that `spiffe_sequence` increases with every change (SPIFFE_Trust_Domain_and_Bundle.md, section 4.1.1).
+ * Removals are accepted under the same number, so that forgetting to increment it cannot keep a root trusted.
  * @throws IdentityError
  */
 export function checkSequence(before: BundleSummary, next: SpiffeBundle): void {
@@ -55,16 +54,18 @@ export function checkSequence(before: BundleSummary, next: SpiffeBundle): void {
 const MAX_REMEMBERED = 1024;
 
 /**
- * The same for the Workload API, whose bundles have no number. An authority is retired once a bundle lacks it and has one
- * that was first seen later. So the newest may go and come again, as it does when an agent changes between two servers.
+ * Rollback protection for Workload API bundles, which have no sequence number. An authority is retired when a bundle
+ * omits it but includes a newer one. The newest authority may therefore disappear and return, as happens when an agent
+ * switches between two servers.
  */
 export class RetiredAuthorities {
-  /** Whether each is retired, in the order in which they were first seen. */
+  /** Maps each authority's digest to whether it is retired, in first-seen order. */
   readonly #seen = new Map<string, boolean>();
 
   /**
-   * @param report told when `offered` has a retired authority
-   * @returns `offered` without those; undefined when it has no others, and so is an old bundle as a whole
+   * Filters out retired authorities.
+   * @param report called if `offered` contains a retired authority
+   * @returns the remaining authorities, or undefined if all were retired, which means that the whole bundle is stale
    */
   admit<T extends X509Certificate | JwtAuthority>(
     offered: readonly T[],

@@ -1,4 +1,4 @@
-/** Binds each bearer token to the first key that shows it. */
+/** Binds each bearer token to the first key that presents it. */
 
 import { hash } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -6,14 +6,20 @@ import { groupCommit } from '../../common/fs/group-commit.ts';
 import type { BearerClaim, BearerRow, BearerStore, Bound } from '../../state/tables/bearer-rows.ts';
 import type { Appraisal } from '../verifier/appraiser.ts';
 
-/** All bearer tokens among `appraisals`, or none; durable when it resolves. @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE */
+/**
+ * Atomically binds all bearer tokens in `appraisals`. The bindings are durable once the promise resolves.
+ * @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE
+ */
 export type Bind = (
   appraisals: readonly Appraisal[],
   workload: string,
   jkt: string,
 ) => Promise<Exclude<Bound, { refused: object }>>;
 
-/** @param isShared with other brokers: then what is bound for good is shown again without their database */
+/**
+ * @param isShared true in a cluster, where a permanently bound token can be presented again without querying the
+ * database
+ */
 export function bindingsIn(store: BearerStore, now: () => number, isShared = false): Bind {
   const bind = groupCommit((all: readonly (readonly BearerClaim[])[]) => store.bind(all, now()));
   return async (appraisals, workload, jkt) => {
@@ -21,7 +27,7 @@ export function bindingsIn(store: BearerStore, now: () => number, isShared = fal
       .filter(({ evidence }) => evidence.isBearer)
       .map(({ evidence: { digest, issuer }, expiresAt, rebind }) => ({
         digest,
-        // The SPIFFE ID too: a subject's token stays with one actor, even where two have the same key.
+        // Include the SPIFFE ID so that a subject's token stays with one actor, even if two actors share a key.
         holder: hash('sha256', `${jkt} ${workload}`, 'base64url'),
         pod: rebind === undefined ? '' : `${issuer} ${rebind.podUid}`,
         at: Math.floor(now()),
@@ -47,7 +53,10 @@ export function bindingsIn(store: BearerStore, now: () => number, isShared = fal
   };
 }
 
-/** Their rows, where each is bound to this holder and can move to no other: no copy of such a row is ever out of date. */
+/**
+ * Returns the rows if every token is permanently bound to its holder. Such rows never change, so a local replica cannot
+ * be stale.
+ */
 async function boundForGood(
   store: BearerStore,
   claims: readonly BearerClaim[],

@@ -1,4 +1,4 @@
-/** The one-time values of `Attestation.GetChallenge`. */
+/** Issues and consumes the single-use challenges of `Attestation.GetChallenge`. */
 
 import { randomBytes } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -6,13 +6,16 @@ import type { Connected } from '../caller.ts';
 
 const LIFETIME_MS = 60_000;
 
-/** How many challenges one connection has open. Stands for it, so that a closed connection is not kept in memory. */
+/**
+ * Counts a connection's unused challenges. Challenges point here so that they do not keep a closed connection in
+ * memory.
+ */
 interface Owner {
   open: number;
 }
 
 export class Challenges {
-  /** By their hex, the oldest first. */
+  /** Keyed by the challenge in hex, oldest first. */
   readonly #open = new Map<string, { readonly owner: Owner; readonly until: number }>();
   readonly #owners = new WeakMap<Connected, Owner>();
   readonly #now: () => number;
@@ -24,7 +27,11 @@ export class Challenges {
     this.#most = most;
   }
 
-  /** When there are too many in all the oldest goes: an honest one is used within milliseconds. @throws Failure BUSY */
+  /**
+   * Issues a challenge. At the global limit it evicts the oldest, since legitimate clients use theirs within
+   * milliseconds.
+   * @throws Failure BUSY
+   */
   issue(connected: Connected): Buffer {
     const now = this.#now();
     const owner = this.#owners.get(connected) ?? { open: 0 };
@@ -41,7 +48,10 @@ export class Challenges {
     return challenge;
   }
 
-  /** Uses it up, whatever becomes of the attestation. @throws Failure EVIDENCE_CHALLENGE_INVALID */
+  /**
+   * Consumes the challenge, whether or not the attestation then succeeds.
+   * @throws Failure EVIDENCE_CHALLENGE_INVALID
+   */
   take(connected: Connected, challenge: Uint8Array): void {
     const name = challenge.length === 32 ? Buffer.from(challenge).toString('hex') : '';
     const found = this.#open.get(name);

@@ -1,6 +1,6 @@
 /**
- * Issues and reads credentials: `lmc1.CONTENT.MAC`, JSON and its HMAC-SHA-256 in base64url. The key of the MAC exists in the
- * broker's memory only, and nothing is stored for a credential.
+ * Issues and verifies stateless credentials. The format is `lmc1.CONTENT.MAC`: JSON and its HMAC-SHA-256, both in
+ * base64url. The MAC key exists only in the broker's memory.
  */
 
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
@@ -13,12 +13,12 @@ import type { WorkloadIdentity } from '../identity.ts';
 import { credentialExpired, credentialRevoked } from '../standing.ts';
 import { holderOf } from './holder.ts';
 
-/** The next version of the broker reads these after an upgrade: when what decides in `Content` changes, so does the prefix. */
+/** Credentials survive an upgrade, so change this prefix whenever a `Content` field that affects decisions changes. */
 const PREFIX = 'lmc1.';
 const MAC_LENGTH = 43;
-/** What a gateway takes as `lastmile-credential`. */
+/** The gateway's limit for `lastmile-credential`. */
 const MAX_LENGTH = 8192;
-/** Credentials that need not be read again, about 4 kB each. */
+/** Number of parsed credentials to cache, at about 4 kB each. */
 const CACHED = 4096;
 
 export interface Content {
@@ -27,25 +27,30 @@ export interface Content {
   /** Milliseconds since the epoch. */
   readonly notBefore: number;
   readonly notAfter: number;
-  /** SHA-256, hex, of the client certificate at Attest. Without `key` it is bound to that (RFC 8705, section 3). */
+  /**
+   * Hex SHA-256 of the client certificate used for Attest. Without `key`, the credential is bound to this certificate
+   * (RFC 8705, section 3).
+   */
   readonly certificate: string;
   /** `aliases` of that certificate, if it is an X.509-SVID. */
   readonly aliases: readonly string[];
   /** The thumbprint (RFC 7638) of that certificate's key. */
   readonly jkt: string;
-  /** SubjectPublicKeyInfo, base64: it counts over any connection, with a proof made with this key. */
+  /**
+   * Base64 SubjectPublicKeyInfo. If set, the credential is valid on any connection, given a proof signed with this key.
+   */
   readonly key: string | undefined;
-  /** Of the X.509-SVID among its evidence. */
+  /** The `authority` of the X.509-SVID in the evidence, if any. */
   readonly authority: string | undefined;
-  /** Likewise; for the record alone, and absent in credentials of earlier builds. */
+  /** That SVID's `authorityKeys`, used only for auditing. Absent in credentials from earlier builds. */
   readonly authorityKeys?: readonly string[] | undefined;
   /** `Appraisal.signer` of all other evidence. */
   readonly signers: readonly string[];
-  /** Bearer tokens that may be bound again: digest, and the number of this binding. */
+  /** The digest and binding number of each bearer token that can be rebound. */
   readonly bindings: readonly (readonly [string, number])[];
 }
 
-/** For the next broker of an upgrade, as JSON. */
+/** State passed as JSON to the new process during an upgrade. */
 export interface HandedCredentials {
   readonly secret: string;
   readonly latestEnd: number;
@@ -74,16 +79,16 @@ export class Credentials {
   readonly #options: CredentialsOptions;
   readonly #cache = new RecentMemo<Opened>(CACHED);
   #secret: Buffer = randomBytes(32);
-  /** By the digest of a bearer token, the one that moved longest ago first. */
+  /** Keyed by bearer token digest, least recently rebound first. */
   #rebound = new Map<string, Rebound>();
-  /** Of all credentials that were issued. */
+  /** The latest expiry of any issued credential. */
   #latestEnd = 0;
 
   constructor(options: CredentialsOptions) {
     this.#options = options;
   }
 
-  /** @throws Failure EVIDENCE_INVALID when it would be too long */
+  /** @throws Failure EVIDENCE_INVALID if the credential would be too long */
   issue(content: Content): { readonly text: string; readonly identity: WorkloadIdentity } {
     const body = `${PREFIX}${Buffer.from(JSON.stringify(content)).toString('base64url')}.`;
     const text = body + this.#mac(body);
@@ -117,7 +122,10 @@ export class Credentials {
     };
   }
 
-  /** Freezes and revocation are left to `Standing`, which is asked again before a key is used. @throws Failure CREDENTIAL_* */
+  /**
+   * Verifies a credential. `Standing` checks freezes and revocation separately, and again just before a key is used.
+   * @throws Failure CREDENTIAL_*
+   */
   open(text: string, connected: Connected): Opened {
     const opened = this.#cache.get(text) ?? this.#read(text);
     const { spiffeId, credential } = opened.identity;
@@ -128,7 +136,7 @@ export class Credentials {
     if (this.#options.now() >= credential.notAfter) throw credentialExpired();
     if (connected.identity === undefined && !this.#options.allowsSelfSigned())
       throw credentialRevoked('`attestation.self_signed` is off');
-    // An X.509-SVID that is named like its issuer passes for self-signed once its chain no longer holds.
+    // An X.509-SVID whose subject equals its issuer looks self-signed once its chain stops verifying.
     if (
       connected.identity === undefined &&
       opened.boundKey === undefined &&
@@ -138,7 +146,7 @@ export class Credentials {
     return opened;
   }
 
-  /** Ends every credential that rests on an earlier binding of this bearer token. */
+  /** Revokes every credential issued under an earlier binding of this bearer token. */
   supersede({ digest, number, expires }: { digest: string; number: number; expires: number }): void {
     if (number <= (this.#rebound.get(digest)?.number ?? 0)) return;
     const now = this.#options.now();
@@ -150,7 +158,7 @@ export class Credentials {
     this.#rebound.set(digest, { number, until: Math.max(this.#latestEnd, expires) });
   }
 
-  /** Once this broker answers no more requests. */
+  /** Exports the state for an upgrade. Call it after this broker has stopped serving requests. */
   handOver(): HandedCredentials {
     return {
       secret: this.#secret.toString('base64'),
@@ -159,11 +167,11 @@ export class Credentials {
     };
   }
 
-  /** Before this broker answers its first. */
+  /** Imports the previous process's state. Call it before serving the first request. */
   takeOver({ secret, latestEnd, rebound }: HandedCredentials): void {
     this.#secret = Buffer.from(secret, 'base64');
     this.#latestEnd = latestEnd;
-    // Of a cluster: what other brokers have moved while neither of the two followed them.
+    // In a cluster, keep the rebinds that other brokers made while neither process was watching for them.
     const since = this.#rebound;
     this.#rebound = new Map(rebound);
     for (const [digest, { number, until }] of since) this.supersede({ digest, number, expires: until });
@@ -175,13 +183,16 @@ export class Credentials {
       return 'its bearer token was bound to another key';
     if (!signers.every((signer) => isSignerTrusted(signer)))
       return 'the issuer of its evidence was changed or removed, or has withdrawn the key that signed';
-    // Without `key` the X.509-SVID is that of the connection, which is judged again whenever a bundle changes.
+    // Without `key`, the X.509-SVID belongs to the connection, which is revalidated whenever a bundle changes.
     if (key !== undefined && authority !== undefined && !isAuthorityTrusted(trustDomain, authority))
       return 'the authority of its X.509-SVID has left the trust bundle';
     return undefined;
   }
 
-  /** Nothing is parsed before the MAC holds. That is compared as text: a second spelling would escape a freeze of the digest. */
+  /**
+   * Verifies the MAC before parsing. The MAC is compared as text, because an alternative encoding would evade a freeze
+   * by digest.
+   */
   #read(text: string): Opened {
     const body = text.slice(0, -MAC_LENGTH);
     const mac = Buffer.from(text.slice(-MAC_LENGTH));

@@ -1,10 +1,9 @@
 /**
- * `Attestation.Attest`: evidence in, a credential out. In this order:
- *
- * 1. The challenge, and the signature of the certificate's key over the whole request. A gateway can name any public chain.
- * 2. The verifier appraises each piece; all must name one SPIFFE ID, which has no role and is not frozen.
- * 3. Only then are bearer tokens bound, so that a refused request uses none up.
- * 4. Evidence and entry are durable before the credential leaves.
+ * Implements `Attestation.Attest`, which exchanges evidence for a credential. The order of steps matters:
+ * 1. Check the challenge and the client key's signature over the request, since a gateway could claim any public chain.
+ * 2. Appraise the evidence. It must all name one SPIFFE ID, which has no role and is not frozen.
+ * 3. Bind bearer tokens only now, so that a rejected request consumes none.
+ * 4. Make the evidence and the audit entry durable before returning the credential.
  */
 
 import type { Attested } from '../../../policy/names/attested.ts';
@@ -38,12 +37,15 @@ interface ExchangeOptions {
   readonly credentials: Credentials;
   readonly bind: Bind;
   readonly standing: Pick<Standing, 'objection'>;
-  /** By the policy in force: an operator, auditor or approver; a workload that an allow rule names. */
+  /**
+   * Both use the active policy. `hasRole` is true for an operator, auditor or approver; `hasRule` for a workload named
+   * in an allow rule.
+   */
   readonly hasRole: (spiffeId: string) => boolean;
   readonly hasRule: (caller: Caller) => boolean;
   readonly evidence: { keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> };
   readonly audit: Pick<AuditLog, 'append' | 'failure'>;
-  /** Leaf index of the software generation in force. */
+  /** Returns the leaf index of the current runtime manifest. */
   readonly generation: () => number;
   readonly now: () => number;
 }
@@ -57,13 +59,13 @@ export class Exchange {
     this.#options = options;
   }
 
-  /** @throws Failure, which the router puts on record */
+  /** @throws Failure, which the router audits */
   challenge(connected: Connected): Buffer {
     this.#admit(connected);
     return this.#challenges.issue(connected);
   }
 
-  /** @throws Failure, which the router puts on record; AuditError */
+  /** @throws Failure, which the router audits; AuditError */
   async attest(
     connected: Connected,
     request: AttestRequest__Output,
@@ -79,14 +81,15 @@ export class Exchange {
         'EVIDENCE_WRONG_HOLDER',
         `${spiffeId} is an operator, auditor or approver: those use their X.509-SVID, and get no credential`,
       );
-    // Made again below where a token may move. This one finds a freeze, or that it is too long, before a token is used up.
+    // Issue now to detect a freeze or an oversized credential before any token is consumed. Rebindable tokens cause a
+    // reissue below.
     let issued = credentials.issue(content);
     this.#requireStanding(connected, issued.identity);
     this.#pace.check(spiffeId, performance.now());
     if (audit.failure !== undefined) throw audit.failure;
 
     const { rows, moved } = await this.#options.bind(appraisals, spiffeId, jkt);
-    // Not by the row's `pod`: it may have been written before `rebind` was turned on.
+    // Do not rely on the row's `pod`: the row may predate enabling `rebind`.
     const movable = rows.filter(({ digest }) =>
       appraisals.some((one) => one.rebind !== undefined && one.evidence.digest === digest),
     );
@@ -146,7 +149,7 @@ export class Exchange {
     const svid = connected.identity;
     const holder = { jkt, certificateSha256: sha256 };
     const own: Appraisal[] = [];
-    // One after the other: a stranger's first bad piece is the last that is looked at.
+    // Appraise sequentially, so that an unauthenticated peer's first invalid item stops the work.
     for (const { kind, content } of evidence)
       own.push(await appraiser.appraise({ kind, content, role: 'workload', ...holder, now: now() }));
     const spiffeId = (svid ?? own[0])?.spiffeId.id;
@@ -204,7 +207,10 @@ export class Exchange {
   }
 }
 
-/** The thumbprint of the client certificate's key, once `key_signature` shows that the caller holds it. @throws Failure */
+/**
+ * Verifies that `key_signature` proves possession of the client certificate's key, and returns the key's thumbprint.
+ * @throws Failure
+ */
 function possessedKey(connected: Connected, request: AttestRequest__Output): string {
   if (request.evidence.length > MAX_EVIDENCE)
     throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);
@@ -220,7 +226,7 @@ function possessedKey(connected: Connected, request: AttestRequest__Output): str
   return keyThumbprint(publicKey);
 }
 
-/** What an identity rests on: the attestation result in its credential, or its X.509-SVID as the only evidence. */
+/** Returns the attestation result behind an identity: the one in its credential, or one built from its X.509-SVID. */
 export function attestedOf({ spiffeId, credential }: WorkloadIdentity): Attested {
   if (credential.type === 'issued') return credential.attested;
   const facts = evidenceOf(spiffeId.id, { evidence: ['x509-svid'], svidIssuedAt: credential.notBefore });

@@ -1,4 +1,4 @@
-/** The client certificate of a connection, as far as credentials and proofs are bound to it. */
+/** Extracts the parts of a client certificate that credentials and proofs are bound to. */
 
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -6,14 +6,17 @@ import type { Connected } from '../caller.ts';
 
 interface Holder {
   readonly der: Uint8Array;
-  /** Of `der`, hex. */
+  /** Hex digest of `der`. */
   readonly sha256: string;
   readonly publicKey: KeyObject;
 }
 
 const holders = new WeakMap<Uint8Array, Holder>();
 
-/** Read once for each connection, and not before it is needed. @throws Failure */
+/**
+ * Parses the client certificate lazily, once per connection.
+ * @throws Failure
+ */
 export function holderOf({ certificate: der }: Connected): Holder {
   if (der === undefined) throw new Failure('SVID_MISSING', 'the connection has no client certificate');
   let holder = holders.get(der);
@@ -25,8 +28,8 @@ export function holderOf({ certificate: der }: Connected): Holder {
 }
 
 /**
- * A connection whose chain is one certificate that names itself as its issuer; otherwise undefined. Its signature and dates are not
- * checked: nothing in it is believed, and `key_signature` shows who holds the key.
+ * Returns an unauthenticated peer if the chain is a single self-issued certificate, otherwise undefined. The signature
+ * and dates are not checked: nothing in the certificate is trusted, and `key_signature` proves possession of the key.
  */
 export function strangerOf({
   chain,

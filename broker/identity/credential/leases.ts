@@ -1,25 +1,26 @@
 /**
- * How long a self-signed connection may count under a SPIFFE ID. A job that has ended must not keep its workload's places in the
- * gateway, and no quota of log bytes closes its connection: its refusals are those of a stranger.
+ * Limits how long a self-signed connection is attributed to a SPIFFE ID. Otherwise a finished job would keep its
+ * workload's slots in the gateway. The audit log quota cannot close such a connection, because its denials count as
+ * unauthenticated.
  */
 
 import type { Connected } from '../caller.ts';
 
-/** To attest again. From the first request after the end, because an idle client renews nothing. */
+/** Time allowed to attest again. It starts at the first request after expiry, because idle clients do not renew. */
 const GRACE_MS = 60_000;
 
 /** Times are milliseconds since the epoch. */
 export class Leases {
   readonly #leases = new WeakMap<Connected, { readonly until: number; closeAt?: number }>();
 
-  /** It has got or shown a credential. Returns whether that was its first. */
+  /** Extends the lease when the connection obtains or presents a credential. Returns true for its first credential. */
   extend(connected: Connected, until: number): boolean {
     const before = this.#leases.get(connected);
     if (until > (before?.until ?? 0)) this.#leases.set(connected, { until });
     return before === undefined;
   }
 
-  /** Asked after each request that had no credential which counts. */
+  /** True once the lease and its grace period have expired. Called after each request without a valid credential. */
   isOverdue(connected: Connected, now: number): boolean {
     const lease = this.#leases.get(connected);
     if (lease === undefined || now < lease.until) return false;

@@ -1,14 +1,17 @@
-/** How many credentials one SPIFFE ID gets. Each is an entry, and valid evidence must not be enough to fill the log. */
+/**
+ * Rate-limits credential issuance per SPIFFE ID. Each credential adds an audit entry, and valid evidence must not be
+ * enough to fill the log.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 
-/** What is due in this time may be had at once: a whole fleet attests when the broker has been restarted. */
+/** This much of the allowance can be used in one burst, because a whole fleet attests after a broker restart. */
 const BURST_MS = 600_000;
-/** Between two credentials: 100 a second where an allow rule names the workload, otherwise 10 a minute. */
+/** Interval between credentials: 100 per second if an allow rule names the workload, otherwise 10 per minute. */
 const INTERVAL_MS = { named: 10, unnamed: 6_000 };
 
 export class Pace {
-  /** Until when each has used up its share. */
+  /** For each SPIFFE ID, the time at which its allowance is full again. */
   readonly #due = new Map<string, number>();
   #sweepAt = 1024;
 
@@ -25,7 +28,10 @@ export class Pace {
       );
   }
 
-  /** Apart from `check`: the refused attempts of a thief cost its victim nothing. */
+  /**
+   * Charges for one credential. Separate from `check` so that an attacker's rejected attempts do not use the victim's
+   * allowance.
+   */
   count(spiffeId: string, isNamed: boolean, now: number): void {
     const due = Math.max(this.#due.get(spiffeId) ?? now, now);
     this.#due.set(spiffeId, due + INTERVAL_MS[isNamed ? 'named' : 'unnamed']);

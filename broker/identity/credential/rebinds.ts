@@ -1,4 +1,7 @@
-/** A bearer token that another broker of the cluster binds to a new key ends the credentials that this one gave for it. */
+/**
+ * Revokes this broker's credentials for a bearer token when another broker in the cluster rebinds the token to a new
+ * key.
+ */
 
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { BearerRows, type BearerStore } from '../../state/tables/bearer-rows.ts';

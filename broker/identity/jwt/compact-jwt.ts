@@ -1,4 +1,6 @@
-/** Takes a stranger's JWT apart, as strictly as RFC 8725 and JWT-SVID.md (section 2) ask. Verifies no signature. */
+/**
+ * Parses an untrusted JWT strictly, following RFC 8725 and JWT-SVID.md (section 2). It does not verify the signature.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { JWS_ALGORITHMS } from './jwks.ts';
@@ -14,7 +16,7 @@ export interface CompactJwt {
 
 const ALGORITHMS = [...JWS_ALGORITHMS.values()].flat();
 
-/** Closed lists: `crit`, `cty`, `jku`, `jwk`, `x5u` and `x5c` are refused. GitHub sends `x5t`, which is not looked at. */
+/** Allowlists, so `crit`, `cty`, `jku`, `jwk`, `x5u` and `x5c` are rejected. GitHub sends `x5t`, which is ignored. */
 const HEADERS = {
   'jwt-svid': {
     members: ['alg', 'kid', 'typ'],
@@ -28,25 +30,28 @@ const HEADERS = {
   },
 };
 
-/** A `kid` is only ever compared. Some issuers write it in base64, so `/` passes; `..` and `\` do not. */
+/** A `kid` is only used for comparison. `/` is allowed because some issuers use base64; `..` and `\` are rejected. */
 const KID = /^(?!.*(\.\.|\\))[ -~]{1,256}$/;
 
 export function invalid(message: string, cause?: unknown): Failure {
   return new Failure('EVIDENCE_INVALID', message, { cause });
 }
 
-/** Quotes a value of a JWT for a message. The broker accepts only short, printable ASCII from the verifier. */
+/** Quotes a JWT value for an error message. The broker accepts only short, printable ASCII from the verifier. */
 export function quoted(value: unknown): string {
   return JSON.stringify(value)
     .slice(0, 80)
     .replace(/[^ -~]/g, '?');
 }
 
-/** Follow it with `checkHeader` once the issuer is known. @throws Failure EVIDENCE_INVALID */
+/**
+ * Parses a JWT. Call `checkHeader` afterwards, once the issuer is known.
+ * @throws Failure EVIDENCE_INVALID
+ */
 export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
   const parts = text.split('.', 4);
   const decoded = parts.map((part) => Buffer.from(part, 'base64url'));
-  // Node's decoder skips what it does not know: only encoding it again shows padding, blanks and stray bits.
+  // Node's decoder ignores invalid input, so re-encode to detect padding, white space and stray bits.
   if (parts.length !== 3 || decoded.some((bytes, i) => bytes.toString('base64url') !== parts[i]))
     throw invalid('the evidence is not a JWS in compact form: three parts of base64url, and no white space');
   const header = readObject(decoded[0]!, 'the header parameters');

@@ -1,4 +1,4 @@
-/** Reads the public keys of an issuer (RFC 7517). The key decides which algorithms it verifies, never the JWT. */
+/** Parses an issuer's public keys (RFC 7517). The key determines the allowed algorithms; the JWT never does. */
 
 import { createPublicKey, type KeyObject, type webcrypto } from 'node:crypto';
 import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
@@ -28,7 +28,7 @@ const PUBLIC_PARAMETERS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['OKP', ['crv', 'x']],
 ]);
 
-/** By `crv`; of RSA, by `kty`. */
+/** Allowed algorithms, keyed by `crv`, or by `kty` for RSA. */
 export const JWS_ALGORITHMS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['RSA', ['RS256', 'RS384', 'RS512', 'PS256', 'PS384', 'PS512']],
   ['P-256', ['ES256']],
@@ -38,10 +38,9 @@ export const JWS_ALGORITHMS: ReadonlyMap<unknown, readonly string[]> = new Map([
 ]);
 
 /**
- * Keys that are not for signatures, or cannot be used, are left out (RFC 7517, section 5): none may remain.
- *
- * @param onSkipped called for each key that is left out
- * @throws Error that says why this is no JWK Set
+ * Returns the usable signature keys and skips the rest (RFC 7517, section 5). The result may be empty.
+ * @param onSkipped called for each skipped key
+ * @throws Error if the input is not a JWK Set
  */
 export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => void): readonly IssuerKey[] {
   if (bytes.length > MAX_JWKS_BYTES) throw new Error(`the JWK Set is larger than ${MAX_JWKS_BYTES} bytes`);
@@ -60,7 +59,11 @@ export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => voi
   });
 }
 
-/** A JSON object as editors save it and servers send it. Any other value has no members. @throws Error */
+/**
+ * Parses a JSON object in any text encoding that editors and servers use. Returns an empty object for other JSON
+ * values.
+ * @throws Error
+ */
 export function readJsonDocument(bytes: Uint8Array, name: string, what: string): JsonObject {
   const text = Buffer.from(decodeText(bytes, name, 'refuse'));
   const document = parseStrictJson(text, { what, maxDepth: 8, integers: false });
@@ -84,13 +87,13 @@ export function describeSkipped(
   return `key ${name} is skipped: ${why}`;
 }
 
-/** Undefined for a key that `readKey` refuses. */
+/** Like `readKey`, but returns undefined for a rejected key. */
 export function issuerKey(written: JsonObject): IssuerKey | undefined {
   const key = readKey(written);
   return typeof key === 'string' ? undefined : key;
 }
 
-/** Returns the reason instead for a key that is malformed, symmetric, too weak, or published with its private key. */
+/** Parses a JWK. Returns a reason string if the key is malformed, symmetric, too weak or includes its private key. */
 export function readKey(written: JsonObject): IssuerKey | string {
   const { kid, kty, alg, d, e } = written;
   if (d !== undefined) return 'it contains the private key (`d`)';
@@ -100,7 +103,7 @@ export function readKey(written: JsonObject): IssuerKey | string {
   if (required === undefined) return '`kty` is not RSA, EC or OKP';
   const missing = required.filter((name) => written[name] === undefined);
   if (missing.length > 0) return `it lacks \`${missing.join('` and `')}\``;
-  // Node takes quadratic time to tell a long exponent. 44 characters are more than the 256 bits that are accepted.
+  // Node takes quadratic time to report a long exponent. 44 characters already exceed the 256-bit limit.
   if (typeof e === 'string' && e.length > 44) return 'its exponent is too large';
   let key: KeyObject;
   try {

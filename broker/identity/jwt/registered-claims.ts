@@ -1,14 +1,20 @@
-/** Checks when a JWT counts, for which audience, and in whose hands: RFC 7519 (4.1), RFC 7800, RFC 8693 (4.1, 4.4). */
+/** Validates a JWT's lifetime, audience, holder and actors: RFC 7519 (4.1), RFC 7800, RFC 8693 (4.1, 4.4). */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { invalid, quoted } from './compact-jwt.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
 
-/** How far the issuer's clock may be ahead. `exp` gets no allowance: a bearer token's binding is kept just until then. */
+/**
+ * How far the issuer's clock may run ahead. `exp` gets no leeway, because a bearer token's binding is only kept until
+ * `exp`.
+ */
 const MAX_SKEW_MS = 30_000;
 const MAX_ACTORS = 4;
 
-/** All in milliseconds. `issuedAt` is 0 without `iat`. @throws Failure EVIDENCE_INVALID, EVIDENCE_EXPIRED */
+/**
+ * Checks `exp`, `nbf` and `iat`. Times are in milliseconds, and `issuedAt` is 0 if `iat` is absent.
+ * @throws Failure EVIDENCE_INVALID, EVIDENCE_EXPIRED
+ */
 export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: number) {
   const [expiresAt, notBefore = 0, issuedAt] = ['exp', 'nbf', 'iat'].map((name) => {
     const seconds = claims[name];
@@ -27,9 +33,9 @@ export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: numbe
 }
 
 /**
- * One audience only: any other that is named could show the JWT here. The issuer binds it to a key by `AUDIENCE#JKT` or `cnf`.
- *
- * @param extraAudiences `extra_audiences` of the issuer: allowed beside `audience`, never in its place
+ * Checks the audience and key binding. Only one audience is allowed, because any other recipient could replay the JWT
+ * here. An issuer binds a JWT to a key with `AUDIENCE#JKT` or `cnf`.
+ * @param extraAudiences the issuer's `extra_audiences`, allowed in addition to `audience` but never instead of it
  * @throws Failure EVIDENCE_WRONG_AUDIENCE, EVIDENCE_WRONG_HOLDER, EVIDENCE_INVALID
  */
 export function checkHolder(
@@ -62,8 +68,7 @@ export function checkHolder(
 }
 
 /**
- * Of a subject's token: `may_act` and the outermost `act` must have the caller's SPIFFE ID as their `sub`.
- *
+ * Checks that `may_act` and the outermost `act` of a subject's token have the caller's SPIFFE ID as their `sub`.
  * @returns the prior actors, latest first
  * @throws Failure EVIDENCE_WRONG_HOLDER, EVIDENCE_INVALID
  */

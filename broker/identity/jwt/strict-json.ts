@@ -1,4 +1,4 @@
-/** A JSON reader that refuses what two readers could understand in two ways. */
+/** Parses JSON strictly, rejecting input that different parsers could interpret differently. */
 
 import { Failure } from '../../common/errors/failure.ts';
 
@@ -8,20 +8,18 @@ export interface JsonObject {
 }
 
 interface JsonBounds {
-  /** What the errors call it: `claims`. */
+  /** The input's name in error messages, such as `claims`. */
   readonly what: string;
   readonly maxDepth: number;
-  /** Refuse numbers that are not safe integers: another reader may round them to something else. */
+  /** Reject numbers that are not safe integers, since another parser may round them differently. */
   readonly integers: boolean;
 }
 
 /**
- * JSON (RFC 8259) of which every reader has the same understanding: UTF-8 without a byte order mark, no member name
- * twice (readers take the first or the last), no lone surrogates (RFC 7493, section 2.1). Values are frozen.
- *
- * `JSON.parse` cannot say that a name stood there twice, which is why this is here.
- *
- * @throws Failure REQUEST_INVALID; it quotes nothing of the input but an offset
+ * Parses unambiguous JSON (RFC 8259) into frozen values. Requires UTF-8 without a byte order mark. Rejects lone
+ * surrogates (RFC 7493, section 2.1) and duplicate member names, where parsers disagree on which one wins and which
+ * `JSON.parse` cannot detect.
+ * @throws Failure REQUEST_INVALID, whose message gives an offset and never quotes the input
  */
 export function parseStrictJson(bytes: Uint8Array, bounds: JsonBounds): JsonValue {
   let text: string;
@@ -89,7 +87,7 @@ class Reader {
       this.#skipSpace();
       const name = this.#string();
       if (Object.hasOwn(found, name)) throw this.#wrong('a member stands twice');
-      // On a plain object this name is its prototype.
+      // Assigning this name would set the object's prototype.
       if (name === '__proto__') throw this.#wrong('`__proto__` cannot be the name of a member');
       if (!this.#takes(':')) throw this.#wrong('no colon after a name');
       found[name] = this.#value(depth + 1);
@@ -120,7 +118,7 @@ class Reader {
       throw this.#wrong('a number is not an integer within ±(2^53 − 1): write it as a string');
     }
     if (!Number.isFinite(value)) throw this.#wrong('a number is too large');
-    // Minus zero is zero: nobody who reads the result should have to wonder.
+    // Normalise -0 to 0 so that callers need not handle it.
     return value === 0 ? 0 : value;
   }
 

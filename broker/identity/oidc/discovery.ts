@@ -2,7 +2,9 @@
 
 import { readJsonDocument } from '../jwt/jwks.ts';
 
-/** @throws Error if the document is for another issuer, or does not name the JWK Set by a URL as secure as the issuer's */
+/**
+ * @throws Error if the document is for another issuer, or `jwks_uri` is missing or less secure than the issuer's URL
+ */
 export function readJwksUri(bytes: Uint8Array, expectedIssuer: string): URL {
   const { issuer, jwks_uri: uri } = readJsonDocument(bytes, 'the document', 'the metadata');
   if (issuer !== expectedIssuer) {

@@ -1,10 +1,13 @@
-/** Templates that make a SPIFFE ID of claims: `spiffe://example.org/ci/{project_id}`. A claim fills one whole segment. */
+/**
+ * Builds SPIFFE IDs from claims with templates such as `spiffe://example.org/ci/{project_id}`. Each claim fills one
+ * whole segment.
+ */
 
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 
 const PLACEHOLDER = /(?<=\/)\{([^{}]+)\}(?=\/|$)/g;
 
-/** What is wrong with a template, or undefined. */
+/** Returns the reason why a template is invalid, or undefined if it is valid. */
 export function templateObjection(template: string, trustDomain: string): string | undefined {
   const prefix = `spiffe://${trustDomain}/`;
   if (!template.startsWith(prefix) || template.startsWith(`${prefix}{`))
@@ -19,8 +22,9 @@ export function templateObjection(template: string, trustDomain: string): string
 }
 
 /**
- * Bytes outside `A-Za-z0-9.-` become `_` and two hex digits, `_` too: no value adds a segment, and no two values give one ID.
- * The caller parses the result, which refuses empty values, `.` and `..`.
+ * Substitutes claims into a template. Each byte outside `A-Za-z0-9.-`, including `_`, is escaped as `_` plus two hex
+ * digits, so a value cannot add a segment or collide with another. The caller parses the result, which rejects empty
+ * values, `.` and `..`.
  */
 export function fillTemplate(template: string, claim: (name: string) => string): string {
   return template.replace(PLACEHOLDER, (_, name: string) =>
@@ -30,7 +34,7 @@ export function fillTemplate(template: string, claim: (name: string) => string):
   );
 }
 
-/** Whether two templates can give the same ID. A SPIFFE ID is a template without claims. */
+/** True if two templates can produce the same ID. A plain SPIFFE ID counts as a template without placeholders. */
 export function canMeet(one: string, other: string): boolean {
   const segments = (template: string) => template.replace(PLACEHOLDER, '*').split('/');
   const [these, those] = [segments(one), segments(other)];

@@ -1,8 +1,8 @@
-/** An OIDC issuer as lastmile.yaml describes it, and what is known of GitHub Actions, GitLab CI and Kubernetes. */
+/** Defines an OIDC issuer's settings and the presets for GitHub Actions, GitLab CI and Kubernetes. */
 
 import type { Egress } from '../../common/http/proxy.ts';
 
-/** All that decides whether a JWT of this issuer is accepted, and what it shows, apart from the issuer's keys. */
+/** Every setting, apart from the issuer's keys, that affects whether a JWT is accepted and how it is interpreted. */
 export interface Issuer {
   readonly name: string;
   readonly type: 'github' | 'gitlab' | 'kubernetes' | 'oidc';
@@ -25,7 +25,7 @@ export interface Issuer {
   readonly extraHeaders?: readonly string[] | undefined;
 }
 
-/** Where an issuer's keys come from. Exactly one of `file` and `url`; paths are absolute. */
+/** The source of an issuer's keys. Exactly one of `file` and `url` is set. Paths are absolute. */
 export interface JwksSource {
   readonly file?: string | undefined;
   readonly url?: string | undefined;
@@ -35,17 +35,20 @@ export interface JwksSource {
   /** If set, `url` is the OpenID discovery document of this issuer, which names the JWK Set. */
   readonly discoveryOf?: string | undefined;
   readonly tokenFile?: string | undefined;
-  /** Part of the source, so that a reload tries a changed proxy before it applies it. */
+  /** Included here so that a reload tests a changed proxy before applying it. */
   readonly egress?: Egress | undefined;
 }
 
 interface Preset {
   readonly issuer?: string;
-  /** Appended to `issuer`, it is the default of `jwks_url`. */
+  /** `jwks_url` defaults to `issuer` followed by this path. */
   readonly jwksPath?: string;
-  /** Appended to `spiffe://TRUST_DOMAIN/NAME/`, it is the default of `spiffe_id`. */
+  /** `spiffe_id` defaults to `spiffe://TRUST_DOMAIN/NAME/` followed by this path. */
   readonly path: string;
-  /** Anybody can get a JWT of this issuer for any audience: `require` must name one of these ids, which are never reused. */
+  /**
+   * Set for public issuers, where any user can get a JWT for any audience. `require` must include one of these ID
+   * claims, whose values are never reused.
+   */
   readonly owners?: readonly string[];
   /** Short names for nested claims, as JSON Pointers. */
   readonly nested?: ReadonlyMap<string, string>;

@@ -1,11 +1,11 @@
-/** Holds the keys of one issuer, and loads them again: at intervals, and within a bound when a JWT names an unknown one. */
+/** Caches one issuer's keys. It reloads them periodically and, with a rate limit, when a JWT uses an unknown key. */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { type IssuerKey, readJwks, type SkippedKey } from '../jwt/jwks.ts';
 import type { JwksSource } from './issuer.ts';
 
-/** What the old broker of an upgrade has loaded, and how long ago. */
+/** The cached keys and their age, handed over by the old process during an upgrade. */
 export interface HeldKeys {
   readonly keys: readonly IssuerKey[];
   readonly ageMs: number;
@@ -13,14 +13,14 @@ export interface HeldKeys {
 
 interface JwksCacheOptions {
   readonly source: JwksSource;
-  /** Gets the JWK Set, within a time limit of its own. */
+  /** Loads the JWK Set. Must enforce its own timeout. */
   readonly load: () => Promise<Uint8Array>;
   readonly timers: Timers;
-  /** `keys`, `skipped` or `problem` has changed. */
+  /** Called when `keys`, `skipped` or `problem` changes. */
   readonly changed: () => void;
 }
 
-/** Between two loads that JWTs cause, and after one that failed. */
+/** Minimum interval between loads triggered by JWTs, and the retry delay after a failed load. */
 const PAUSE_MS = 10_000;
 const MAX_WAITING = 256;
 
@@ -28,7 +28,7 @@ export class JwksCache {
   keys: readonly IssuerKey[] = [];
   /** The keys that the last successful load left out. */
   skipped: readonly SkippedKey[] = [];
-  /** Why the last load failed; empty when it did not. */
+  /** The error from the last load, or empty if it succeeded. */
   problem = '';
   readonly #options: JwksCacheOptions;
   #loading: Promise<void> | undefined;
@@ -39,7 +39,7 @@ export class JwksCache {
   #cancelExpiry: (() => void) | undefined;
   #isClosed = false;
 
-  /** Loads nothing before `refresh`. */
+  /** Nothing is loaded until `refresh` is called. */
   constructor(options: JwksCacheOptions, held?: HeldKeys) {
     this.#options = options;
     if (held === undefined) return;
@@ -51,13 +51,16 @@ export class JwksCache {
     return { keys: this.keys, ageMs: this.#options.timers.now() - this.#loadedAt };
   }
 
-  /** Resolves when a load that began after this call has ended, well or not. */
+  /** Resolves once a load that started after this call has succeeded or failed. */
   async refresh(): Promise<void> {
     await this.#loading;
     await this.#shared();
   }
 
-  /** No known key has signed a JWT. Waits for a load, unless there was one lately or too many wait already. */
+  /**
+   * Waits for a reload after a JWT matched no known key. Returns at once if a miss triggered one recently or too many
+   * callers are waiting.
+   */
   async missed(): Promise<void> {
     if (this.#waiting >= MAX_WAITING) return;
     if (this.#loading === undefined) {
@@ -98,7 +101,7 @@ export class JwksCache {
     this.#set(found, '', skipped);
   }
 
-  /** Whoever keeps the JWK Set away must not keep a withdrawn key in force for good. */
+  /** Expires the keys, so that an attacker who blocks the JWK Set cannot keep a withdrawn key trusted forever. */
   #expireFrom(ageMs: number): void {
     const { source, timers } = this.#options;
     this.#loadedAt = timers.now() - ageMs;

@@ -6,7 +6,7 @@ import { isJsonObject, type JsonObject, type JsonValue } from '../jwt/strict-jso
 import { fillTemplate } from './id-template.ts';
 import { type Issuer, PRESETS } from './issuer.ts';
 
-/** @throws Failure EVIDENCE_UNTRUSTED where `require` does not hold; EVIDENCE_INVALID where a needed claim is missing */
+/** @throws Failure EVIDENCE_UNTRUSTED if `require` is not met; EVIDENCE_INVALID if a needed claim is missing */
 export function mapClaims(claims: JsonObject, issuer: Issuer) {
   const claim = (name: string) => claimAt(claims, PRESETS[issuer.type].nested?.get(name) ?? name);
   const needed = (name: string): string => {
@@ -16,14 +16,14 @@ export function mapClaims(claims: JsonObject, issuer: Issuer) {
     return text;
   };
   for (const [name, allowed] of Object.entries(issuer.require)) {
-    // Of a list, such as `groups`, one item is enough.
+    // For a list claim such as `groups`, one matching item is enough.
     if (![claim(name)].flat().some((value) => allowed.includes(scalarText(value) ?? '')))
       throw new Failure(
         'EVIDENCE_UNTRUSTED',
         `the claim \`${name}\` is not as the issuer ${issuer.name} must have it`,
       );
   }
-  // `kubectl create token` makes JWTs without a pod. Nobody has observed a workload for those.
+  // `kubectl create token` issues JWTs without a pod, and those do not attest to any running workload.
   if (issuer.type === 'kubernetes') needed('pod_uid');
   const recorded = issuer.record.flatMap((name) => {
     const value = claim(name) ?? null;
@@ -46,7 +46,7 @@ function claimAt(claims: JsonObject, name: string): JsonValue | undefined {
   );
 }
 
-/** Not of numbers beyond 2^53: rounding would make one id of two. */
+/** Rejects numbers beyond 2^53, because rounding could map two IDs to the same value. */
 function scalarText(value: unknown): string | undefined {
   return typeof value === 'string' || typeof value === 'boolean' || Number.isSafeInteger(value)
     ? String(value)

@@ -1,4 +1,7 @@
-/** Verifies, in the broker, that a request is the workload's own: signed with its key, for this broker, now, and once. */
+/**
+ * Verifies proofs of possession in the broker. A proof must be signed with the workload's key, addressed to this
+ * broker, fresh and unused.
+ */
 
 import { type KeyObject, randomBytes } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -10,9 +13,12 @@ import { invalid, type ProofClaims, readProof } from './read-proof.ts';
 import { Remembered } from './remembered.ts';
 import { sealerFor } from './seal.ts';
 
-/** How far `iat` may be from the broker's time, either way. */
+/** Maximum difference between `iat` and the broker's time, in either direction. */
 const WINDOW_MS = 30_000;
-/** A `jti` is kept for 30 to 40 s, so one workload's quarter of these is 6,000 unary requests a second. */
+/**
+ * A `jti` is kept for 30 to 40 s and a workload may use a quarter of the cache, which allows it 6,000 unary requests
+ * per second.
+ */
 const MAX_PROOFS = 1_000_000;
 const MAX_STREAMS = 100_000;
 
@@ -22,10 +28,15 @@ interface ProvenRequest {
   readonly proof?: string | undefined;
 }
 
-/** The answer to a client's first proof, which is right but for the nonce that it cannot know: no refusal to put on record. */
+/**
+ * Returned for a client's first proof, which is valid except for the nonce that it cannot know yet. It is not audited
+ * as a denial.
+ */
 export class NonceNeeded extends Failure {}
 
-/** What has been seen under one nonce. Nothing of it is stored or handed over: a process that lacks it has another nonce. */
+/**
+ * Creates a nonce and its replay caches. They are never stored or handed over, because a new process uses a new nonce.
+ */
 function newMemory(): {
   readonly nonce: string;
   readonly jtis: Remembered<true>;
@@ -43,23 +54,23 @@ export class Proofs {
   readonly #now: () => number;
   #memory = newMemory();
 
-  /** @param brokerId the broker's own SPIFFE ID, with which `htu` begins */
+  /** @param brokerId returns the broker's SPIFFE ID, which is the prefix of `htu` */
   constructor(brokerId: () => string, now: () => number = Date.now) {
     this.#brokerId = brokerId;
     this.#now = now;
   }
 
   /**
-   * Returns the caller of this one request, with `isProven`. The messages of a stream must be passed in the order in which they came.
-   *
-   * @throws Failure PROOF_*; BUSY when the proof cannot be remembered
+   * Verifies the proof and returns a per-request caller with `isProven` set. Pass a stream's messages in arrival order.
+   * @throws Failure PROOF_*; BUSY if the replay cache is full
    */
   readonly prove = (caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller => {
     try {
       return this.#prove(caller, key, request, method);
     } catch (error) {
       if (!(error instanceof Failure) || error instanceof NonceNeeded) throw error;
-      // For the entry, whose subject is the connection's: a self-signed one names nobody.
+      // Name the workload for the audit entry. The entry's subject comes from the connection, which is anonymous if
+      // self-signed.
       const metadata = { ...error.metadata, workload: caller.identity.spiffeId.id };
       throw new Failure(error.reason, error.message, { metadata, cause: error.cause });
     }
@@ -67,7 +78,7 @@ export class Proofs {
 
   #prove(caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller {
     const now = this.#now();
-    // The clock went back: proofs that have been forgotten would be in time again.
+    // The clock moved backwards, so proofs already dropped from the cache would be fresh again. Change the nonce.
     if (now < this.#memory.jtis.forgottenUntil) this.#memory = newMemory();
     const { jtis, streams } = this.#memory;
     jtis.forgetExpired(now);
@@ -79,7 +90,8 @@ export class Proofs {
         ? { ...caller, isProven: true }
         : { ...caller, isProven: true, seal: sealerFor(seal) };
     }
-    // Under another credential or certificate the same proof finds no stream, and cannot open one a second time.
+    // Replayed with another credential or certificate, the proof matches no stream, and its used `jti` cannot open a
+    // new one.
     const name = proofDigest(`${request.credential ?? credential.sha256} ${request.proof}`);
     let stream = streams.get(name);
     if (stream === undefined) {
@@ -90,7 +102,7 @@ export class Proofs {
     return { ...caller, isProven: true };
   }
 
-  /** The checks of RFC 9449, section 4.3. Uses the proof up. */
+  /** Runs the checks of RFC 9449, section 4.3, and consumes the proof. */
   #accept(
     workload: string,
     key: KeyObject,

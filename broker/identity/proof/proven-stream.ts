@@ -1,4 +1,7 @@
-/** The messages of one SignStream that was opened with a proof: each is signed, and counts once and in its place only. */
+/**
+ * Verifies the messages of a SignStream opened with a proof. Each message is signed and is accepted only once and in
+ * order.
+ */
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -21,7 +24,10 @@ export class ProvenStream {
     this.endsAt = now + PROVEN_STREAM_MS;
   }
 
-  /** After one refusal the stream takes nothing more. @throws Failure PROOF_* */
+  /**
+   * Verifies the next message. After one failure, all later messages are rejected.
+   * @throws Failure PROOF_*
+   */
   accept(payload: Uint8Array, key: KeyObject, now: number): void {
     if (now >= this.endsAt)
       throw new Failure(
@@ -47,7 +53,10 @@ export class ProvenStream {
   }
 }
 
-/** Every byte of the payload is either signed or part of the field `proof`: nothing can be added that a decoder would merge. */
+/**
+ * Separates the signed bytes from the trailing `proof` field. Every byte belongs to one of the two, so no unsigned
+ * field can be added for a decoder to merge.
+ */
 function split(payload: Uint8Array): { readonly message: Uint8Array; readonly proof: Buffer } {
   let proof: Buffer;
   try {

@@ -11,11 +11,13 @@ export type ProofClaims = Members & { readonly jti: string; readonly iat: number
 const COMPACT = /^([\w-]+)\.([\w-]+)\.([\w-]+)$/;
 const JTI = /^[\w-]{16,64}$/;
 
-/** The header that each key used last: a workload sends the same one every time. */
+/** Caches the last validated header per key, since a workload sends the same header every time. */
 const checkedHeaders = new WeakMap<KeyObject, string>();
 
 /**
- * @param key the workload's, from its certificate or credential. It decides the algorithm; the header only has to agree.
+ * Verifies a proof's signature and header, and returns its claims.
+ * @param key the workload's key from its certificate or credential. It determines the algorithm, which the header must
+ * match.
  * @throws Failure PROOF_INVALID
  */
 export function readProof(proof: string, key: KeyObject): ProofClaims {

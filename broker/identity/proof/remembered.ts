@@ -1,4 +1,4 @@
-/** Values that must be kept until they expire, in bounded memory: when it is full, new ones are refused and none is evicted. */
+/** Provides a bounded replay cache. Entries are never evicted before they expire; a full cache rejects new ones. */
 
 import { Failure } from '../../common/errors/failure.ts';
 
@@ -10,12 +10,15 @@ interface Period<V> {
   readonly perWorkload: Map<string, number>;
 }
 
-/** One workload gets a quarter of the places. The last tenth is for workloads that have less than a thousandth. */
+/**
+ * A workload may use at most a quarter of the capacity. The last tenth is reserved for workloads that use under a
+ * thousandth.
+ */
 export class Remembered<V> {
   readonly #places: number;
-  /** By their end, milliseconds since the epoch. */
+  /** Keyed by the period's end, in milliseconds since the epoch. */
   readonly #periods = new Map<number, Period<V>>();
-  /** Something that expired as late as this has been dropped. */
+  /** The end of the latest period that has been dropped. */
   forgottenUntil = 0;
 
   constructor(places: number) {
@@ -30,7 +33,10 @@ export class Remembered<V> {
     return undefined;
   }
 
-  /** Keeps it at least until `until`, that millisecond included. @throws Failure BUSY */
+  /**
+   * Keeps the value at least through `until`, inclusive.
+   * @throws Failure BUSY
+   */
   add(workload: string, key: string, value: V, until: number): void {
     let own = 0;
     let all = 0;

@@ -1,4 +1,4 @@
-/** Encrypts a plaintext to the key that a proof names, so that the gateway it passes through cannot read it. */
+/** Encrypts a plaintext result to the key named in a proof, so that the gateway cannot read it. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { CompactEncrypt } from 'jose/jwe/compact/encrypt';
@@ -7,9 +7,8 @@ import { invalid, isObject } from './read-proof.ts';
 const WANTED = 'must have a public P-256 key, as a JWK, in `seal`';
 
 /**
- * The key is checked here, before a token is asked for what could not be delivered.
- *
- * @returns what makes a compact JWE (RFC 7516; ECDH-ES, A256GCM) of a plaintext
+ * Validates the key up front, so that the HSM never produces a result that cannot be delivered.
+ * @returns a function that encrypts a plaintext as a compact JWE (RFC 7516; ECDH-ES, A256GCM)
  * @throws Failure PROOF_INVALID
  */
 export function sealerFor(jwk: unknown): (plaintext: Uint8Array) => Promise<string> {
@@ -23,7 +22,7 @@ export function sealerFor(jwk: unknown): (plaintext: Uint8Array) => Promise<stri
     throw invalid(WANTED, cause);
   }
   return (plaintext) => {
-    // jose reads it later, when its owner may have overwritten it.
+    // Copy the plaintext, because jose reads it asynchronously and the caller may have wiped it by then.
     const copy = new Uint8Array(plaintext);
     return new CompactEncrypt(copy)
       .setProtectedHeader({ alg: 'ECDH-ES', enc: 'A256GCM' })

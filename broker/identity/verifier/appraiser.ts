@@ -1,19 +1,19 @@
-/** What the broker asks of a Verifier (RFC 9334): evidence in, what it shows out. */
+/** Defines the broker's interface to a Verifier (RFC 9334), which appraises evidence. */
 
 import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
 import type { SpiffeId } from '../../../policy/names/spiffe-id.ts';
 
 export interface AppraisalRequest {
-  /** As the caller wrote it: unknown kinds are refused. */
+  /** Unvalidated caller input. Unknown kinds are rejected. */
   readonly kind: string;
   readonly content: Uint8Array;
-  /** Whom the evidence is about: the caller, or whom the caller acts for. */
+  /** Whether the evidence identifies the caller or the subject that the caller acts for. */
   readonly role: 'workload' | 'subject';
   /** With `role: 'subject'`: the caller's SPIFFE ID. `act` and `may_act`, where present, must name it. */
   readonly actor?: string | undefined;
-  /** RFC 7638 thumbprint (SHA-256, base64url) of the key that the caller has shown to hold. */
+  /** RFC 7638 thumbprint (SHA-256, base64url) of the key that the caller proved it holds. */
   readonly jkt: string;
-  /** Of the client certificate's DER, hex. */
+  /** Hex digest of the client certificate's DER. */
   readonly certificateSha256: string;
   /** Milliseconds since the epoch. */
   readonly now: number;
@@ -21,22 +21,24 @@ export interface AppraisalRequest {
 
 export interface Appraisal {
   readonly spiffeId: SpiffeId;
-  /** Its `digest` is also what a bearer token is bound by: it leaves out the signature, which anybody can vary. */
+  /** Bearer tokens are bound by `evidence.digest`. It excludes the signature, which is malleable. */
   readonly evidence: AppraisedEvidence;
-  /** `exp`, milliseconds since the epoch. From then on the evidence is refused, without any allowance for skew. */
+  /** `exp`, in milliseconds since the epoch. The evidence is rejected from then on, with no leeway for clock skew. */
   readonly expiresAt: number;
-  /** For auditors: `header.payload` of the JWT. `evidence.digest` is their SHA-256. */
+  /** The JWT's `header.payload`, retained for auditors. `evidence.digest` is the SHA-256 of these bytes. */
   readonly keptBytes: Uint8Array;
-  /** Where the issuer has `rebind: same-pod`. */
+  /** Set if the issuer has `rebind: same-pod`. */
   readonly rebind?: { readonly podUid: string; readonly maxPerHour: number } | undefined;
   /** The `act` claims inside the outermost one, latest first. */
   readonly priorActors: readonly string[];
-  /** Names the issuer's settings and the key that signed, for `isTrusted`. 43 characters, the same in every process. */
+  /**
+   * A 43-character digest of the issuer's settings and signing key, for `isTrusted`. It is the same in every process.
+   */
   readonly signer: string;
 }
 
 export interface Appraiser {
-  /** @throws Failure EVIDENCE_*, whose message quotes nothing of the evidence; BUSY */
+  /** @throws Failure EVIDENCE_*, whose message does not quote the evidence; BUSY */
   appraise(request: AppraisalRequest): Promise<Appraisal>;
   /** False once the issuer is removed or changed, or has withdrawn that key. Cheap enough for every request. */
   isTrusted(signer: string): boolean;

@@ -1,4 +1,4 @@
-/** One certificate of a chain, as far as it can be judged by itself. */
+/** Parses one certificate and runs the checks that do not depend on the rest of its chain. */
 
 import { type KeyObject, X509Certificate } from 'node:crypto';
 import { AsnConvert } from '@peculiar/asn1-schema';
@@ -16,7 +16,7 @@ import { IdentityError } from '../identity.ts';
 import { isCheapToParse } from './parsing-cost.ts';
 import { PssParametersError, RSASSA_PSS, readPssParameters } from './rsassa-pss.ts';
 
-/** What X.509-SVID verification needs to know of one certificate: parsed, not yet believed. */
+/** The fields that X.509-SVID verification needs. They are parsed but not yet trusted. */
 export interface ParsedCertificate {
   readonly x509: X509Certificate;
   readonly raw: Buffer;
@@ -28,7 +28,7 @@ export interface ParsedCertificate {
   readonly subjectIsEmpty: boolean;
   readonly isCa: boolean;
   readonly pathLength: number | undefined;
-  /** Undefined: the extension is absent. */
+  /** Undefined if the extension is absent. */
   readonly keyUsage: { readonly critical: boolean; readonly bits: ReadonlySet<string> } | undefined;
   readonly extendedKeyUsage: readonly string[] | undefined;
   readonly alternativeNames: readonly GeneralName[];
@@ -47,7 +47,7 @@ const OID = {
   extKeyUsage: '2.5.29.37',
 } as const;
 
-/** Signature algorithms with SHA-256 or better. Whatever is not here, SHA-1 and MD5 first of all, is refused. */
+/** Allowlist of signature algorithms with SHA-256 or better. Everything else, notably SHA-1 and MD5, is rejected. */
 const SIGNATURE_ALGORITHMS: ReadonlySet<string> = new Set([
   '1.2.840.113549.1.1.11', // sha256WithRSAEncryption
   '1.2.840.113549.1.1.12',
@@ -60,11 +60,9 @@ const SIGNATURE_ALGORITHMS: ReadonlySet<string> = new Set([
 const CURVES: ReadonlySet<string> = new Set(['prime256v1', 'secp384r1', 'secp521r1']);
 
 /**
- * Reads one DER certificate and refuses what no certificate of a chain may be, whatever its place: not v3, weak
- * key, weak hash, an extension twice, a critical extension that is not enforced here (RFC 5280, section 4.2).
- *
- * Two parsers read it, OpenSSL's and this one; bytes that either does not account for are refused.
- *
+ * Parses a DER certificate. Regardless of its position in the chain, rejects a version other than 3, a weak key or
+ * hash, a duplicate extension, or a critical extension that is not enforced here (RFC 5280, section 4.2).
+ * Both OpenSSL and the ASN.1 library parse it, and bytes that either leaves unparsed cause rejection.
  * @throws IdentityError
  */
 export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCertificate {
@@ -124,7 +122,10 @@ export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCe
 
 const KNOWN: ReadonlySet<string> = new Set(Object.values(OID));
 
-/** OpenSSL's reading alone, which takes a twentieth of the time of `parseCertificate`. @throws IdentityError */
+/**
+ * Parses with OpenSSL only, which is about 20 times faster than `parseCertificate`.
+ * @throws IdentityError
+ */
 export function openssl(der: Uint8Array): X509Certificate {
   if (der.byteLength > MAX_CERTIFICATE_BYTES)
     throw invalid(`certificate is larger than ${MAX_CERTIFICATE_BYTES} bytes`);
@@ -143,7 +144,7 @@ function publicKey(x509: X509Certificate): KeyObject {
   }
 }
 
-/** RSASSA-PSS carries its hash in its parameters, which OpenSSL then verifies with. */
+/** RSASSA-PSS names its hash in the algorithm parameters, which OpenSSL uses for verification. */
 function checkSignatureAlgorithm(certificate: Certificate): void {
   const { algorithm, parameters } = certificate.signatureAlgorithm;
   if (SIGNATURE_ALGORITHMS.has(algorithm)) return;

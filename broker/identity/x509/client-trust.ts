@@ -1,25 +1,26 @@
-/** The bundles that a listener verifies its clients with, and the part of them that OpenSSL can verify as well. */
+/** Holds the bundles that a listener uses to verify clients, and selects the roots that OpenSSL can also use. */
 
 import type { X509Certificate } from 'node:crypto';
 import { pemCertificates } from '../../common/text/pem.ts';
 import type { WorkloadIdentity } from '../identity.ts';
 import { bundleFor, hasAuthority, type TrustBundle, trustBundleOf } from './trust-bundle.ts';
 
-/** Roots in PEM: of the broker's own trust domain, and of the others that are served. */
+/** PEM roots of the broker's own trust domain and of federated ones. */
 interface ClientRoots {
   readonly trustBundle: readonly string[];
   readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
 }
 
 /**
- * OpenSSL has one store, and tries only the first root of the right name unless key identifiers tell them apart. So it gets
- * no root of another trust domain, which could lock ours out by taking its name, and none that shares its name with another
- * key. Chains under those roots are verified by `verifyX509Svid` alone, all others by both.
+ * OpenSSL has a single store and tries only the first root with a matching name, unless key identifiers distinguish
+ * them. It therefore gets no federated roots, which could shadow a local root by copying its name, and no root that
+ * shares its name with a different key. `verifyX509Svid` alone verifies chains under those roots; both verify all other
+ * chains.
  */
 export class ClientTrust {
   readonly bundles: readonly TrustBundle[];
   readonly forOpenSsl: TrustBundle;
-  /** OpenSSL has all roots: whom it refuses, nobody accepts. */
+  /** True if OpenSSL has every root, so that its rejection of a client is final. */
   readonly isAllInOpenSsl: boolean;
 
   constructor(trustDomain: string, { trustBundle, federated = [] }: ClientRoots) {
@@ -31,7 +32,7 @@ export class ClientTrust {
     this.isAllInOpenSsl = federated.length === 0 && this.forOpenSsl.roots.length === own.roots.length;
   }
 
-  /** Whether OpenSSL has the root of this identity, and so has to accept its chain too. */
+  /** True if OpenSSL has this identity's root and must therefore also accept its chain. */
   needsOpenSsl({ spiffeId, credential }: WorkloadIdentity): boolean {
     return hasAuthority(this.forOpenSsl, spiffeId.trustDomain, credential.authority ?? '');
   }

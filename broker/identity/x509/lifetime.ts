@@ -1,4 +1,4 @@
-/** Whether a certificate is about to end, and how that is told before clients find out. */
+/** Detects certificates that are close to expiry and paces the warnings about them. */
 
 export interface Lifetime {
   /** Milliseconds since the epoch. */
@@ -6,19 +6,19 @@ export interface Lifetime {
   readonly notAfter: number;
 }
 
-/** `ending`: a third of its life is left, or less. */
+/** `ending` means that at most a third of the lifetime remains. */
 type LifeStage = 'not-yet' | 'good' | 'ending' | 'ended';
 
 export function lifeStage({ notBefore, notAfter }: Lifetime, now: number): LifeStage {
-  // Written so that a date that could not be read (NaN) counts as ended.
+  // The negated comparison treats an unparsable date (NaN) as expired.
   if (!(now <= notAfter)) return 'ended';
   if (now < notBefore) return 'not-yet';
   return notAfter - now <= (notAfter - notBefore) / 3 ? 'ending' : 'good';
 }
 
 /**
- * Grows while the end comes closer, so that whoever writes a log line for each new number writes one when a third is left,
- * one more each time half of what was left is gone, one at the end, and one an hour from then on. 0: nothing to say.
+ * Returns a level that rises as expiry approaches, or 0 if no warning is due. Logging once per level gives a warning
+ * when a third of the lifetime remains, each time the remainder halves, at expiry, and hourly after that.
  */
 export function lifeUrgency(lifetime: Lifetime, now: number): number {
   const stage = lifeStage(lifetime, now);
@@ -34,10 +34,10 @@ export function lifeUrgency(lifetime: Lifetime, now: number): number {
 }
 
 const HOUR_MS = 3_600_000;
-/** A third of ten years is down to a few seconds by then. */
+/** After this many halvings, a third of ten years is down to a few seconds. */
 const MAX_WARNINGS = 24;
 
-/** `in 3 hours`, `5 minutes ago`, `now`: one unit is enough to know what to do. */
+/** Formats a relative time with a single unit: `in 3 hours`, `5 minutes ago` or `now`. */
 export function fromNow(moment: number, now: number): string {
   const distance = Math.abs(moment - now);
   const [unit, name] = UNITS.find(([size]) => distance >= size) ?? [0, ''];

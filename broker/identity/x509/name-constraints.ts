@@ -1,14 +1,13 @@
-/** Name constraints of authorities, and the names that they allow. */
+/** Enforces the name constraints of certificate authorities. */
 
 import type { GeneralName } from '@peculiar/asn1-x509';
 import { IdentityError } from '../identity.ts';
 import type { ParsedCertificate } from './certificate.ts';
 
 /**
- * Holds the names of the certificates below an authority to that authority's name constraints (RFC 5280, section
- * 4.2.1.10). URI and DNS names are enforced. A constraint on any other kind of name is refused outright when a
- * certificate below has a name of that kind: unenforced is not the same as absent.
- *
+ * Checks the certificates below an authority against its name constraints (RFC 5280, section 4.2.1.10). Only URI and
+ * DNS constraints are implemented. A constraint on another name type fails closed if a certificate has a name of that
+ * type.
  * @throws IdentityError
  */
 export function checkNameConstraints(
@@ -68,11 +67,11 @@ function* namesOf(certificate: ParsedCertificate): Iterable<Name> {
   for (const name of certificate.alternativeNames) yield { kind: kind(name), text: text(name) };
 }
 
-/** Whether every host that `name` can stand for, or any of them, lies within `base`. They differ for wildcards. */
+/** True if every host (or any host) that `name` matches is within `base`. The two modes differ for wildcards. */
 function isWithin(name: Name, base: string, which: 'every' | 'any'): boolean {
   if (name.kind === 'uri') {
     const host = /^[a-z][a-z0-9+.-]*:\/\/([a-z0-9._-]+)(?:\/|$)/.exec(name.text)?.[1];
-    // A URI without a plain host cannot be shown to be inside, nor to be outside.
+    // Fail closed: a URI without a plain host is never permitted and always excluded.
     if (host === undefined) return which === 'any';
     return base.startsWith('.') ? host.endsWith(base) && host.length > base.length : host === base;
   }

@@ -1,6 +1,6 @@
-/** Bounds the work of parsing a certificate, which is done before anything is known of who has sent it. */
+/** Limits the cost of parsing a certificate, since parsing happens before the sender is authenticated. */
 
-/** An ordinary certificate takes about 100; one with an RSA key of 8192 bits, up to 250. */
+/** A typical certificate takes about 100 steps, and one with an 8192-bit RSA key up to 250. */
 const MAX_STEPS = 512;
 const BYTES_PER_STEP = 16;
 const [BIT_STRING, OCTET_STRING, CONSTRUCTED] = [0x03, 0x04, 0x20];
@@ -8,8 +8,9 @@ const [BIT_STRING, OCTET_STRING, CONSTRUCTED] = [0x03, 0x04, 0x20];
 const NUMBERS = [0x02, 0x06, 0x0d, 0x88];
 
 /**
- * Counts a step for each ASN.1 element, and for each 16 bytes of a number. It looks into strings, which hold keys and
- * extensions, and takes any BER (X.690, section 8.1), as the parser does. It says nothing of whether the bytes are valid.
+ * True if parsing takes at most `MAX_STEPS`: one per ASN.1 element and one per 16 bytes of a number. Like the parser,
+ * it accepts any BER (X.690, section 8.1) and descends into strings, which contain keys and extensions. It does not
+ * validate the bytes.
  */
 export function isCheapToParse(der: Uint8Array): boolean {
   let steps = 0;
@@ -25,7 +26,7 @@ export function isCheapToParse(der: Uint8Array): boolean {
       const digits = bytes.subarray(at, first < 0x80 ? at : at + first - 0x80);
       const length = first < 0x80 ? first : digits.reduce((sum, digit) => sum * 256 + digit, 0);
       at += digits.length;
-      // The elements of a constructed one simply come next, whatever length it claims.
+      // A constructed element's children follow directly, so its declared length is ignored.
       const content = bytes.subarray(at, tag & CONSTRUCTED ? at : at + length);
       at += content.length;
       if (tag === BIT_STRING || tag === OCTET_STRING)

@@ -1,11 +1,12 @@
-/** The chain of certificates that the other side of a TLS connection has sent. */
+/** Extracts the certificate chain that a TLS peer sent. */
 
 import type { X509Certificate } from 'node:crypto';
 import { MAX_CHAIN } from './x509-svid.ts';
 
 /**
- * DER, leaf first, and at most one more than `verifyX509Svid` takes. A root at the end is not needed, and is left out where it
- * would make the chain too long. Its name does not tell it from an intermediate that is called like its issuer.
+ * Returns the DER chain, leaf first, with at most one certificate more than `verifyX509Svid` accepts. A trailing root
+ * is dropped only if it would make the chain too long, because by name it is indistinguishable from a self-issued
+ * intermediate.
  */
 export function chainOf(leaf: X509Certificate | undefined): Buffer[] {
   const chain: Buffer[] = [];

@@ -1,11 +1,11 @@
 /**
- * RSASSA-PSS in X.509: the parameters of a signature stand beside it (RFC 4055, section 3.1), in more than one encoding,
- * so that they are read and not compared. What OpenSSL, Java and others write by default differs in salt and mask.
+ * Parses the RSASSA-PSS parameters of X.509 signatures (RFC 4055, section 3.1). Comparing bytes would not work: the
+ * parameters have several encodings, and OpenSSL, Java and others default to different salts and masks.
  */
 
 export const RSASSA_PSS = '1.2.840.113549.1.1.10';
 
-/** In words, the parameter that is not accepted: for a sentence that says whose signature it is. */
+/** Describes the rejected parameter as a sentence fragment. The caller adds the subject. */
 export class PssParametersError extends Error {
   override readonly name = 'PssParametersError';
 }
@@ -14,7 +14,7 @@ type PssHash = 'sha256' | 'sha384' | 'sha512';
 
 export interface PssParameters {
   readonly hash: PssHash;
-  /** Of MGF1; mostly the same. */
+  /** The MGF1 hash, usually the same as `hash`. */
   readonly maskHash: PssHash;
   /** Bytes. */
   readonly saltLength: number;
@@ -25,23 +25,22 @@ const HASHES: ReadonlyMap<string, PssHash> = new Map([
   ['608648016503040202', 'sha384'],
   ['608648016503040203', 'sha512'],
 ]);
-/** What others call those that are not accepted, so that a refusal can be understood. */
+/** Names of rejected hashes, for error messages. */
 const OTHER_HASHES: ReadonlyMap<string, string> = new Map([
   ['2b0e03021a', 'SHA-1'],
   ['608648016503040204', 'SHA-224'],
   ['2a864886f70d0205', 'MD5'],
 ]);
 const MGF1 = '2a864886f70d010108';
-/** More than the longest key has room for. */
+/** Larger than any salt that fits the longest supported key. */
 const MAX_SALT_BYTES = 1024;
 
 const [SEQUENCE, INTEGER, OBJECT, NULL] = [0x30, 0x02, 0x06, 0x05];
 
 /**
- * RSASSA-PSS-params, each of which has a default: SHA-1, MGF1 with SHA-1, 20 bytes of salt, trailer 1. Accepted is
- * whatever the standard allows with SHA-256 or better, for the message and for the mask.
- *
- * @param der undefined or empty: absent
+ * Parses RSASSA-PSS-params. The defaults are SHA-1, MGF1 with SHA-1, a 20-byte salt and trailer 1. Accepts any standard
+ * combination that uses SHA-256 or better for both the message and the mask.
+ * @param der undefined or empty if the parameters are absent
  * @throws PssParametersError
  */
 export function readPssParameters(der: Uint8Array | undefined): PssParameters {
@@ -87,7 +86,7 @@ function algorithmOf(der: Der): Algorithm {
   return { oid, parameters: inner.rest() };
 }
 
-/** RFC 4055, section 2.1: NULL, and none at all, have to be accepted. */
+/** RFC 4055, section 2.1 requires accepting both NULL and absent hash parameters. */
 function accepted(what: string, found: Algorithm | undefined): PssHash {
   const { oid, parameters } = found ?? { oid: '2b0e03021a', parameters: new Uint8Array() };
   const hash = HASHES.get(oid);
@@ -112,7 +111,7 @@ function malformed(): PssParametersError {
   return new PssParametersError('has parameters that are not DER');
 }
 
-/** Values of definite length, one after the other. */
+/** Reads consecutive definite-length DER values. */
 class Der {
   readonly #bytes: Uint8Array;
   #at = 0;
@@ -128,11 +127,14 @@ class Der {
     return value;
   }
 
-  /** Undefined: the next one is another, or there is none. @throws PssParametersError */
+  /**
+   * Returns undefined if the next value has a different tag or the input is exhausted.
+   * @throws PssParametersError
+   */
   maybe(tag: number): Uint8Array | undefined {
     if (this.#bytes[this.#at] !== tag) return undefined;
     const first = this.#bytes[this.#at + 1] ?? 0xff;
-    // Longer than this is none of them.
+    // No valid parameter needs more than one length byte.
     const count = first < 0x80 ? 0 : first === 0x81 ? 1 : undefined;
     if (count === undefined) throw malformed();
     const length = count === 0 ? first : (this.#bytes[this.#at + 2] ?? 0);
@@ -148,7 +150,7 @@ class Der {
     return rest;
   }
 
-  /** @throws PssParametersError when something is left */
+  /** @throws PssParametersError if unread bytes remain */
   end(): void {
     if (this.#at !== this.#bytes.length) throw malformed();
   }

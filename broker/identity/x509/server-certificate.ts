@@ -1,32 +1,31 @@
-/** The certificate and key that a listener shows to its clients. */
+/** Loads and validates a listener's TLS certificate and key. */
 
 import { createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext } from 'node:tls';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 
-/** Certificate and key cannot be shown to clients: what is wrong, for the operator. */
+/** The certificate and key are unusable. The message is written for the operator. */
 export class ServerCertificateError extends Error {
   override readonly name = 'ServerCertificateError';
 }
 
-/** What a listener shows to its clients: believed to belong together, not to be trusted by anybody. */
+/** A listener's certificate and matching key. The chain has not been verified against any root. */
 export interface ServerCertificate {
-  /** PEM, as they were read. */
+  /** The original PEM text. */
   readonly certificate: string;
   readonly key: string;
   /** Leaf first. */
   readonly chain: readonly X509Certificate[];
-  /** Of the certificate of the chain that ends first. Milliseconds since the epoch. */
+  /** Validity period of the first certificate in the chain to expire, in milliseconds since the epoch. */
   readonly notBefore: number;
   readonly notAfter: number;
-  /** The leaf's only URI name, which is a SPIFFE ID where it is an X.509-SVID. */
+  /** The leaf's URI SAN if it has exactly one. For an X.509-SVID this is the SPIFFE ID. */
   readonly uri: string | undefined;
 }
 
 /**
- * Certificates of a PEM text, each read.
- *
- * @throws ServerCertificateError when there is none, one cannot be read, or one is cut off, as while a file is written
+ * Parses every certificate in a PEM text.
+ * @throws ServerCertificateError if there is none, or one is invalid or truncated, as in a partly written file
  */
 function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certificate[]] {
   const { blocks, isCutOff, unused } = pemCertificates([pem], 'serverAuth');
@@ -44,10 +43,9 @@ function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certific
 }
 
 /**
- * Reads what a listener is to show, and tries it as the listener will: what OpenSSL would refuse there (a key that is too
- * small, above all) is refused here.
- *
- * @throws ServerCertificateError when they cannot be read, or do not belong together. Time plays no part: see `lifetimeOf`
+ * Parses a certificate and key and test-loads them into a TLS context, which catches anything OpenSSL would reject in
+ * the listener, such as a small key. It does not check validity dates; see `lifeStage`.
+ * @throws ServerCertificateError if they are unusable or do not match
  */
 export function readServerCertificate(certificate: string, key: string): ServerCertificate {
   const chain = certificatesOf(certificate);

@@ -1,4 +1,4 @@
-/** The authorities of a trust domain. */
+/** Parses and looks up the X.509 authorities of trust domains. */
 
 import { hash, X509Certificate } from 'node:crypto';
 import { type PemPurpose, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
@@ -10,7 +10,7 @@ import { IdentityError } from '../identity.ts';
  */
 export interface TrustBundle {
   readonly trustDomain: string;
-  /** May be empty: then nobody of this trust domain is believed. */
+  /** If empty, no identity in this trust domain is accepted. */
   readonly roots: readonly X509Certificate[];
 }
 
@@ -21,7 +21,7 @@ const MAX_ROOTS = 64;
 
 /**
  * @param pem one or more texts, each with one or more PEM certificates
- * @throws IdentityError when there is none, too many, or one that cannot be read or is cut off
+ * @throws IdentityError if there are no certificates or too many, or one is invalid or truncated
  */
 export function trustBundleFromPem(
   trustDomain: string,
@@ -35,7 +35,7 @@ export function trustBundleFromPem(
   return trustBundleOf(trustDomain, blocks);
 }
 
-/** Whether the bundle of this very trust domain has the authority whose DER has this SHA-256, hex. */
+/** True if this trust domain's bundle contains the authority whose DER has the given hex SHA-256. */
 export function hasAuthority(bundles: TrustBundles, trustDomain: string, authority: string): boolean {
   const bundle = bundleFor(bundles, trustDomain);
   if (bundle === undefined) return false;
@@ -53,7 +53,10 @@ export function bundleFor(bundles: TrustBundles, trustDomain: string): TrustBund
   return ('roots' in bundles ? [bundles] : bundles).find((bundle) => bundle.trustDomain === trustDomain);
 }
 
-/** @param certificates one each, PEM or DER @throws IdentityError when there are too many, or one cannot be read */
+/**
+ * @param certificates one PEM or DER certificate per item
+ * @throws IdentityError if there are too many, or one cannot be parsed
+ */
 export function trustBundleOf(trustDomain: string, certificates: readonly (string | Buffer)[]): TrustBundle {
   if (certificates.length > MAX_ROOTS) {
     throw new IdentityError('SVID_UNTRUSTED', `trust bundle has more than ${MAX_ROOTS} certificates`);
@@ -61,7 +64,7 @@ export function trustBundleOf(trustDomain: string, certificates: readonly (strin
   const roots = certificates.map((certificate, i) => {
     try {
       const root = new X509Certificate(certificate);
-      // OpenSSL reads the key only when it is asked for.
+      // OpenSSL parses the key lazily, so force it here.
       void root.publicKey;
       return root;
     } catch (cause) {

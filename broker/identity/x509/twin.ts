@@ -1,11 +1,12 @@
 /**
- * An ECDSA signature (r, s) is as valid as (r, n − s). So whoever holds a certificate of an EC authority can make a second one
- * with another fingerprint, without the authority's key. A freeze of either must stop both.
+ * Computes the malleated form of an ECDSA-signed certificate. The signature (r, n − s) is as valid as (r, s), so any
+ * holder can derive a second certificate with a different fingerprint, without the CA's key. Freezing either must block
+ * both.
  */
 
 import type { KeyObject } from 'node:crypto';
 
-/** n, by OpenSSL's name of the curve (SP 800-186, section 3.2.1). */
+/** The group order n, keyed by OpenSSL's curve name (SP 800-186, section 3.2.1). */
 const ORDERS: Readonly<Record<string, bigint>> = {
   prime256v1: 0xffffffff00000000ffffffffffffffffbce6faada7179e84f3b9cac2fc632551n,
   secp384r1:
@@ -16,17 +17,16 @@ const ORDERS: Readonly<Record<string, bigint>> = {
 const [INTEGER, BIT_STRING, SEQUENCE] = [0x02, 0x03, 0x30];
 
 /**
- * The certificate with the other form of its signature; undefined unless `issuer` is an EC key.
- *
- * @param der as OpenSSL encodes it, and verified with `issuer`, which OpenSSL does for strict DER only
- * @param signature its `signatureValue`, with which `der` ends
+ * Returns the malleated certificate, or undefined if `issuer` is not an EC key.
+ * @param der the certificate as encoded by OpenSSL and verified with `issuer`, which guarantees strict DER
+ * @param signature its `signatureValue`, which is the last part of `der`
  */
 export function twinOf(der: Buffer, signature: Buffer, issuer: KeyObject): Buffer | undefined {
   const order = ORDERS[issuer.asymmetricKeyDetails?.namedCurve ?? ''];
   return order === undefined ? undefined : twinOn(order, der, signature);
 }
 
-/** The same for an ECDSA signature whose issuer is not at hand: one for each curve that it can be of. */
+/** Like `twinOf` when the issuer is unknown. Returns one candidate for each curve that the signature could use. */
 export function possibleTwinsOf(der: Buffer, signature: Buffer): Buffer[] {
   return Object.values(ORDERS).flatMap((order) => twinOn(order, der, signature) ?? []);
 }
@@ -36,7 +36,7 @@ function twinOn(order: bigint, der: Buffer, signature: Buffer): Buffer | undefin
   const r = both.subarray(0, 2 + both[1]!);
   const s = order - BigInt(`0x${both.toString('hex', r.length + 2)}`);
   if (s <= 0n) return undefined;
-  // With room for the sign bit.
+  // Pad to leave space for the sign bit.
   const digits = s.toString(16).padStart(2 * ((s.toString(2).length >> 3) + 1), '0');
   const bits = (value: Buffer) => item(BIT_STRING, Buffer.of(0), value);
   const other = item(SEQUENCE, r, item(INTEGER, Buffer.from(digits, 'hex')));
@@ -47,7 +47,7 @@ function contentOf(der: Buffer): Buffer {
   return der.subarray(2 + Math.max(0, der[1]! - 0x80));
 }
 
-/** Of less than 64 KiB. */
+/** Encodes a DER value shorter than 64 KiB. */
 function item(tag: number, ...parts: readonly Buffer[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const size =

@@ -1,27 +1,33 @@
-/** What the broker and the fetcher say to each other. The fetcher gets bundles and JWKS, as the broker opens no connection. */
+/**
+ * Defines the messages between the broker and the fetcher. The fetcher downloads bundles and JWKS because the broker
+ * opens no outbound connections.
+ */
 
 import type { Egress } from '../../../common/http/proxy.ts';
 
 export const FetchFrame = {
   /** To the fetcher: a `FetchRequest` as JSON. */
   Get: 1,
-  /** The body of an answer with status 200. */
+  /** To the broker: the body of a 200 response. */
   Body: 2,
-  /** Why there is none, in words. */
+  /** To the broker: an error message. */
   Failed: 3,
 } as const;
 
 interface FetchOptions {
-  /** PEM roots that the server is verified with, instead of the public ones. */
+  /** PEM roots that replace the public roots for verifying the server. */
   readonly ca?: string | undefined;
-  /** Profile `https_spiffe`: the server must show an X.509-SVID with this ID under `ca`; its host name is not checked. */
+  /**
+   * For the `https_spiffe` profile: the server must present an X.509-SVID with this ID that chains to `ca`. Its host
+   * name is not checked.
+   */
   readonly spiffeId?: string | undefined;
   /** Sent in `Authorization`. */
   readonly bearerToken?: string | undefined;
   readonly egress?: Egress | undefined;
-  /** Of the body; at most 2 MiB. */
+  /** Limit on the response body; at most 2 MiB. */
   readonly maxBytes: number;
-  /** For everything from the name lookup to the last byte. */
+  /** Covers the whole request, from DNS lookup to the last byte. */
   readonly timeoutMs: number;
 }
 
@@ -29,5 +35,8 @@ export interface FetchRequest extends FetchOptions {
   readonly url: string;
 }
 
-/** GET of a URL from lastmile.yaml: `https`, or `http` on loopback. Follows no redirect. Rejects with an Error that says why. */
+/**
+ * Fetches a URL from lastmile.yaml, which must be `https`, or `http` on loopback. Does not follow redirects. Rejects
+ * with a descriptive Error.
+ */
 export type Fetch = (url: string, options: FetchOptions) => Promise<Buffer>;

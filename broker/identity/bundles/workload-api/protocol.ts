@@ -1,4 +1,4 @@
-/** What the broker and its Workload API client, a child process, say to each other. Payloads are JSON. */
+/** Defines the JSON messages between the broker and its Workload API client process. */
 
 export const WorkloadApiFrame = {
   /** To the child, once: a `Subscription`. */
@@ -10,22 +10,25 @@ export const WorkloadApiFrame = {
 export interface Subscription {
   /** `unix:///path` or `tcp://IP:port`. */
   readonly address: string;
-  /** Whose bundles are wanted. */
+  /** The trust domains whose bundles the broker needs. */
   readonly trustDomains: readonly string[];
-  /** Present when the broker wants an X.509-SVID: the one with this ID, or else the first. */
+  /** Set if the broker needs an X.509-SVID. Without `spiffeId`, the agent's first SVID is used. */
   readonly svid: { readonly spiffeId: string | undefined } | undefined;
 }
 
-/** A bundle of this length has been cut, and is refused: all have to fit into one frame. */
+/**
+ * The child truncates bundles to this length so that all fit in one frame. The broker rejects any bundle that reaches
+ * it.
+ */
 export const MAX_BUNDLE_LENGTH = 56 * 1024;
 
-/** One message of a stream, or its end. */
+/** One message from a stream, or the error that ended the stream. */
 export interface Update {
   readonly stream: 'x509' | 'jwt';
   /** PEM or JWKS, in the order of `trustDomains`; empty where the agent has none. */
   readonly bundles?: readonly string[];
   /** PEM. */
   readonly svid?: { readonly certificate: string; readonly key: string };
-  /** Empty when all is well. */
+  /** An error message, or empty. */
   readonly problem: string;
 }

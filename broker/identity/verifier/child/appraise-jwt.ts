@@ -1,4 +1,6 @@
-/** Appraises a JWT-SVID or the JWT of an OIDC issuer. Before its signature is verified, a claim only selects the keys. */
+/**
+ * Appraises a JWT-SVID or an OIDC issuer's JWT. Until the signature is verified, claims are used only to select keys.
+ */
 
 import { compactVerify, errors, type JWK } from 'jose';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
@@ -8,10 +10,13 @@ import { checkActors, checkHolder, checkTimes } from '../../jwt/registered-claim
 import { mapClaims } from '../../oidc/mapped-claims.ts';
 import { type Answer, type Authority, MAX_JWT_SVID_LIFETIME_MS, type Question } from '../protocol.ts';
 
-/** A JWT without `kid` is tried with every key that fits its `alg`: this bounds the work that a stranger causes. */
+/**
+ * A JWT without `kid` is tried against every key that matches its `alg`. This limits the work that an unauthenticated
+ * peer can cause.
+ */
 const MAX_KEYS_TRIED = 8;
 
-/** Rejects only where this code has a fault. */
+/** Returns validation failures as responses. Rejects only on an internal error. */
 export async function appraiseJwt(question: Question, authorities: readonly Authority[]): Promise<Answer> {
   try {
     return await appraise(question, authorities);
@@ -44,11 +49,11 @@ async function appraise(question: Question, authorities: readonly Authority[]): 
   );
   if (keys.length > MAX_KEYS_TRIED) throw invalid(`the JWT needs a \`kid\`: ${name} has many keys`);
   const signer = await signerOf(jwt, keys);
-  // Also under a known `kid`: some issuers replace a key and keep its name.
+  // This applies even if the `kid` is known, because some issuers replace a key without changing its `kid`.
   if (signer === undefined) return { unknownKeyOf: name };
   const times = checkTimes(claims, now, issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
   const holder = checkHolder(claims, audience, question, issuer?.extraAudiences);
-  // Its holder is the actor, who would pass as `sub` itself.
+  // The holder of such a JWT is the actor, who could otherwise impersonate `sub`.
   if (role === 'workload' && act !== undefined)
     throw new Failure('EVIDENCE_WRONG_HOLDER', "a JWT with `act` is a subject's token, not the caller's own");
   const priorActors = role === 'subject' ? checkActors(claims, question.actor) : [];

@@ -1,4 +1,7 @@
-/** The program of the verifier: it parses what strangers show as evidence. It has no network, no file and no private key. */
+/**
+ * Entry point of the verifier process, which parses untrusted evidence. It has no network access, file access or
+ * private keys.
+ */
 
 import {
   connectToParent,
@@ -20,7 +23,7 @@ const channel = connectToParent({
     else throw new Error(`unexpected frame of type ${type}`);
   },
   closed() {
-    // connectToParent ends the process, which has nothing to save.
+    // `connectToParent` exits the process, and there is no state to save.
   },
 });
 dropPrivileges(user);
@@ -29,7 +32,7 @@ channel.send(VerifierFrame.Ready, 0);
 
 async function answer(id: number, question: Question): Promise<void> {
   const found = await appraiseJwt(question, authorities).catch((error: Error): Answer => {
-    // One JWT must not end the appraisal of all others. The error's message is left out: it may quote a bearer token.
+    // One JWT must not crash the verifier for all others. Omit the error message, which may quote a bearer token.
     process.stderr.write(
       `an appraisal failed with ${error.name} ${/^ +(at .*)/m.exec(error.stack ?? '')?.[1]}\n`,
     );

@@ -1,4 +1,7 @@
-/** Reads the verifier's answers. Strangers feed that process, so it is believed only as far as the named issuer would be. */
+/**
+ * Validates the verifier's responses. That process handles untrusted input, so it is trusted no further than the issuer
+ * it names.
+ */
 
 import { hash } from 'node:crypto';
 import { z } from 'zod';
@@ -15,7 +18,10 @@ import {
   type Shown,
 } from '../protocol.ts';
 
-/** As JSON: `sub`, recorded claims and prior actors. They go into the credential and into every entry. */
+/**
+ * Limit on the JSON size of `sub`, the recorded claims and the prior actors, which go into the credential and every
+ * audit entry.
+ */
 const MAX_RECORDED_BYTES = 2304;
 
 const ANSWER = z.union([
@@ -36,14 +42,16 @@ const ANSWER = z.union([
   z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
 ]);
 
-/** @throws Error for what is no `Answer` */
+/** @throws Error if the payload is not a valid `Answer` */
 export function readAnswer(payload: Buffer): Answer {
   const { data } = ANSWER.safeParse(JSON.parse(payload.toString()));
   if (data === undefined) throw new Error('gave a malformed answer');
   return data;
 }
 
-/** @throws Failure EVIDENCE_INVALID for what no entry can hold; Error for what this authority cannot have said */
+/**
+ * @throws Failure EVIDENCE_INVALID if the claims cannot be audited; Error if the result exceeds the authority's scope
+ */
 export function toAppraisal(
   shown: Shown,
   { kind, role, content, now }: Question,
@@ -58,7 +66,7 @@ export function toAppraisal(
     Object.keys(claims).every((claim) => issuer?.record.includes(claim)) &&
     expiresAt <= now + 60_000 + (issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
   if (!isWithinAuthority) throw new Error(`the verifier has answered what ${name} cannot vouch for`);
-  // Refused, not cut or left out: a deny rule may depend on the claim.
+  // Reject instead of truncating or omitting the claim, because a deny rule may depend on it.
   if (
     Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) > MAX_RECORDED_BYTES ||
     /[\p{Cc}\p{Cs}]/u.test([sub, ...Object.values(claims), ...priorActors].join())

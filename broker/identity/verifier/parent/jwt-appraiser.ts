@@ -1,4 +1,6 @@
-/** The broker's `Appraiser` for JWTs: it knows who is trusted now, and leaves all parsing to the verifier's process. */
+/**
+ * Implements `Appraiser` for JWTs. It tracks the trusted authorities and delegates all parsing to the verifier process.
+ */
 
 import { hash } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -13,14 +15,14 @@ import { toAppraisal } from './answers.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
 interface Trusted {
-  /** Of JWT-SVIDs. */
+  /** The audience required in JWT-SVIDs. */
   readonly audience: string;
   readonly bundles: readonly {
     readonly trustDomain: string;
     readonly jwtAuthorities: readonly JsonObject[];
   }[];
   readonly issuers: readonly { readonly issuer: Issuer; readonly cache: JwksCache }[];
-  /** Called when no key of a trust domain has signed a JWT-SVID. Refreshes its bundle, within a rate limit. */
+  /** Refreshes a trust domain's bundle, subject to a rate limit. Called when a JWT-SVID matches none of its keys. */
   readonly missedBundleKey?: (trustDomain: string) => Promise<void> | undefined;
 }
 
@@ -35,7 +37,7 @@ export class JwtAppraiser implements Appraiser {
     this.#verifier = verifier;
   }
 
-  /** In force at once. Call it again whenever a cache has other keys. */
+  /** Replaces the trusted authorities immediately. Call it again whenever a cache's keys change. */
   trust(trusted: Trusted): Promise<void> {
     const { audience, bundles, issuers } = trusted;
     const authorities = [
@@ -87,7 +89,7 @@ export class JwtAppraiser implements Appraiser {
     if ('signer' in answer) {
       const authority = this.#bySigner.get(answer.signer);
       if (authority !== undefined) return toAppraisal(answer, question, authority);
-      // The issuer or its keys have changed while the verifier worked.
+      // The issuer or its keys changed during verification.
       if (mayRepeat) return await this.#ask(question, false);
       throw new Failure('EVIDENCE_UNTRUSTED', 'the key that has signed the JWT is trusted no more');
     }
@@ -101,7 +103,10 @@ export class JwtAppraiser implements Appraiser {
   }
 }
 
-/** Any other setting gives other signers: what was accepted under the old ones has to be appraised again. */
+/**
+ * Derives a signer ID for each key. Changing any setting changes the IDs, so evidence accepted under the old settings
+ * must be appraised again.
+ */
 function withSigners(settings: Omit<Authority, 'keys'>, keys: readonly IssuerKey[]): Authority {
   const ofSettings = hash('sha256', JSON.stringify(settings));
   const signer = ({ jwk }: IssuerKey) => hash('sha256', ofSettings + Object.entries(jwk).sort(), 'base64url');

@@ -1,4 +1,6 @@
-/** Runs the verifier's process while there is any authority, and bounds how many questions wait for it, and how long. */
+/**
+ * Runs the verifier process while any authority is configured, and limits the number and duration of pending requests.
+ */
 
 import {
   type ChildUser,
@@ -12,7 +14,7 @@ import { type Answer, type Authority, type Question, VerifierFrame } from '../pr
 import { readAnswer } from './answers.ts';
 
 interface VerifierOptions {
-  /** Undefined: user ids are shared. */
+  /** Undefined if the child runs as the broker's user. */
   readonly user: ChildUser | undefined;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
@@ -21,7 +23,7 @@ interface VerifierOptions {
 }
 
 const MAX_WAITING = 1024;
-/** For an answer, with the start of a process if one is needed. Then the process is killed and replaced. */
+/** Response timeout, including process startup if needed. On timeout the process is killed and replaced. */
 const LIMIT_MS = 15_000;
 
 export class VerifierProcess {
@@ -43,7 +45,7 @@ export class VerifierProcess {
         frame: (type, id, payload) => this.#frame(type, id, payload),
         exited: ({ code, signal, error }) => {
           this.#isReady = false;
-          // Not asked again: one of them may be what has ended it.
+          // Do not retry pending requests: one of them may have caused the exit.
           this.#refuseAll();
           if (this.#authorities.length > 0)
             log('error', 'verifier ended', { how: error?.message ?? signal ?? `exit code ${code}` });
@@ -53,13 +55,15 @@ export class VerifierProcess {
     );
   }
 
-  /** Undefined where no evidence is configured. */
+  /** Undefined if no evidence source is configured. */
   get status() {
     const { pid, uid, restarts } = this.#child;
     return this.#authorities.length === 0 ? undefined : { pid, uid, restarts, isReady: this.#isReady };
   }
 
-  /** Holds for every question from now on. Without authorities, resolves when the process has ended. */
+  /**
+   * Sets the authorities for all later requests. With an empty list, stops the process and resolves once it has exited.
+   */
   async trust(authorities: readonly Authority[]): Promise<void> {
     this.#authorities = authorities;
     this.#sendAuthorities();
@@ -86,7 +90,7 @@ export class VerifierProcess {
     return await waiting.promise.finally(cancel);
   }
 
-  /** @throws Error, which ends the process */
+  /** @throws Error on a protocol violation, which kills the child */
   #frame(type: number, id: number, payload: Buffer): void {
     if (type === VerifierFrame.Ready && !this.#isReady) {
       this.#isReady = true;

@@ -1,4 +1,7 @@
-/** The program of the fetcher: gets the URLs that the broker names. It has no file and no key; its only secrets are the tokens of `jwks_token_file`. */
+/**
+ * Entry point of the fetcher process, which downloads URLs for the broker. It has no file access or keys, and its only
+ * secrets are the tokens from `jwks_token_file`.
+ */
 
 import {
   connectToParent,
@@ -17,7 +20,7 @@ const channel = connectToParent({
     if (type !== FetchFrame.Get) throw new Error(`unexpected frame of type ${type}`);
     get(JSON.parse(payload.toString('utf8')) as FetchRequest).then(
       (body) => channel.send(FetchFrame.Body, id, body),
-      // An error for all addresses of a name has a code and no message.
+      // When every address of a host fails, Node's error has a code but no message.
       ({ message, code }: NodeJS.ErrnoException) =>
         channel.send(FetchFrame.Failed, id, Buffer.from(message || String(code))),
     );

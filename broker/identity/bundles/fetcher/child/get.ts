@@ -1,4 +1,4 @@
-/** One bounded HTTP GET, from a server that is verified by its host name (RFC 6125) or by its SPIFFE ID. */
+/** Performs an HTTP GET with size and time limits, verifying the server by host name (RFC 6125) or SPIFFE ID. */
 
 import type { TLSSocket } from 'node:tls';
 import { parseSpiffeId } from '../../../../../policy/names/spiffe-id.ts';
@@ -8,10 +8,10 @@ import { trustBundleFromPem } from '../../../x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../../x509/x509-svid.ts';
 import type { FetchRequest } from '../protocol.ts';
 
-/** Mozilla's "intermediate" suites for TLS 1.2 (SPIFFE_Federation.md, section 5). Those of TLS 1.3 stay as they are. */
+/** Mozilla's "intermediate" suites for TLS 1.2 (SPIFFE_Federation.md, section 5). TLS 1.3 keeps its default suites. */
 const TLS = { minVersion: 'TLSv1.2', ciphers: 'ECDHE+AESGCM:ECDHE+CHACHA20' } as const;
 
-/** @throws Error whose message quotes neither the URL's path nor the answer */
+/** @throws Error whose message omits the URL's path and the response body */
 export async function get(fetch: FetchRequest): Promise<Buffer> {
   const { spiffeId, bearerToken, egress, maxBytes, timeoutMs } = fetch;
   const url = new URL(fetch.url);
@@ -37,7 +37,7 @@ export async function get(fetch: FetchRequest): Promise<Buffer> {
 }
 
 function verificationOf({ ca, spiffeId }: FetchRequest): Pick<HttpRequest, 'tls' | 'checkPeer'> {
-  // In a list, so that an empty `ca` trusts no server instead of the public roots.
+  // Wrap `ca` in an array so that an empty string trusts nothing instead of falling back to the public roots.
   if (spiffeId === undefined) return { tls: { ...TLS, ca: ca === undefined ? ca : [ca] } };
   return {
     tls: { ...TLS, ca: [], rejectUnauthorized: false },

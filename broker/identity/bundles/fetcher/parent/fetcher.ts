@@ -1,11 +1,13 @@
-/** The broker's side of the fetcher, whose process starts with the first request. */
+/** Sends requests to the fetcher process, which starts on first use. */
 
 import { type ChildUser, SupervisedChild } from '../../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, fetcherFlags, treeRoot } from '../../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../../common/telemetry/log.ts';
 import { type Fetch, FetchFrame, type FetchRequest } from '../protocol.ts';
 
-/** Beyond a request's own limit, which the process keeps: time for the process to start. Then it is killed. */
+/**
+ * Startup time allowed on top of the request timeout, which the child enforces itself. After that the child is killed.
+ */
 const GRACE_MS = 15_000;
 
 export class Fetcher {
@@ -60,7 +62,7 @@ export class Fetcher {
     this.process.channel?.send(FetchFrame.Get, id, Buffer.from(JSON.stringify(request)));
   }
 
-  /** @throws Error, which ends the process, for what was not asked for */
+  /** @throws Error on an unsolicited or invalid response, which kills the child */
   #answered(type: number, id: number, payload: Buffer): void {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) throw new Error('answered what was not asked');

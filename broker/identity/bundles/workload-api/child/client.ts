@@ -1,4 +1,7 @@
-/** The program that follows the Workload API for the broker. It sees the broker's TLS key, so it is not the fetcher. */
+/**
+ * Entry point of the process that watches the Workload API. It is separate from the fetcher because it handles the
+ * broker's TLS key.
+ */
 
 import {
   connectToParent,
@@ -10,7 +13,7 @@ import { type Bundles, workloadMessage } from '../../../../client/workload-api/m
 import { WorkloadApi, WorkloadApiError } from '../../../../client/workload-api/workload-api.ts';
 import { MAX_BUNDLE_LENGTH, type Subscription, type Update, WorkloadApiFrame } from '../protocol.ts';
 
-// Reads the .proto file while that is still allowed.
+// Load the .proto file before dropping file access.
 workloadMessage('X509SVIDResponse');
 dropPrivileges(readChildArguments().user);
 dropPermissions(['fs.read']);
@@ -40,11 +43,11 @@ function subscribe({ address, trustDomains, svid: wanted }: Subscription): void 
   const pick = (all: Bundles) => trustDomains.map((name) => all.get(name)?.slice(0, MAX_BUNDLE_LENGTH) ?? '');
   const watcher = (stream: Update['stream']) => ({
     onUpdate: (all: Bundles) => send({ stream, bundles: pick(all), problem: '' }),
-    // An agent need not offer JWT-SVIDs.
+    // JWT-SVID support is optional for agents.
     onError: ({ fault, message }: WorkloadApiError) =>
       send({ stream, problem: stream === 'jwt' && fault === 'unsupported' ? '' : message }),
   });
-  // Only of an agent that is ready: the broker starts with this stream's first answer, even if that is a refusal.
+  // Wait until the agent is ready, because broker startup proceeds on this stream's first response, even an error.
   void ready.promise.then(() => api.watchJwtBundles(watcher('jwt')));
   if (wanted === undefined) api.watchX509Bundles(watcher('x509'));
   else

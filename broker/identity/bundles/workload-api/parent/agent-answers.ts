@@ -1,4 +1,4 @@
-/** The latest bundles and X.509-SVID that the Workload API has given. What cannot be used leaves the one before it in place. */
+/** Caches the latest bundles and X.509-SVID from the Workload API. An unusable update keeps the previous value. */
 
 import { IdentityError } from '../../../identity.ts';
 import { trustBundleFromPem } from '../../../x509/trust-bundle.ts';
@@ -13,7 +13,7 @@ export class AgentAnswers {
   readonly #domains = new Map<string, Domain>();
   readonly #problems = new Map<Update['stream'], readonly string[]>();
 
-  /** @param before of the subscription that this one replaces: what was retired stays so */
+  /** @param before the replaced subscription's cache, whose retired authorities stay retired */
   constructor(trustDomains: readonly string[], before?: AgentAnswers) {
     for (const name of trustDomains) {
       const fresh = {
@@ -33,7 +33,10 @@ export class AgentAnswers {
     return [...new Set([...this.#problems.values()].flat())];
   }
 
-  /** @throws TypeError for what is no `Update` */
+  /**
+   * Applies an update.
+   * @throws TypeError if the update is malformed
+   */
   take({ stream, bundles, svid, problem }: Update): void {
     const texts = [problem, ...(bundles ?? []), ...(svid === undefined ? [] : [svid.certificate, svid.key])];
     if (!['x509', 'jwt'].includes(stream) || texts.some((text) => typeof text !== 'string'))

@@ -1,4 +1,4 @@
-/** The broker's side of the process that follows the Workload API of a SPIFFE agent. */
+/** Supervises the child process that watches a SPIFFE agent's Workload API. */
 
 import { type ChildUser, SupervisedChild } from '../../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, treeRoot, workloadApiFlags } from '../../../../../hsm-adapters/processes/isolation.ts';
@@ -12,7 +12,7 @@ interface AgentOptions {
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root?: string;
   readonly before: Agent | undefined;
-  /** `answers` may say something else. */
+  /** Called when `answers` may have changed. */
   readonly changed: () => void;
 }
 
@@ -50,7 +50,10 @@ export class Agent {
     );
   }
 
-  /** Resolves when the agent has given what was asked for, or with false after `limitMs`. It is followed either way. */
+  /**
+   * Resolves to true once the agent has responded on both streams, or to false after `limitMs`. Keeps watching in both
+   * cases.
+   */
   async start(limitMs: number): Promise<boolean> {
     this.process.start();
     const late = Promise.withResolvers<boolean>();
