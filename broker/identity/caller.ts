@@ -32,11 +32,11 @@ export interface Caller extends Connection {
  * A connection with a self-signed certificate. It has no identity, so it cannot be passed to a handler that takes a
  * `Caller`.
  */
-interface Stranger extends Connection {
+interface UnauthenticatedPeer extends Connection {
   readonly identity?: undefined;
 }
 
-export type Connected = Caller | Stranger;
+export type Connected = Caller | UnauthenticatedPeer;
 
 /**
  * The audit subject for unauthenticated peers. They all share it, and with it one audit log quota and one slot in each

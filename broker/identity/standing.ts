@@ -55,7 +55,7 @@ export class Standing {
     if (isDistrusted === true || over?.isDistrusted === true) {
       return new Failure(
         'SVID_UNTRUSTED',
-        'no authority of the trust bundle vouches for your X.509-SVID any more: have it renewed and connect again',
+        'your X.509-SVID no longer chains to an authority in the trust bundle: renew it and connect again',
       );
     }
     const revocation = credential.type === 'issued' ? credential.revocation?.() : undefined;
@@ -64,7 +64,7 @@ export class Standing {
       freezes.isFrozen('workload', identity.spiffeId.id) ||
       freezes.isFrozen('trust-domain', identity.spiffeId.trustDomain) ||
       this.#isFrozenItself(credential) ||
-      this.#restsOnFrozen(credential)
+      this.#hasFrozenEvidence(credential)
     ) {
       return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
     }
@@ -81,7 +81,7 @@ export class Standing {
   /**
    * True if a freeze covers any of the credential's evidence, an issuer of that evidence, or the subject it acts for.
    */
-  #restsOnFrozen(credential: Caller['identity']['credential']): boolean {
+  #hasFrozenEvidence(credential: Caller['identity']['credential']): boolean {
     if (credential.type !== 'issued') return false;
     const { freezes } = this.#options;
     const { evidence, onBehalfOf } = credential.attested;
@@ -141,5 +141,5 @@ export function credentialExpired(): Failure {
 }
 
 export function credentialRevoked(why: string): Failure {
-  return new Failure('CREDENTIAL_REVOKED', `your credential counts no more, because ${why}: attest again`);
+  return new Failure('CREDENTIAL_REVOKED', `your credential was revoked because ${why}: attest again`);
 }

@@ -42,8 +42,8 @@ export class BundleEndpoint {
   latest: BundleSummary | undefined;
   readonly #options: EndpointOptions;
   /** The bundle that was active before the first fetch. */
-  #recalled: SpiffeBundle;
-  #kept = '';
+  #startupBundle: SpiffeBundle;
+  #cachedText = '';
   #failures = 0;
   #running: Promise<void> | undefined;
   #timer: NodeJS.Timeout | undefined;
@@ -53,7 +53,7 @@ export class BundleEndpoint {
   constructor(options: EndpointOptions) {
     this.#options = options;
     this.bundle = options.first;
-    this.#recalled = options.first;
+    this.#startupBundle = options.first;
   }
 
   get file(): string {
@@ -66,9 +66,9 @@ export class BundleEndpoint {
    */
   async recall(): Promise<void> {
     if (!existsSync(this.file)) return;
-    this.#kept = await readFile(this.file, 'utf8');
-    this.bundle = readSpiffeBundle(this.bundle.trustDomain, this.#kept);
-    this.#recalled = this.bundle;
+    this.#cachedText = await readFile(this.file, 'utf8');
+    this.bundle = readSpiffeBundle(this.bundle.trustDomain, this.#cachedText);
+    this.#startupBundle = this.bundle;
   }
 
   /**
@@ -77,8 +77,8 @@ export class BundleEndpoint {
    */
   isBehind({ sequence = -1n, authorities }: BundleSummary): boolean {
     return (
-      (this.#recalled.sequence ?? -1n) < sequence ||
-      authoritiesOf(this.#recalled).some((one) => !authorities.includes(one))
+      (this.#startupBundle.sequence ?? -1n) < sequence ||
+      authoritiesOf(this.#startupBundle).some((one) => !authorities.includes(one))
     );
   }
 
@@ -86,8 +86,8 @@ export class BundleEndpoint {
    * Reverts to the startup bundle, minus any authority missing from the current or audited bundle. The next fetch must
    * be a valid successor of `recorded`.
    */
-  goBackTo(recorded: BundleSummary = summaryOf(this.#recalled)): void {
-    this.bundle = narrowed(narrowed(this.#recalled, summaryOf(this.bundle)), recorded);
+  goBackTo(recorded: BundleSummary = summaryOf(this.#startupBundle)): void {
+    this.bundle = narrowed(narrowed(this.#startupBundle, summaryOf(this.bundle)), recorded);
     this.latest = recorded;
   }
 
@@ -95,8 +95,8 @@ export class BundleEndpoint {
   refresh(): Promise<void> {
     clearTimeout(this.#timer);
     this.#running ??= this.#fetch().then(
-      () => this.#ended(''),
-      (error: Error) => this.#ended(error.message || 'it failed'),
+      () => this.#finishFetch(''),
+      (error: Error) => this.#finishFetch(error.message || 'the fetch failed'),
     );
     return this.#running;
   }
@@ -130,13 +130,13 @@ export class BundleEndpoint {
     this.bundle = next;
     this.latest = summaryOf(next);
     changed();
-    if (text === this.#kept) return;
+    if (text === this.#cachedText) return;
     await mkdir(dirname(this.file), { recursive: true, mode: 0o700 });
     await replaceFile(this.file, text);
-    this.#kept = text;
+    this.#cachedText = text;
   }
 
-  #ended(problem: string): void {
+  #finishFetch(problem: string): void {
     this.#running = undefined;
     if (this.#isClosed) return;
     this.problem = problem;

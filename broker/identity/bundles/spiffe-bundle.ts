@@ -46,7 +46,7 @@ export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle
   const kib = isOwnFile ? 192 : 56;
   if (bundle.roots.join('').length + JSON.stringify(bundle.jwtAuthorities).length <= kib * 1024)
     return bundle;
-  throw refused(`has more than ${kib} KiB of authorities`);
+  throw bundleError(`has more than ${kib} KiB of authorities`);
 }
 
 /**
@@ -61,7 +61,7 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
   const bundle = readSpiffeBundle(trustDomain, text);
   const keys = (parse(text)['keys'] ?? []) as Members[];
   if (keys.some(({ use, x5c }) => use === 'x509-svid' && Array.isArray(x5c) && x5c.length > 1))
-    throw refused('has several certificates in one `x5c`: give each a JWK of its own');
+    throw bundleError('has several certificates in one `x5c`: give each a JWK of its own');
   return bundle;
 }
 
@@ -75,15 +75,15 @@ export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?:
   const document = parse(text);
   // Go writes an empty list as null.
   const written = document['keys'] === null ? [] : document['keys'];
-  if (!Array.isArray(written) || !written.every(isObject)) throw refused('has no list of JWKs in `keys`');
+  if (!Array.isArray(written) || !written.every(isObject)) throw bundleError('has no list of JWKs in `keys`');
   const keys = written.map((key): Members => ({ use: defaultUse, ...withoutEmptyMembers(key) }));
   const usedFor = (wanted: string) =>
     keys.filter(({ kty, use }) => use === wanted && KEY_TYPES.includes(kty));
   const forJwt = usedFor('jwt-svid');
-  if (forJwt.length > MAX_JWT_AUTHORITIES) throw refused(`has more than ${MAX_JWT_AUTHORITIES} JWT keys`);
+  if (forJwt.length > MAX_JWT_AUTHORITIES) throw bundleError(`has more than ${MAX_JWT_AUTHORITIES} JWT keys`);
   const jwtAuthorities = forJwt.map(jwtAuthority);
   if (new Set(jwtAuthorities.map(({ kid }) => kid)).size < forJwt.length)
-    throw refused('has two JWT keys with the same `kid`');
+    throw bundleError('has two JWT keys with the same `kid`');
   const hint = integer(document, 'spiffe_refresh_hint');
   return {
     ...trustBundleOf(trustDomain, usedFor('x509-svid').flatMap(firstCertificate)),
@@ -96,14 +96,14 @@ export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?:
 
 function skippedKeys(keys: readonly Members[]): readonly string[] {
   const lines = keys.flatMap((key, index) => {
-    const why = whySkipped(key);
+    const why = skipReason(key);
     return why === undefined ? [] : describeSkipped(key, index, why);
   });
   const more = lines.splice(MAX_SKIPPED_LISTED).length;
   return more === 0 ? lines : [...lines, `${more} more keys are skipped`];
 }
 
-function whySkipped(key: Members): string | undefined {
+function skipReason(key: Members): string | undefined {
   const { kty, use, x5c } = key;
   if (use !== 'x509-svid' && use !== 'jwt-svid') return '`use` is not x509-svid or jwt-svid';
   if (!KEY_TYPES.includes(kty)) return '`kty` is not RSA, EC or OKP';
@@ -115,7 +115,7 @@ function whySkipped(key: Members): string | undefined {
 /** Parses integers as `bigint`, because sequence numbers have 64 bits. */
 function parse(text: string): Members {
   if (text.split(/[,[{]/, MAX_VALUES + 1).length > MAX_VALUES)
-    throw refused(`has more than ${MAX_VALUES} JSON values`);
+    throw bundleError(`has more than ${MAX_VALUES} JSON values`);
   let document: unknown;
   try {
     document = JSON.parse(
@@ -124,37 +124,37 @@ function parse(text: string): Members {
         /^\d{1,20}$/.test(source) ? BigInt(source) : value,
     );
   } catch (cause) {
-    throw refused('is not JSON', cause);
+    throw bundleError('is not JSON', cause);
   }
-  if (!isObject(document)) throw refused('is not a JSON object');
+  if (!isObject(document)) throw bundleError('is not a JSON object');
   return document;
 }
 
 function integer(document: Members, name: string): bigint | undefined {
   const value = document[name] ?? undefined;
   if (value === undefined || typeof value === 'bigint') return value;
-  throw refused(`has a \`${name}\` that is not a whole number`);
+  throw bundleError(`has a \`${name}\` that is not a whole number`);
 }
 
 /** X509-SVID.md, section 6.2: a key without `x5c` is ignored, and so is every certificate but the first. */
 function firstCertificate({ x5c = [] }: Members): Buffer[] {
   if (!Array.isArray(x5c) || !x5c.slice(0, 1).every((value) => typeof value === 'string'))
-    throw refused('has an `x5c` that is not a list of certificates');
+    throw bundleError('has an `x5c` that is not a list of certificates');
   return x5c.slice(0, 1).map((value: string) => Buffer.from(value, 'base64'));
 }
 
 function jwtAuthority(jwk: Members): JwtAuthority {
   const { kid } = jwk;
-  if (typeof kid !== 'string') throw refused('has a JWT key without `kid`');
-  if ('d' in jwk) throw refused('has a private key');
+  if (typeof kid !== 'string') throw bundleError('has a JWT key without `kid`');
+  if ('d' in jwk) throw bundleError('has a private key');
   let authority: JwtAuthority;
   try {
     const parameters = createPublicKey({ key: jwk, format: 'jwk' }).export({ format: 'jwk' });
     authority = { ...(parameters as Record<string, string>), kid, use: 'jwt-svid' };
   } catch (cause) {
-    throw refused('has a JWT key that cannot be read', cause);
+    throw bundleError('has a JWT key that cannot be read', cause);
   }
-  if (JSON.stringify(authority).length > MAX_JWK_LENGTH) throw refused('has a JWT key that is too large');
+  if (JSON.stringify(authority).length > MAX_JWK_LENGTH) throw bundleError('has a JWT key that is too large');
   return authority;
 }
 
@@ -162,6 +162,6 @@ function isObject(value: unknown): value is Members {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function refused(what: string, cause?: unknown): IdentityError {
+function bundleError(what: string, cause?: unknown): IdentityError {
   return new IdentityError('SVID_UNTRUSTED', `trust bundle ${what}`, { cause });
 }

@@ -43,12 +43,12 @@ export function narrowed(bundle: SpiffeBundle, { authorities }: BundleSummary): 
 export function checkSequence(before: BundleSummary, next: SpiffeBundle): void {
   if (before.sequence === undefined) return;
   if (next.sequence === undefined || next.sequence < before.sequence)
-    throw goesBack(
-      `its spiffe_sequence is ${next.sequence ?? 'missing'}, and ${before.sequence} is in force`,
+    throw rollbackError(
+      `its spiffe_sequence is ${next.sequence ?? 'missing'}, but the current one is ${before.sequence}`,
     );
   const known = before.authorities;
   if (next.sequence === before.sequence && authoritiesOf(next).some((one) => !known.includes(one)))
-    throw goesBack(`it has new authorities under the old spiffe_sequence ${next.sequence}`);
+    throw rollbackError(`it has new authorities under the old spiffe_sequence ${next.sequence}`);
 }
 
 const MAX_REMEMBERED = 1024;
@@ -73,7 +73,7 @@ export class RetiredAuthorities {
   ): readonly T[] | undefined {
     const admitted = offered.filter((one) => this.#seen.get(digestOf(one)) !== true);
     if (admitted.length < offered.length) {
-      report(goesBack('an authority that was replaced is not trusted again before a restart').message);
+      report(rollbackError('an authority that was replaced is not trusted again before a restart').message);
       if (admitted.length === 0) return undefined;
     }
     const digests = admitted.map(digestOf);
@@ -89,6 +89,6 @@ export class RetiredAuthorities {
   }
 }
 
-function goesBack(why: string): IdentityError {
-  return new IdentityError('SVID_UNTRUSTED', `trust bundle goes back: ${why}`);
+function rollbackError(why: string): IdentityError {
+  return new IdentityError('SVID_UNTRUSTED', `trust bundle rollback: ${why}`);
 }

@@ -35,7 +35,7 @@ export function bindingsIn(store: BearerStore, now: () => number, isShared = fal
         rebindsPerHour: rebind?.maxPerHour ?? 0,
       }));
     if (claims.length === 0) return { rows: [], moved: [] };
-    const known = isShared ? await boundForGood(store, claims) : undefined;
+    const known = isShared ? await permanentBindings(store, claims) : undefined;
     if (known !== undefined) return { rows: known, moved: [] };
     const bound = await bind(claims).catch((cause: unknown) => {
       if (cause instanceof Failure) throw cause;
@@ -57,7 +57,7 @@ export function bindingsIn(store: BearerStore, now: () => number, isShared = fal
  * Returns the rows if every token is permanently bound to its holder. Such rows never change, so a local replica cannot
  * be stale.
  */
-async function boundForGood(
+async function permanentBindings(
   store: BearerStore,
   claims: readonly BearerClaim[],
 ): Promise<readonly BearerRow[] | undefined> {

@@ -19,12 +19,12 @@ export class Challenges {
   readonly #open = new Map<string, { readonly owner: Owner; readonly until: number }>();
   readonly #owners = new WeakMap<Connected, Owner>();
   readonly #now: () => number;
-  readonly #most: { readonly perConnection: number; readonly total: number };
+  readonly #limits: { readonly perConnection: number; readonly total: number };
 
   /** @param now monotonic, milliseconds */
   constructor(now: () => number = () => performance.now(), most = { perConnection: 128, total: 32_768 }) {
     this.#now = now;
-    this.#most = most;
+    this.#limits = most;
   }
 
   /**
@@ -37,10 +37,10 @@ export class Challenges {
     const owner = this.#owners.get(connected) ?? { open: 0 };
     this.#owners.set(connected, owner);
     for (const [name, { until }] of this.#open) {
-      if (until > now && this.#open.size < this.#most.total) break;
+      if (until > now && this.#open.size < this.#limits.total) break;
       this.#forget(name);
     }
-    if (owner.open >= this.#most.perConnection)
+    if (owner.open >= this.#limits.perConnection)
       throw new Failure('BUSY', `this connection has ${owner.open} unused challenges: use one, or wait 60 s`);
     const challenge = randomBytes(32);
     owner.open += 1;
@@ -61,7 +61,7 @@ export class Challenges {
     }
     throw new Failure(
       'EVIDENCE_CHALLENGE_INVALID',
-      'the challenge is unknown, used, older than 60 s or of another connection or broker: call GetChallenge again',
+      'the challenge is unknown, already used, older than 60 s or from another connection or broker: call GetChallenge again',
     );
   }
 

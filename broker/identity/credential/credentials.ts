@@ -19,7 +19,7 @@ const MAC_LENGTH = 43;
 /** The gateway's limit for `lastmile-credential`. */
 const MAX_LENGTH = 8192;
 /** Number of parsed credentials to cache, at about 4 kB each. */
-const CACHED = 4096;
+const CACHE_SIZE = 4096;
 
 export interface Content {
   readonly spiffeId: string;
@@ -62,7 +62,7 @@ interface Rebound {
   readonly until: number;
 }
 
-interface Opened {
+interface ParsedCredential {
   readonly identity: WorkloadIdentity;
   readonly boundKey: KeyObject | undefined;
   readonly certificate: string;
@@ -77,12 +77,12 @@ interface CredentialsOptions {
 
 export class Credentials {
   readonly #options: CredentialsOptions;
-  readonly #cache = new RecentMemo<Opened>(CACHED);
+  readonly #cache = new RecentMemo<ParsedCredential>(CACHE_SIZE);
   #secret: Buffer = randomBytes(32);
   /** Keyed by bearer token digest, least recently rebound first. */
   #rebound = new Map<string, Rebound>();
   /** The latest expiry of any issued credential. */
-  #latestEnd = 0;
+  #latestExpiry = 0;
 
   constructor(options: CredentialsOptions) {
     this.#options = options;
@@ -95,9 +95,9 @@ export class Credentials {
     if (text.length > MAX_LENGTH)
       throw new Failure(
         'EVIDENCE_INVALID',
-        `the recorded claims do not fit into a credential of ${MAX_LENGTH} bytes: show less evidence, or have \`record\` shortened`,
+        `the recorded claims do not fit into a credential of ${MAX_LENGTH} bytes: send less evidence, or shorten the issuer's \`record\` list`,
       );
-    this.#latestEnd = Math.max(this.#latestEnd, content.notAfter);
+    this.#latestExpiry = Math.max(this.#latestExpiry, content.notAfter);
     return { text, identity: this.#identityOf(content, text) };
   }
 
@@ -126,7 +126,7 @@ export class Credentials {
    * Verifies a credential. `Standing` checks freezes and revocation separately, and again just before a key is used.
    * @throws Failure CREDENTIAL_*
    */
-  open(text: string, connected: Connected): Opened {
+  open(text: string, connected: Connected): ParsedCredential {
     const opened = this.#cache.get(text) ?? this.#read(text);
     const { spiffeId, credential } = opened.identity;
     if (opened.boundKey === undefined && opened.certificate !== holderOf(connected).sha256)
@@ -155,14 +155,14 @@ export class Credentials {
       this.#rebound.delete(old);
     }
     this.#rebound.delete(digest);
-    this.#rebound.set(digest, { number, until: Math.max(this.#latestEnd, expires) });
+    this.#rebound.set(digest, { number, until: Math.max(this.#latestExpiry, expires) });
   }
 
   /** Exports the state for an upgrade. Call it after this broker has stopped serving requests. */
   handOver(): HandedCredentials {
     return {
       secret: this.#secret.toString('base64'),
-      latestEnd: this.#latestEnd,
+      latestEnd: this.#latestExpiry,
       rebound: [...this.#rebound],
     };
   }
@@ -170,7 +170,7 @@ export class Credentials {
   /** Imports the previous process's state. Call it before serving the first request. */
   takeOver({ secret, latestEnd, rebound }: HandedCredentials): void {
     this.#secret = Buffer.from(secret, 'base64');
-    this.#latestEnd = latestEnd;
+    this.#latestExpiry = latestEnd;
     // In a cluster, keep the rebinds that other brokers made while neither process was watching for them.
     const since = this.#rebound;
     this.#rebound = new Map(rebound);
@@ -182,10 +182,10 @@ export class Credentials {
     if (bindings.some(([digest, number]) => number < (this.#rebound.get(digest)?.number ?? 0)))
       return 'its bearer token was bound to another key';
     if (!signers.every((signer) => isSignerTrusted(signer)))
-      return 'the issuer of its evidence was changed or removed, or has withdrawn the key that signed';
+      return 'the issuer of its evidence was changed or removed, or has withdrawn the signing key';
     // Without `key`, the X.509-SVID belongs to the connection, which is revalidated whenever a bundle changes.
     if (key !== undefined && authority !== undefined && !isAuthorityTrusted(trustDomain, authority))
-      return 'the authority of its X.509-SVID has left the trust bundle';
+      return 'the authority of its X.509-SVID was removed from the trust bundle';
     return undefined;
   }
 
@@ -193,14 +193,14 @@ export class Credentials {
    * Verifies the MAC before parsing. The MAC is compared as text, because an alternative encoding would evade a freeze
    * by digest.
    */
-  #read(text: string): Opened {
+  #read(text: string): ParsedCredential {
     const body = text.slice(0, -MAC_LENGTH);
     const mac = Buffer.from(text.slice(-MAC_LENGTH));
     const isShaped = text.length <= MAX_LENGTH && body.startsWith(PREFIX) && mac.length === MAC_LENGTH;
     if (!isShaped || !timingSafeEqual(mac, Buffer.from(this.#mac(body))))
       throw new Failure(
         'CREDENTIAL_INVALID',
-        'the credential is damaged, of another broker, or from before a restart: attest again',
+        'the credential is corrupt, from another broker, or from before a restart: attest again',
       );
     const content = JSON.parse(Buffer.from(body.slice(PREFIX.length, -1), 'base64url').toString()) as Content;
     const { key, certificate } = content;

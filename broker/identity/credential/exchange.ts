@@ -73,18 +73,18 @@ export class Exchange {
     const { credentials, audit, evidence } = this.#options;
     this.#admit(connected);
     this.#challenges.take(connected, request.challenge);
-    const jkt = possessedKey(connected, request);
+    const jkt = verifyKeyPossession(connected, request);
     const { content, appraisals } = await this.#appraise(connected, request, jkt);
     const { spiffeId } = content;
     if (this.#options.hasRole(spiffeId))
       throw new Failure(
         'EVIDENCE_WRONG_HOLDER',
-        `${spiffeId} is an operator, auditor or approver: those use their X.509-SVID, and get no credential`,
+        `${spiffeId} is an operator, auditor or approver: these roles must use their X.509-SVID and cannot get a credential`,
       );
     // Issue now to detect a freeze or an oversized credential before any token is consumed. Rebindable tokens cause a
     // reissue below.
     let issued = credentials.issue(content);
-    this.#requireStanding(connected, issued.identity);
+    this.#requireValidCaller(connected, issued.identity);
     this.#pace.check(spiffeId, performance.now());
     if (audit.failure !== undefined) throw audit.failure;
 
@@ -121,17 +121,17 @@ export class Exchange {
       ...appraisals.map((one) => evidence.keep(spiffeId, one.evidence.kind, one.keptBytes)),
       connected.identity && evidence.keep(spiffeId, 'x509-svid', holderOf(connected).der),
     ]);
-    this.#requireStanding(connected, issued.identity);
+    this.#requireValidCaller(connected, issued.identity);
     return issued;
   }
 
   #admit(connected: Connected): void {
-    if (connected.identity !== undefined) this.#requireStanding(connected, connected.identity);
+    if (connected.identity !== undefined) this.#requireValidCaller(connected, connected.identity);
     else if (!this.#options.settings().selfSigned)
       throw new Failure('SVID_UNTRUSTED', '`attestation.self_signed` is off: connect with an X.509-SVID');
   }
 
-  #requireStanding(connected: Connected, identity: WorkloadIdentity): void {
+  #requireValidCaller(connected: Connected, identity: WorkloadIdentity): void {
     const objection = this.#options.standing.objection({ ...connected, identity });
     if (objection !== undefined)
       throw new Failure(objection.reason, objection.message, {
@@ -156,7 +156,7 @@ export class Exchange {
     if (spiffeId === undefined)
       throw new Failure(
         'EVIDENCE_INVALID',
-        'a self-signed certificate is no evidence: send a JWT-SVID or an OIDC token',
+        'a self-signed certificate is not evidence: send a JWT-SVID or an OIDC token',
       );
     const other = own.find((one) => one.spiffeId.id !== spiffeId);
     if (other !== undefined)
@@ -176,7 +176,7 @@ export class Exchange {
       : undefined;
     const appraisals = subject === undefined ? own : [...own, subject];
     if (new Set(appraisals.map((one) => one.evidence.digest)).size < appraisals.length)
-      throw new Failure('EVIDENCE_INVALID', 'the same evidence is shown twice');
+      throw new Failure('EVIDENCE_INVALID', 'the same evidence was sent twice');
     const notBefore = Math.floor(now());
     const ends = [notBefore + settings().credentialLifetimeMs, svid?.credential.notAfter, subject?.expiresAt];
     const content: Content = {
@@ -211,7 +211,7 @@ export class Exchange {
  * Verifies that `key_signature` proves possession of the client certificate's key, and returns the key's thumbprint.
  * @throws Failure
  */
-function possessedKey(connected: Connected, request: AttestRequest__Output): string {
+function verifyKeyPossession(connected: Connected, request: AttestRequest__Output): string {
   if (request.evidence.length > MAX_EVIDENCE)
     throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);
   const { publicKey } = holderOf(connected);
@@ -221,7 +221,7 @@ function possessedKey(connected: Connected, request: AttestRequest__Output): str
   if (!isSignedWithKey(publicKey, attestSigningInput(request), request.keySignature))
     throw new Failure(
       'PROOF_INVALID',
-      `key_signature is no ${alg} signature over this request with the key of the client certificate`,
+      `key_signature is not a valid ${alg} signature over this request with the key of the client certificate`,
     );
   return keyThumbprint(publicKey);
 }

@@ -62,7 +62,7 @@ export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
   if (typeof typ !== 'string' || !types.test(typ))
     throw invalid('`typ` says that this JWT is for another purpose');
   if (kid !== undefined && (typeof kid !== 'string' || !KID.test(kid)))
-    throw invalid('`kid` must be 1 to 256 printable ASCII characters, and no path');
+    throw invalid('`kid` must be 1 to 256 printable ASCII characters and must not be a path');
   return { text, alg, kid, headerNames: Object.keys(header), claims: readObject(decoded[1]!, 'the claims') };
 }
 

@@ -54,12 +54,12 @@ class Reader {
   whole(): JsonValue {
     const value = this.#value(1);
     this.#skipSpace();
-    if (this.#at !== this.#text.length) throw this.#wrong('something after the value');
+    if (this.#at !== this.#text.length) throw this.#error('unexpected data after the value');
     return value;
   }
 
   #value(depth: number): JsonValue {
-    if (depth > this.#bounds.maxDepth) throw this.#wrong('nested too deeply');
+    if (depth > this.#bounds.maxDepth) throw this.#error('nested too deeply');
     this.#skipSpace();
     switch (this.#text[this.#at]) {
       case '{':
@@ -82,48 +82,48 @@ class Reader {
   #object(depth: number): JsonObject {
     const found: Record<string, JsonValue> = {};
     this.#at++;
-    if (this.#takes('}')) return Object.freeze(found);
+    if (this.#consume('}')) return Object.freeze(found);
     do {
       this.#skipSpace();
       const name = this.#string();
-      if (Object.hasOwn(found, name)) throw this.#wrong('a member stands twice');
+      if (Object.hasOwn(found, name)) throw this.#error('duplicate member name');
       // Assigning this name would set the object's prototype.
-      if (name === '__proto__') throw this.#wrong('`__proto__` cannot be the name of a member');
-      if (!this.#takes(':')) throw this.#wrong('no colon after a name');
+      if (name === '__proto__') throw this.#error('`__proto__` cannot be the name of a member');
+      if (!this.#consume(':')) throw this.#error('no colon after a name');
       found[name] = this.#value(depth + 1);
-    } while (this.#takes(','));
-    if (!this.#takes('}')) throw this.#wrong('an object does not end');
+    } while (this.#consume(','));
+    if (!this.#consume('}')) throw this.#error('unterminated object');
     return Object.freeze(found);
   }
 
   #array(depth: number): readonly JsonValue[] {
     const found: JsonValue[] = [];
     this.#at++;
-    if (this.#takes(']')) return Object.freeze(found);
+    if (this.#consume(']')) return Object.freeze(found);
     do found.push(this.#value(depth + 1));
-    while (this.#takes(','));
-    if (!this.#takes(']')) throw this.#wrong('an array does not end');
+    while (this.#consume(','));
+    if (!this.#consume(']')) throw this.#error('unterminated array');
     return Object.freeze(found);
   }
 
   #string(): string {
     const value = JSON.parse(this.#match(STRING, 'not a string')) as string;
-    if (!value.isWellFormed()) throw this.#wrong('a string holds half of a surrogate pair');
+    if (!value.isWellFormed()) throw this.#error('a string contains a lone surrogate');
     return value;
   }
 
   #number(): number {
     const value = Number(this.#match(NUMBER, 'not a JSON value'));
     if (this.#bounds.integers && !Number.isSafeInteger(value)) {
-      throw this.#wrong('a number is not an integer within ±(2^53 − 1): write it as a string');
+      throw this.#error('a number is not an integer within ±(2^53 − 1): write it as a string');
     }
-    if (!Number.isFinite(value)) throw this.#wrong('a number is too large');
+    if (!Number.isFinite(value)) throw this.#error('a number is too large');
     // Normalise -0 to 0 so that callers need not handle it.
     return value === 0 ? 0 : value;
   }
 
   #word<T>(word: string, value: T): T {
-    if (!this.#text.startsWith(word, this.#at)) throw this.#wrong('not a JSON value');
+    if (!this.#text.startsWith(word, this.#at)) throw this.#error('not a JSON value');
     this.#at += word.length;
     return value;
   }
@@ -131,12 +131,12 @@ class Reader {
   #match(pattern: RegExp, problem: string): string {
     pattern.lastIndex = this.#at;
     const found = pattern.exec(this.#text)?.[0];
-    if (found === undefined || found === '') throw this.#wrong(problem);
+    if (found === undefined || found === '') throw this.#error(problem);
     this.#at += found.length;
     return found;
   }
 
-  #takes(character: string): boolean {
+  #consume(character: string): boolean {
     this.#skipSpace();
     if (this.#text[this.#at] !== character) return false;
     this.#at++;
@@ -148,10 +148,10 @@ class Reader {
     this.#at += SPACE.exec(this.#text)?.[0].length ?? 0;
   }
 
-  #wrong(problem: string): Failure {
+  #error(problem: string): Failure {
     return new Failure(
       'REQUEST_INVALID',
-      `${this.#bounds.what} cannot be taken: ${problem}, near character ${this.#at}`,
+      `${this.#bounds.what} cannot be parsed: ${problem}, near character ${this.#at}`,
     );
   }
 }

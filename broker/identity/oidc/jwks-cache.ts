@@ -54,7 +54,7 @@ export class JwksCache {
   /** Resolves once a load that started after this call has succeeded or failed. */
   async refresh(): Promise<void> {
     await this.#loading;
-    await this.#shared();
+    await this.#loadOnce();
   }
 
   /**
@@ -69,7 +69,7 @@ export class JwksCache {
       this.#missedAt = now;
     }
     this.#waiting++;
-    await this.#shared();
+    await this.#loadOnce();
     this.#waiting--;
   }
 
@@ -79,7 +79,7 @@ export class JwksCache {
     this.#cancelExpiry?.();
   }
 
-  #shared(): Promise<void> {
+  #loadOnce(): Promise<void> {
     this.#loading ??= this.#load().finally(() => {
       this.#loading = undefined;
     });
@@ -95,7 +95,7 @@ export class JwksCache {
       .catch((error: Error) => error);
     if (this.#isClosed) return;
     const pauseMs = found instanceof Error ? Math.min(PAUSE_MS, source.refreshMs) : source.refreshMs;
-    this.#cancelRefresh = timers.after(pauseMs, () => void this.#shared());
+    this.#cancelRefresh = timers.after(pauseMs, () => void this.#loadOnce());
     if (found instanceof Error) return this.#set(this.keys, found.message || 'it cannot be loaded');
     this.#expireFrom(0);
     this.#set(found, '', skipped);

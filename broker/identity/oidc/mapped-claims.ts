@@ -20,7 +20,7 @@ export function mapClaims(claims: JsonObject, issuer: Issuer) {
     if (![claim(name)].flat().some((value) => allowed.includes(scalarText(value) ?? '')))
       throw new Failure(
         'EVIDENCE_UNTRUSTED',
-        `the claim \`${name}\` is not as the issuer ${issuer.name} must have it`,
+        `the claim \`${name}\` does not have a value required for the issuer ${issuer.name}`,
       );
   }
   // `kubectl create token` issues JWTs without a pod, and those do not attest to any running workload.

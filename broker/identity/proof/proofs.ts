@@ -37,7 +37,7 @@ export class NonceNeeded extends Failure {}
 /**
  * Creates a nonce and its replay caches. They are never stored or handed over, because a new process uses a new nonce.
  */
-function newMemory(): {
+function newReplayState(): {
   readonly nonce: string;
   readonly jtis: Remembered<true>;
   readonly streams: Remembered<ProvenStream>;
@@ -52,7 +52,7 @@ function newMemory(): {
 export class Proofs {
   readonly #brokerId: () => string;
   readonly #now: () => number;
-  #memory = newMemory();
+  #replayState = newReplayState();
 
   /** @param brokerId returns the broker's SPIFFE ID, which is the prefix of `htu` */
   constructor(brokerId: () => string, now: () => number = Date.now) {
@@ -79,8 +79,8 @@ export class Proofs {
   #prove(caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller {
     const now = this.#now();
     // The clock moved backwards, so proofs already dropped from the cache would be fresh again. Change the nonce.
-    if (now < this.#memory.jtis.forgottenUntil) this.#memory = newMemory();
-    const { jtis, streams } = this.#memory;
+    if (now < this.#replayState.jtis.forgottenUntil) this.#replayState = newReplayState();
+    const { jtis, streams } = this.#replayState;
     jtis.forgetExpired(now);
     streams.forgetExpired(now);
     const { spiffeId, credential } = caller.identity;
@@ -124,25 +124,25 @@ export class Proofs {
         'request: `rqh` must be the SHA-256 of the message as it is sent, and absent for a stream',
       );
     if (seal !== undefined && !SEALED_PATHS.has(path))
-      throw invalid('has `seal`, which only Decrypt and GenerateDataKey take');
+      throw invalid('has `seal`, which only Decrypt and GenerateDataKey accept');
     if (Math.abs(now - iat * 1000) > WINDOW_MS)
       throw new Failure(
         'PROOF_EXPIRED',
         `\`iat\` of the proof is more than ${WINDOW_MS / 1000} s from the broker's time, ${new Date(now).toISOString()}: compare the clocks`,
       );
-    const { nonce, jtis } = this.#memory;
+    const { nonce, jtis } = this.#replayState;
     if (claims['nonce'] !== nonce) {
       const Refusal = claims['nonce'] === undefined ? NonceNeeded : Failure;
       throw new Refusal(
         'PROOF_EXPIRED',
-        "the proof lacks this broker's nonce: make another with the `nonce` in this error's metadata",
+        "the proof lacks this broker's nonce: create a new proof with the `nonce` in this error's metadata",
         { metadata: { nonce } },
       );
     }
     if (jtis.get(jti))
       throw new Failure(
         'PROOF_REPLAYED',
-        'the proof has been used: make one with a new `jti` for each attempt',
+        'the proof has been used: create one with a new `jti` for each attempt',
       );
     jtis.add(workload, jti, true, iat * 1000 + WINDOW_MS);
     return claims;

@@ -32,7 +32,7 @@ export class ProvenStream {
     if (now >= this.endsAt)
       throw new Failure(
         'PROOF_EXPIRED',
-        `a stream with a proof takes messages for ${PROVEN_STREAM_MS / 1000} s: open another`,
+        `a stream with a proof accepts messages for ${PROVEN_STREAM_MS / 1000} s: open another`,
       );
     if (this.#isBroken)
       throw new Failure('PROOF_MISMATCH', 'an earlier message of this stream was refused: open another');
@@ -46,7 +46,7 @@ export class ProvenStream {
     if (sequence !== this.#next)
       throw new Failure(
         sequence < this.#next ? 'PROOF_REPLAYED' : 'PROOF_MISMATCH',
-        `message ${sequence} of the stream came where message ${this.#next} was due`,
+        `received message ${sequence} of the stream, but expected message ${this.#next}`,
       );
     this.#next += 1n;
     this.#isBroken = false;

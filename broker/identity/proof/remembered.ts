@@ -15,14 +15,14 @@ interface Period<V> {
  * thousandth.
  */
 export class Remembered<V> {
-  readonly #places: number;
+  readonly #capacity: number;
   /** Keyed by the period's end, in milliseconds since the epoch. */
   readonly #periods = new Map<number, Period<V>>();
   /** The end of the latest period that has been dropped. */
   forgottenUntil = 0;
 
-  constructor(places: number) {
-    this.#places = places;
+  constructor(capacity: number) {
+    this.#capacity = capacity;
   }
 
   get(key: string): V | undefined {
@@ -44,10 +44,10 @@ export class Remembered<V> {
       own += perWorkload.get(workload) ?? 0;
       all += values.size;
     }
-    if (own >= this.#places / 4 || all >= this.#places * (own < this.#places / 1000 ? 1 : 0.9))
+    if (own >= this.#capacity / 4 || all >= this.#capacity * (own < this.#capacity / 1000 ? 1 : 0.9))
       throw new Failure(
         'BUSY',
-        'the broker can remember no more proofs of this workload now: slow down, or sign many over one stream',
+        'the replay cache is full for proofs of this workload: slow down, or sign many over one stream',
       );
     const end = (Math.floor(until / PERIOD_MS) + 1) * PERIOD_MS;
     const period: Period<V> = this.#periods.get(end) ?? { values: new Map(), perWorkload: new Map() };

@@ -4,7 +4,7 @@ import { createPublicKey, type KeyObject } from 'node:crypto';
 import { CompactEncrypt } from 'jose/jwe/compact/encrypt';
 import { invalid, isObject } from './read-proof.ts';
 
-const WANTED = 'must have a public P-256 key, as a JWK, in `seal`';
+const KEY_REQUIREMENT = 'must have a public P-256 key, as a JWK, in `seal`';
 
 /**
  * Validates the key up front, so that the HSM never produces a result that cannot be delivered.
@@ -14,12 +14,12 @@ const WANTED = 'must have a public P-256 key, as a JWK, in `seal`';
 export function sealerFor(jwk: unknown): (plaintext: Uint8Array) => Promise<string> {
   const { kty, crv, x, y, d } = isObject(jwk) ? jwk : {};
   if (kty !== 'EC' || crv !== 'P-256' || typeof x !== 'string' || typeof y !== 'string' || d !== undefined)
-    throw invalid(WANTED);
+    throw invalid(KEY_REQUIREMENT);
   let key: KeyObject;
   try {
     key = createPublicKey({ key: { kty, crv, x, y }, format: 'jwk' });
   } catch (cause) {
-    throw invalid(WANTED, cause);
+    throw invalid(KEY_REQUIREMENT, cause);
   }
   return (plaintext) => {
     // Copy the plaintext, because jose reads it asynchronously and the caller may have wiped it by then.

@@ -26,9 +26,9 @@ export class ClientTrust {
   constructor(trustDomain: string, { trustBundle, federated = [] }: ClientRoots) {
     const own = trustBundleOf(trustDomain, pemCertificates(trustBundle).blocks);
     this.bundles = [own, ...federated.map((other) => trustBundleOf(other.trustDomain, other.roots))];
-    const hasNamesake = ({ subject, publicKey }: X509Certificate) =>
+    const hasNameCollision = ({ subject, publicKey }: X509Certificate) =>
       own.roots.some((other) => other.subject === subject && !other.publicKey.equals(publicKey));
-    this.forOpenSsl = { trustDomain, roots: own.roots.filter((root) => !hasNamesake(root)) };
+    this.forOpenSsl = { trustDomain, roots: own.roots.filter((root) => !hasNameCollision(root)) };
     this.isAllInOpenSsl = federated.length === 0 && this.forOpenSsl.roots.length === own.roots.length;
   }
 

@@ -23,15 +23,15 @@ export function checkNameConstraints(
     for (const name of namesOf(certificate)) {
       if (!constrained.has(name.kind)) continue;
       if (name.kind !== 'uri' && name.kind !== 'dns') {
-        throw outside(`an authority constrains names of a kind that is not enforced here (${name.kind})`);
+        throw constraintError(`an authority constrains names of a kind that is not enforced here (${name.kind})`);
       }
       const sameKind = (base: GeneralName) => kind(base) === name.kind;
       const allowing = permitted.filter(sameKind);
       if (allowing.length > 0 && !allowing.some((base) => isWithin(name, text(base), 'every'))) {
-        throw outside(`a ${name.kind.toUpperCase()} name is outside what its authority may issue`);
+        throw constraintError(`a ${name.kind.toUpperCase()} name is outside the names that its authority may issue`);
       }
       if (excluded.filter(sameKind).some((base) => isWithin(name, text(base), 'any'))) {
-        throw outside(`a ${name.kind.toUpperCase()} name is excluded by its authority`);
+        throw constraintError(`a ${name.kind.toUpperCase()} name is excluded by its authority`);
       }
     }
   }
@@ -57,7 +57,7 @@ function text(name: GeneralName): string {
 function bases(subtrees: Iterable<{ base: GeneralName; minimum: number; maximum?: number }>): GeneralName[] {
   return [...subtrees].map(({ base, minimum, maximum }) => {
     // RFC 5280: minimum MUST be zero and maximum MUST be absent.
-    if (minimum !== 0 || maximum !== undefined) throw outside('name constraints have a minimum or a maximum');
+    if (minimum !== 0 || maximum !== undefined) throw constraintError('name constraints have a minimum or a maximum');
     return base;
   });
 }
@@ -83,6 +83,6 @@ function isWithin(name: Name, base: string, which: 'every' | 'any'): boolean {
   return within(`x.${parent}`) || (which === 'any' && bare.endsWith(`.${parent}`));
 }
 
-function outside(message: string): IdentityError {
+function constraintError(message: string): IdentityError {
   return new IdentityError('SVID_UNTRUSTED', message, { rule: 'name-constraints' });
 }

@@ -46,8 +46,8 @@ const [SEQUENCE, INTEGER, OBJECT, NULL] = [0x30, 0x02, 0x06, 0x05];
 export function readPssParameters(der: Uint8Array | undefined): PssParameters {
   if (der === undefined || der.length === 0)
     throw new PssParametersError('has no parameters, which means the hash SHA-1');
-  const whole = new Der(der);
-  const parameters = new Der(whole.take(SEQUENCE));
+  const whole = new DerReader(der);
+  const parameters = new DerReader(whole.take(SEQUENCE));
   whole.end();
   const hash = algorithm(parameters.maybe(0xa0));
   const mask = algorithm(parameters.maybe(0xa1));
@@ -56,12 +56,12 @@ export function readPssParameters(der: Uint8Array | undefined): PssParameters {
   parameters.end();
   if (mask !== undefined && mask.oid !== MGF1)
     throw new PssParametersError('has a mask generation other than MGF1');
-  const maskHash = mask === undefined ? undefined : algorithmOf(new Der(mask.parameters));
+  const maskHash = mask === undefined ? undefined : algorithmOf(new DerReader(mask.parameters));
   if (trailer !== 1) throw new PssParametersError(`has the trailer field ${trailer}, and only 1 is defined`);
   if (salt > MAX_SALT_BYTES) throw new PssParametersError(`has a salt of ${salt} bytes`);
   return {
-    hash: accepted('the hash', hash),
-    maskHash: accepted('MGF1 with the hash', maskHash),
+    hash: acceptedHash('the hash', hash),
+    maskHash: acceptedHash('MGF1 with the hash', maskHash),
     saltLength: salt,
   };
 }
@@ -74,20 +74,20 @@ interface Algorithm {
 
 function algorithm(explicit: Uint8Array | undefined): Algorithm | undefined {
   if (explicit === undefined) return undefined;
-  const der = new Der(explicit);
+  const der = new DerReader(explicit);
   const found = algorithmOf(der);
   der.end();
   return found;
 }
 
-function algorithmOf(der: Der): Algorithm {
-  const inner = new Der(der.take(SEQUENCE));
+function algorithmOf(der: DerReader): Algorithm {
+  const inner = new DerReader(der.take(SEQUENCE));
   const oid = Buffer.from(inner.take(OBJECT)).toString('hex');
   return { oid, parameters: inner.rest() };
 }
 
 /** RFC 4055, section 2.1 requires accepting both NULL and absent hash parameters. */
-function accepted(what: string, found: Algorithm | undefined): PssHash {
+function acceptedHash(what: string, found: Algorithm | undefined): PssHash {
   const { oid, parameters } = found ?? { oid: '2b0e03021a', parameters: new Uint8Array() };
   const hash = HASHES.get(oid);
   if (hash === undefined)
@@ -99,7 +99,7 @@ function accepted(what: string, found: Algorithm | undefined): PssHash {
 
 function integer(explicit: Uint8Array | undefined): number | undefined {
   if (explicit === undefined) return undefined;
-  const der = new Der(explicit);
+  const der = new DerReader(explicit);
   const bytes = der.take(INTEGER);
   der.end();
   const isShortest = bytes.length === 1 || bytes[0] !== 0 || (bytes[1] ?? 0) >= 0x80;
@@ -112,7 +112,7 @@ function malformed(): PssParametersError {
 }
 
 /** Reads consecutive definite-length DER values. */
-class Der {
+class DerReader {
   readonly #bytes: Uint8Array;
   #at = 0;
 

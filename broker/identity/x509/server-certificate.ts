@@ -38,7 +38,7 @@ function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certific
     }
   });
   if (first === undefined)
-    throw new ServerCertificateError(`it holds no PEM certificate${unusedSuffix(unused)}`);
+    throw new ServerCertificateError(`it contains no PEM certificate${unusedSuffix(unused)}`);
   return [first, ...others];
 }
 
@@ -52,7 +52,7 @@ export function readServerCertificate(certificate: string, key: string): ServerC
   const [leaf] = chain;
   if (!leaf.checkPrivateKey(privateKey(key)))
     throw new ServerCertificateError(
-      'the certificate is of another key: the two files do not belong together',
+      'the certificate does not match the private key',
     );
   try {
     createSecureContext({ cert: certificate, key, minVersion: 'TLSv1.3' });
@@ -76,7 +76,7 @@ function privateKey(pem: string): KeyObject {
     return createPrivateKey(pem);
   } catch (cause) {
     throw new ServerCertificateError(
-      'the key is no PEM private key that can be read; one with a passphrase cannot be used',
+      'the key is not a readable PEM private key; one with a passphrase cannot be used',
       { cause },
     );
   }

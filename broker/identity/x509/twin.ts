@@ -23,24 +23,24 @@ const [INTEGER, BIT_STRING, SEQUENCE] = [0x02, 0x03, 0x30];
  */
 export function twinOf(der: Buffer, signature: Buffer, issuer: KeyObject): Buffer | undefined {
   const order = ORDERS[issuer.asymmetricKeyDetails?.namedCurve ?? ''];
-  return order === undefined ? undefined : twinOn(order, der, signature);
+  return order === undefined ? undefined : malleate(order, der, signature);
 }
 
 /** Like `twinOf` when the issuer is unknown. Returns one candidate for each curve that the signature could use. */
 export function possibleTwinsOf(der: Buffer, signature: Buffer): Buffer[] {
-  return Object.values(ORDERS).flatMap((order) => twinOn(order, der, signature) ?? []);
+  return Object.values(ORDERS).flatMap((order) => malleate(order, der, signature) ?? []);
 }
 
-function twinOn(order: bigint, der: Buffer, signature: Buffer): Buffer | undefined {
+function malleate(order: bigint, der: Buffer, signature: Buffer): Buffer | undefined {
   const both = contentOf(signature);
   const r = both.subarray(0, 2 + both[1]!);
   const s = order - BigInt(`0x${both.toString('hex', r.length + 2)}`);
   if (s <= 0n) return undefined;
   // Pad to leave space for the sign bit.
   const digits = s.toString(16).padStart(2 * ((s.toString(2).length >> 3) + 1), '0');
-  const bits = (value: Buffer) => item(BIT_STRING, Buffer.of(0), value);
-  const other = item(SEQUENCE, r, item(INTEGER, Buffer.from(digits, 'hex')));
-  return item(SEQUENCE, contentOf(der).subarray(0, -bits(signature).length), bits(other));
+  const bits = (value: Buffer) => encodeDer(BIT_STRING, Buffer.of(0), value);
+  const other = encodeDer(SEQUENCE, r, encodeDer(INTEGER, Buffer.from(digits, 'hex')));
+  return encodeDer(SEQUENCE, contentOf(der).subarray(0, -bits(signature).length), bits(other));
 }
 
 function contentOf(der: Buffer): Buffer {
@@ -48,7 +48,7 @@ function contentOf(der: Buffer): Buffer {
 }
 
 /** Encodes a DER value shorter than 64 KiB. */
-function item(tag: number, ...parts: readonly Buffer[]): Buffer {
+function encodeDer(tag: number, ...parts: readonly Buffer[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const size =
     length < 0x80 ? [length] : length < 0x100 ? [0x81, length] : [0x82, length >> 8, length & 0xff];

@@ -58,7 +58,7 @@ async function appraise(question: Question, authorities: readonly Authority[]): 
     throw new Failure('EVIDENCE_WRONG_HOLDER', "a JWT with `act` is a subject's token, not the caller's own");
   const priorActors = role === 'subject' ? checkActors(claims, question.actor) : [];
   const mapped = issuer === undefined ? { spiffeId: sub, claims: {} } : mapClaims(claims, issuer);
-  workloadId(mapped.spiffeId, 'what the claims map to');
+  workloadId(mapped.spiffeId, 'the ID mapped from the claims');
   return { signer, sub, ...mapped, ...times, ...holder, priorActors };
 }
 

@@ -36,7 +36,7 @@ async function answer(id: number, question: Question): Promise<void> {
     process.stderr.write(
       `an appraisal failed with ${error.name} ${/^ +(at .*)/m.exec(error.stack ?? '')?.[1]}\n`,
     );
-    return { reason: 'EVIDENCE_UNVERIFIABLE', message: 'the verifier has failed at this evidence' };
+    return { reason: 'EVIDENCE_UNVERIFIABLE', message: 'the verifier failed while appraising this evidence' };
   });
   channel.send(VerifierFrame.Answer, id, Buffer.from(JSON.stringify(found)));
 }

@@ -24,7 +24,7 @@ import {
  */
 const MAX_RECORDED_BYTES = 2304;
 
-const ANSWER = z.union([
+const RESPONSE_SCHEMA = z.union([
   z.object({
     signer: z.string(),
     spiffeId: z.string(),
@@ -44,8 +44,8 @@ const ANSWER = z.union([
 
 /** @throws Error if the payload is not a valid `Answer` */
 export function readAnswer(payload: Buffer): Answer {
-  const { data } = ANSWER.safeParse(JSON.parse(payload.toString()));
-  if (data === undefined) throw new Error('gave a malformed answer');
+  const { data } = RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
+  if (data === undefined) throw new Error('sent a malformed response');
   return data;
 }
 
@@ -65,7 +65,7 @@ export function toAppraisal(
       : kind === 'oidc' && issuer.vouchesFor === `${role}s` && canMeet(issuer.spiffeId, spiffeId.id)) &&
     Object.keys(claims).every((claim) => issuer?.record.includes(claim)) &&
     expiresAt <= now + 60_000 + (issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
-  if (!isWithinAuthority) throw new Error(`the verifier has answered what ${name} cannot vouch for`);
+  if (!isWithinAuthority) throw new Error(`the verifier returned a result that ${name} cannot vouch for`);
   // Reject instead of truncating or omitting the claim, because a deny rule may depend on it.
   if (
     Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) > MAX_RECORDED_BYTES ||

@@ -14,7 +14,7 @@ import type { Authority, Question } from '../protocol.ts';
 import { toAppraisal } from './answers.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
-interface Trusted {
+interface TrustedSources {
   /** The audience required in JWT-SVIDs. */
   readonly audience: string;
   readonly bundles: readonly {
@@ -30,7 +30,7 @@ const MAX_JWT_BYTES = 16 * 1024;
 
 export class JwtAppraiser implements Appraiser {
   readonly #verifier: Pick<VerifierProcess, 'trust' | 'ask'>;
-  #trusted: Trusted = { audience: '', bundles: [], issuers: [] };
+  #trusted: TrustedSources = { audience: '', bundles: [], issuers: [] };
   #bySigner: ReadonlyMap<string, Authority> = new Map();
 
   constructor(verifier: Pick<VerifierProcess, 'trust' | 'ask'>) {
@@ -38,7 +38,7 @@ export class JwtAppraiser implements Appraiser {
   }
 
   /** Replaces the trusted authorities immediately. Call it again whenever a cache's keys change. */
-  trust(trusted: Trusted): Promise<void> {
+  trust(trusted: TrustedSources): Promise<void> {
     const { audience, bundles, issuers } = trusted;
     const authorities = [
       ...bundles.map(({ trustDomain: name, jwtAuthorities }) =>
@@ -77,7 +77,7 @@ export class JwtAppraiser implements Appraiser {
     return await this.#ask({ kind, content: text, role, actor, jkt, certificateSha256, now }, true);
   }
 
-  async #ask(question: Question, mayRepeat: boolean): Promise<Appraisal> {
+  async #ask(question: Question, mayRetry: boolean): Promise<Appraisal> {
     const trusted = this.#trusted;
     if ((question.kind === 'oidc' ? trusted.issuers : trusted.bundles).length === 0)
       throw new Failure(
@@ -90,13 +90,13 @@ export class JwtAppraiser implements Appraiser {
       const authority = this.#bySigner.get(answer.signer);
       if (authority !== undefined) return toAppraisal(answer, question, authority);
       // The issuer or its keys changed during verification.
-      if (mayRepeat) return await this.#ask(question, false);
-      throw new Failure('EVIDENCE_UNTRUSTED', 'the key that has signed the JWT is trusted no more');
+      if (mayRetry) return await this.#ask(question, false);
+      throw new Failure('EVIDENCE_UNTRUSTED', 'the key that signed the JWT is no longer trusted');
     }
     const name = answer.unknownKeyOf;
     const cache = this.#trusted.issuers.find(({ issuer }) => issuer.name === name)?.cache;
-    if (mayRepeat) await (question.kind === 'oidc' ? cache?.missed() : trusted.missedBundleKey?.(name));
-    if (mayRepeat && this.#trusted !== trusted) return await this.#ask(question, false);
+    if (mayRetry) await (question.kind === 'oidc' ? cache?.missed() : trusted.missedBundleKey?.(name));
+    if (mayRetry && this.#trusted !== trusted) return await this.#ask(question, false);
     if (cache !== undefined && (cache.problem !== '' || cache.keys.length === 0))
       throw new Failure('EVIDENCE_UNVERIFIABLE', `the keys of ${name} are not available now`);
     throw new Failure('EVIDENCE_UNTRUSTED', `no key of ${name} has signed the JWT`);

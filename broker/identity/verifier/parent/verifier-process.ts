@@ -24,7 +24,7 @@ interface VerifierOptions {
 
 const MAX_WAITING = 1024;
 /** Response timeout, including process startup if needed. On timeout the process is killed and replaced. */
-const LIMIT_MS = 15_000;
+const TIMEOUT_MS = 15_000;
 
 export class VerifierProcess {
   readonly #child: SupervisedChild;
@@ -78,12 +78,12 @@ export class VerifierProcess {
   /** @throws Failure BUSY, EVIDENCE_UNVERIFIABLE */
   async ask(question: Question): Promise<Answer> {
     if (this.#waiting.size >= MAX_WAITING)
-      throw new Failure('BUSY', 'too much evidence waits for the verifier');
+      throw new Failure('BUSY', 'too many requests are waiting for the verifier');
     const id = ++this.#lastId >>> 0;
     const waiting = { ...Promise.withResolvers<Answer>(), question };
     this.#send(VerifierFrame.Ask, id, question);
     this.#waiting.set(id, waiting);
-    const cancel = this.#timers.after(LIMIT_MS, () => {
+    const cancel = this.#timers.after(TIMEOUT_MS, () => {
       this.#child.kill(new Error('did not answer in time'));
       this.#refuseAll();
     });
@@ -100,7 +100,7 @@ export class VerifierProcess {
     }
     const waiting = this.#waiting.get(id);
     if (type !== VerifierFrame.Answer || waiting === undefined)
-      throw new Error('answered what was not asked');
+      throw new Error('sent an unsolicited response');
     waiting.resolve(readAnswer(payload));
     this.#waiting.delete(id);
   }

@@ -23,20 +23,20 @@ export async function get(fetch: FetchRequest): Promise<Buffer> {
     'user-agent': 'lastmile',
     ...(bearerToken !== undefined && { authorization: `Bearer ${bearerToken}` }),
   };
-  return await request(url, { ...verificationOf(fetch), egress, headers, timeoutMs }, async (response) => {
+  return await request(url, { ...tlsOptionsFor(fetch), egress, headers, timeoutMs }, async (response) => {
     if (response.status !== 200) {
       const hint = response.headers.location === undefined ? '' : ': redirects are not followed';
       throw new Error(`HTTP status ${response.status}${hint}`);
     }
     const body = await response.read(maxBytes);
-    if (body.length > maxBytes) throw new Error(`the answer is larger than ${maxBytes} bytes`);
+    if (body.length > maxBytes) throw new Error(`the response is larger than ${maxBytes} bytes`);
     return body;
   }).catch((cause: Error) => {
-    throw cause.name === 'TimeoutError' ? new Error(`no whole answer in ${timeoutMs} ms`, { cause }) : cause;
+    throw cause.name === 'TimeoutError' ? new Error(`no complete response within ${timeoutMs} ms`, { cause }) : cause;
   });
 }
 
-function verificationOf({ ca, spiffeId }: FetchRequest): Pick<HttpRequest, 'tls' | 'checkPeer'> {
+function tlsOptionsFor({ ca, spiffeId }: FetchRequest): Pick<HttpRequest, 'tls' | 'checkPeer'> {
   // Wrap `ca` in an array so that an empty string trusts nothing instead of falling back to the public roots.
   if (spiffeId === undefined) return { tls: { ...TLS, ca: ca === undefined ? ca : [ca] } };
   return {

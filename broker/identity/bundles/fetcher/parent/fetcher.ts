@@ -25,7 +25,7 @@ export class Fetcher {
         started: () => {
           for (const [id, { request }] of this.#waiting) this.#send(id, request);
         },
-        frame: (type, id, payload) => this.#answered(type, id, payload),
+        frame: (type, id, payload) => this.#onResponse(type, id, payload),
         exited: () => this.#failAll(),
         log: (line) => log('warn', line, { process: 'fetcher' }),
       },
@@ -33,14 +33,14 @@ export class Fetcher {
   }
 
   readonly fetch: Fetch = async (url, options) => {
-    if (this.#isClosed) throw new Error('the fetcher has ended');
+    if (this.#isClosed) throw new Error('the fetcher has exited');
     this.process.start();
     const id = ++this.#lastId >>> 0;
     const waiting = { ...Promise.withResolvers<Buffer>(), request: { ...options, url } };
     this.#send(id, waiting.request);
     this.#waiting.set(id, waiting);
     const timer = setTimeout(() => {
-      const error = new Error('the fetcher does not answer');
+      const error = new Error('the fetcher is not responding');
       waiting.reject(error);
       this.process.kill(error);
     }, options.timeoutMs + GRACE_MS);
@@ -63,9 +63,9 @@ export class Fetcher {
   }
 
   /** @throws Error on an unsolicited or invalid response, which kills the child */
-  #answered(type: number, id: number, payload: Buffer): void {
+  #onResponse(type: number, id: number, payload: Buffer): void {
     const waiting = this.#waiting.get(id);
-    if (waiting === undefined) throw new Error('answered what was not asked');
+    if (waiting === undefined) throw new Error('sent an unsolicited response');
     if (type === FetchFrame.Failed)
       waiting.reject(new Error(payload.toString('latin1', 0, 400).replace(/[^ -~]/g, '?')));
     else if (type === FetchFrame.Body && payload.length <= waiting.request.maxBytes)
@@ -74,6 +74,6 @@ export class Fetcher {
   }
 
   #failAll(): void {
-    for (const { reject } of this.#waiting.values()) reject(new Error('the fetcher has ended'));
+    for (const { reject } of this.#waiting.values()) reject(new Error('the fetcher has exited'));
   }
 }

@@ -55,7 +55,7 @@ function subscribe({ address, trustDomains, svid: wanted }: Subscription): void 
       ...watcher('x509'),
       onUpdate: ({ svids, bundles }) => {
         const svid = svids.find(({ spiffeId }) => spiffeId === (wanted.spiffeId ?? spiffeId));
-        const problem = svid === undefined ? `the agent gives no X.509-SVID for ${wanted.spiffeId}` : '';
+        const problem = svid === undefined ? `the agent has no X.509-SVID for ${wanted.spiffeId}` : '';
         send({ stream: 'x509', bundles: pick(bundles), ...(svid && { svid }), problem });
       },
     });

@@ -49,7 +49,7 @@ export class AgentAnswers {
       const text = bundles?.[i];
       const report = (why: string) => problems.push(`${name}: ${why}`);
       try {
-        if (text !== undefined) domain.bundle = successor(domain, stream, text, report);
+        if (text !== undefined) domain.bundle = nextBundle(domain, stream, text, report);
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
         report(error.message);
@@ -59,7 +59,7 @@ export class AgentAnswers {
   }
 }
 
-function successor(
+function nextBundle(
   { bundle, x509, jwt }: Domain,
   stream: Update['stream'],
   text: string,

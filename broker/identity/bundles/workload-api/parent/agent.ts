@@ -42,7 +42,7 @@ export class Agent {
           changed();
         },
         exited: () => {
-          this.answers.take({ stream: 'x509', problem: `the ${name} has ended and is started again` });
+          this.answers.take({ stream: 'x509', problem: `the ${name} exited and is restarting` });
           changed();
         },
         log: (line) => log('warn', line, { process: name }),
