@@ -1,4 +1,4 @@
-/** The identity that a chain of certificates proves. */
+/** Verifies an X.509-SVID chain and returns the identity that it proves. */
 
 import { createHash, hash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
@@ -14,13 +14,11 @@ const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 const ANY_EXTENDED_KEY_USAGE = '2.5.29.37.0';
 
 /**
- * Who the holder of an X.509-SVID is, by SPIFFE's rules (X509-SVID.md, sections 2 to 5) and path validation
- * (RFC 5280, section 6) against the authorities of the leaf's own trust domain and no other.
- *
- * It proves the chain, not that the caller holds the leaf's key: that is the TLS handshake's part. Pure: the clock
- * comes in. The gateway and the broker both call it; the broker's answer is the one that counts.
- *
- * @param chain DER, leaf first, each issued by the next; what follows an authority of the bundle is not looked at
+ * Validates an X.509-SVID by SPIFFE's rules (X509-SVID.md, sections 2 to 5) and by path validation (RFC 5280, section
+ * 6), using only the authorities of the leaf's own trust domain.
+ * This is a pure function. It does not prove possession of the leaf's key, which the TLS handshake does. The gateway
+ * and the broker both call it, and the broker's result is authoritative.
+ * @param chain DER, leaf first, each issued by the next; certificates after a bundle authority are ignored
  * @param now milliseconds since the epoch
  * @throws IdentityError
  */
@@ -33,7 +31,7 @@ export function verifyX509Svid(
   if (chain.length > MAX_CHAIN)
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
   const x509 = openssl(chain[0]!);
-  // The self-signed certificate of a workload that comes to attest is not worth the second parser.
+  // Fast path: skip the second parser for the self-signed certificate of a workload that is about to attest.
   if (x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca)
     throw invalid('a leaf must have one URI name, this one has 0');
   const leaf = parseCertificate(chain[0]!, x509);
@@ -47,7 +45,7 @@ export function verifyX509Svid(
     );
   }
   let refusal: IdentityError | undefined;
-  // Authorities may share a name and a key and differ in dates or constraints: any one that holds is enough.
+  // Authorities may share a name and key but differ in dates or constraints. One valid path is enough.
   for (const { below, root } of pathsOf(leaf, chain.slice(1), bundle)) {
     try {
       const path = [...below, parsedRoot(root)];
@@ -64,14 +62,16 @@ export function verifyX509Svid(
 
 const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
 
-/** Parsed once for as long as its bundle is in force. Its dates and constraints are checked for every chain. */
+/**
+ * Caches the parsed root for the lifetime of its bundle. Its dates and constraints are still checked for every chain.
+ */
 function parsedRoot(root: X509Certificate): ParsedCertificate {
   const parsed = parsedRoots.get(root) ?? parseCertificate(root.raw, root);
   parsedRoots.set(root, parsed);
   return parsed;
 }
 
-/** Why no path was found: a certificate is not there, they are in another order, or an authority has another key. */
+/** Diagnoses why no path was found: a missing certificate, the wrong order, or an authority with a different key. */
 function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: TrustBundle): IdentityError {
   const left = above.map((der) => parseCertificate(der));
   let at = leaf.x509;
@@ -99,7 +99,10 @@ function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: T
       });
 }
 
-/** OpenSSL writes a line for each part of a name, and Node has none at all for an empty one. */
+/**
+ * Formats a name for a message. OpenSSL puts each component on its own line, and Node gives undefined for an empty
+ * name.
+ */
 function nameOf(issuer = ''): string {
   return JSON.stringify(issuer.replaceAll('\n', ', ').slice(0, 200));
 }
@@ -128,7 +131,7 @@ function identity(
 
 const keyDigests = new WeakMap<ParsedCertificate, string>();
 
-/** Kept for roots, which every chain ends in: OpenSSL is slow to export a key. */
+/** Cached because OpenSSL exports keys slowly and every chain ends in a root. */
 function keyDigest(authority: ParsedCertificate): string {
   const digest =
     keyDigests.get(authority) ??
@@ -142,18 +145,18 @@ interface Validity {
   readonly notAfter: number;
 }
 
-/** The time in which every certificate of the path is valid. */
+/** Checks `now` against the period in which the whole path is valid, and returns that period. */
 function checkValidity(path: readonly ParsedCertificate[], now: number): Validity {
   const notBefore = Math.max(...path.map((certificate) => certificate.notBefore));
   const notAfter = Math.min(...path.map((certificate) => certificate.notAfter));
-  // Written so that a date that could not be read (NaN) is refused too.
+  // The negated comparisons also reject an unparsable date (NaN).
   if (!(now <= notAfter))
     throw new IdentityError('SVID_EXPIRED', 'X.509-SVID or an authority of its chain has expired');
   if (!(now >= notBefore)) throw new IdentityError('SVID_NOT_YET_VALID', 'X.509-SVID is not valid yet');
   return { notBefore, notAfter };
 }
 
-/** What a leaf must be to name a workload (X509-SVID.md, sections 2, 4 and 5.2). */
+/** Checks the requirements for a workload's leaf certificate (X509-SVID.md, sections 2, 4 and 5.2). */
 function checkLeaf(leaf: ParsedCertificate): SpiffeId {
   if (leaf.isCa) throw invalid('an authority certificate cannot identify a workload');
   if (leaf.keyUsage === undefined || !leaf.keyUsage.critical)
@@ -176,7 +179,7 @@ function checkLeaf(leaf: ParsedCertificate): SpiffeId {
   if (uris.length !== 1) throw invalid(`a leaf must have one URI name, this one has ${uris.length}`);
   const spiffeId = parse(uris[0]!);
   if (spiffeId.segments.length === 0) throw invalid('SPIFFE ID of a workload must have a path');
-  // OpenSSL must see the same single URI: a difference between parsers is a way to be two people.
+  // OpenSSL must see the same single URI. A parser differential would let one certificate carry two identities.
   const seen = (leaf.x509.subjectAltName ?? '').split(', ').filter((name) => name.startsWith('URI:'));
   if (seen.length !== 1 || seen[0] !== `URI:${spiffeId.id}`) throw invalid('alternative names are ambiguous');
   return spiffeId;
@@ -192,9 +195,8 @@ function parse(uri: string): SpiffeId {
 }
 
 /**
- * Each way from the leaf over the presented intermediates, in their order, to an authority of the bundle, which
- * comes last and is not parsed yet: what is wrong with one of them is no fault of the others. Every certificate's
- * signature has been verified with the key of the next.
+ * Yields each path from the leaf through the presented intermediates, in order, to a bundle authority. All signatures
+ * on the path are verified. The root is left unparsed so that one invalid root does not disqualify the others.
  */
 function* pathsOf(
   leaf: ParsedCertificate,
@@ -237,12 +239,12 @@ function checkAuthorities(path: readonly ParsedCertificate[]): void {
       throw untrusted('chain is longer than an authority allows', { rule: 'path-length' });
     }
     checkNameConstraints(authority, path.slice(0, i));
-    // Self-issued authorities count too: stricter than RFC 5280, section 6.1.4 (l), and simpler to be sure of.
+    // Count self-issued authorities too. This is stricter than RFC 5280, section 6.1.4 (l), and easier to verify.
     below += 1;
   }
 }
 
-/** An intermediate need not be an SVID. One that has a SPIFFE ID is held to X509-SVID.md, sections 2, 3.2 and 4.3. */
+/** An intermediate need not be an SVID, but one with a SPIFFE ID must satisfy X509-SVID.md, sections 2, 3.2 and 4.3. */
 function checkSigningSvid({ alternativeNames, keyUsage }: ParsedCertificate): void {
   const uris = alternativeNames.flatMap((name) => name.uniformResourceIdentifier ?? []);
   if (!uris.some((uri) => uri.startsWith('spiffe:'))) return;

@@ -1,4 +1,4 @@
-/** `audit accept`: goes on with a log that disagrees with what the broker remembers, on record. */
+/** Implements `audit accept`, an audited decision to continue with an audit log that disagrees with the state. */
 
 import { cp, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -22,36 +22,33 @@ import { checkLogFormat } from '../upgrade/log-format.ts';
 import { requireState } from '../wiring/missing-data.ts';
 import { verifierKeysIn } from '../wiring/signed-log.ts';
 
-/** The log cannot be gone on with, or need not be accepted. */
+/** The log cannot be continued, or does not need accepting. */
 export class AcceptError extends Error {
   override readonly name = 'AcceptError';
 }
 
 interface Accepted {
-  /** Of the entry that records the decision. */
+  /** Index of the audit entry that records the decision. */
   readonly leafIndex: number;
-  /** What the log was found to be: why it was not taken up. */
+  /** The inconsistency that stopped the broker from using the log. */
   readonly finding: string;
-  /** By the log another policy is in force than by the state, whose word is given up; absent: they agree. */
+  /** Set if the log and the state disagreed about the active policy. The log takes precedence. */
   readonly policy?: string | undefined;
-  /** The log as it was found, its index, and what the broker remembered of it. */
+  /** The directory that preserves the log as found, its index and the state's record of it. */
   readonly kept: string;
 }
 
-/** What the state directory knows of the log, beside state.db. */
+/** The files besides state.db in which the state directory tracks the log. */
 const REMEMBERING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index.db-shm', RESCUED];
 const MAX_REASON_BYTES = 256;
 
 /**
- * An operator's decision to go on with a log that is shorter than what the broker remembers to have signed, as after an older
- * backup was restored, or that knows of another policy in force than the state does. The broker must not run.
- *
- * It helps only where the files agree among themselves: tiles, tree head, and a checkpoint signed by a key of the log. What is
- * given up is what the broker remembered, and its index. Both are kept beside, with a copy of the log; whoever has a
- * checkpoint of the longer log still has the proof that entries are missing.
- *
- * Should it end half-way, the log is still inconsistent, and it can be called again.
- *
+ * Accepts a log that is shorter than the tree the broker last signed, as after restoring an older copy, or that names a
+ * different active policy than the state. The broker must be stopped.
+ * The log must be internally consistent: its tiles, its tree head and a checkpoint signed by one of its keys. The
+ * broker discards its remembered tree and its index, and preserves both with a copy of the log. A checkpoint of the
+ * longer log still proves that entries are missing.
+ * If interrupted, it leaves the log inconsistent and can be run again.
  * @throws AcceptError, AuditError, ConfigError
  */
 export async function acceptLog(configPath: string, why: string, now: Date = new Date()): Promise<Accepted> {
@@ -131,7 +128,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
   }
 }
 
-/** Closes it, too. A log that cannot be opened for another reason is not a case for this. */
+/** Closes the log and returns its inconsistency, if any. Throws any other failure, which accepting cannot fix. */
 async function findingOf(log: Sequencer, rows: PolicyRows): Promise<string | undefined> {
   const { failure } = log;
   const dispute =
@@ -153,7 +150,7 @@ async function moveIfPresent(from: string, to: string): Promise<void> {
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
     if (code === 'ENOENT') return;
-    // The log is on a disk of its own.
+    // EXDEV means that the log is on another file system, so copy instead.
     if (code !== 'EXDEV') throw error;
     await cp(from, to);
     await rm(from);

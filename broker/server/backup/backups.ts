@@ -1,4 +1,4 @@
-/** Backups and restores, as the command line calls them. */
+/** Exposes backup and restore to the CLI. */
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { createBackup } from './create.ts';
@@ -12,7 +12,7 @@ export const BACKUPS: Backups = {
   restore: (options) => withFiles(() => restore(options)),
 };
 
-/** A full disk, a read-only one or another user's file is told without a stack. */
+/** Reports file system errors, such as a full disk or denied access, without a stack trace. */
 async function withFiles<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();

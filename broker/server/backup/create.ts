@@ -1,6 +1,6 @@
 /**
- * `backup create`. The state is copied first and the log after it, so that the log has all that the state has seen: a restore
- * puts right from it what changed in between.
+ * Implements `backup create`. It copies the state before the log, so the log covers everything in the state and a
+ * restore can replay the changes made in between.
  */
 
 import { hash } from 'node:crypto';
@@ -31,7 +31,10 @@ import { FORMAT, MANIFEST, type Manifest, STATE_FILE } from './manifest.ts';
 import type { BackupReport, CreateOptions } from './reports.ts';
 import { verifyBackup } from './verify.ts';
 
-/** Leaves no directory where it fails, and one without a manifest where it is killed. @throws CliError, and what loads the configuration */
+/**
+ * Creates a backup. A failure removes the directory; a kill leaves it without a manifest.
+ * @throws CliError, or an error from loading the configuration
+ */
 export async function createBackup({
   configPath,
   directory,
@@ -75,7 +78,7 @@ async function copyServing(
   snapshot: NonNullable<CreateOptions['snapshot']>,
 ): Promise<number> {
   const { file, leafIndex } = await snapshot();
-  // The name came through a gateway, and what it names is removed.
+  // Validate the name: it came through a gateway, and the file is deleted afterwards.
   if (!SNAPSHOT_FILE.test(file)) throw new CliError(EXIT.failed, 'the answer names no snapshot of the state');
   const source = join(config.state, file);
   await copy
@@ -98,21 +101,21 @@ async function copyServing(
 
 async function copyStopped(config: LastmileConfig, copy: Copy): Promise<undefined> {
   const file = join(config.state, 'state.db');
-  // Opening would make one.
+  // Check first, because opening would create the database.
   await stat(file);
   using _lock = lockDirectory(config.audit.directory);
   using opened = new DisposableStack();
   const store = opened.adopt(new StateStore(file, 'as it is'), (open) => open.close());
   await copy.state((target) => writeSnapshot(store, target));
-  // What a crash has left unpublished was acknowledged all the same.
+  // Include the segments, since entries left unpublished by a crash were already acknowledged.
   await copyRest(config, copy, await pathsIn(new FileStorage(config.audit.directory), SEGMENTS));
   return undefined;
 }
 
-/** @param more paths in the log's directory */
+/** @param more additional paths in the log's directory */
 async function copyRest(config: LastmileConfig, copy: Copy, more: readonly string[]): Promise<void> {
   const log = new FileStorage(config.audit.directory);
-  // In this order each of them is covered by the next, however the log grows.
+  // In this order, each file is covered by the next even while the log grows.
   const pruned = await copy.ifPresent('log', log, PRUNED);
   for (const path of [WITNESSED, CHECKPOINT]) await copy.ifPresent('log', log, path);
   const head = await copy.ifPresent('log', log, TREE_HEAD);
@@ -124,18 +127,21 @@ async function copyRest(config: LastmileConfig, copy: Copy, more: readonly strin
   for (const path of ['format', snapshotPath(prunedBefore), ...evidence, ...more])
     await copy.ifPresent('log', log, path);
   await copy.put(`log/${OF_BACKUP}`, Buffer.from('This log is part of a backup. No broker writes to it.\n'));
-  // After the log, whose entries name them.
+  // Copy these after the log, so that every file that its entries refer to is included.
   const state = new FileStorage(config.state);
   for (const path of await filesBesideState(state)) await copy.ifPresent('state', state, path);
 }
 
-/** What of a state's directory is neither its database nor made again from the log: policies, fetched trust bundles, PIN changes. */
+/**
+ * Lists the state files that are outside the database and cannot be rebuilt from the log: policies, fetched trust
+ * bundles and PIN changes.
+ */
 export async function filesBesideState(state: Storage): Promise<readonly string[]> {
   const notices = (await state.list('.')).filter((name) => /^pin-notice-\w+\.json$/.test(name));
   return [...(await pathsIn(state, 'policies')), ...(await pathsIn(state, 'bundles')), ...notices];
 }
 
-/** Hidden files are being written. */
+/** Skips hidden files, which are still being written. */
 async function pathsIn(storage: Storage, directory: string): Promise<readonly string[]> {
   return (await storage.list(directory))
     .filter((name) => name[0] !== '.')
@@ -151,7 +157,7 @@ function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
     }
 }
 
-/** The backup's directory while it is written. */
+/** Writes the backup directory and collects the manifest's file list. */
 class Copy {
   readonly #directory: string;
   readonly #files: Manifest['files'] = {};
@@ -182,7 +188,7 @@ class Copy {
     this.#files[path] = { bytes: bytes.length, sha256: hash('sha256', bytes) };
   }
 
-  /** All is durable before the manifest says that it is there. */
+  /** Syncs everything before writing the manifest, so that it lists only durable files. */
   async finish(about: Omit<Manifest, 'files'>): Promise<void> {
     for (const directory of this.#directories) await syncDirectory(join(this.#directory, directory));
     await createFile(

@@ -1,4 +1,7 @@
-/** `lastmile cluster leave`: makes the state of a cluster's broker that of one that is alone, on record, while it does not run. */
+/**
+ * Implements `lastmile cluster leave`, which converts a stopped cluster member's state to a standalone one and audits
+ * the change.
+ */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -24,14 +27,17 @@ import type { LeaveOptions, UsedUp } from './reports.ts';
 
 const MAX_REASON_BYTES = 256;
 
-/** All or nothing. @throws CliError, ConfigError, PolicyError, StateError, AuditError */
+/**
+ * The conversion is atomic.
+ * @throws CliError, ConfigError, PolicyError, StateError, AuditError
+ */
 export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { readonly leafIndex: number }> {
   const { configPath, reason, isNothingLost } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
     throw new CliError(EXIT.usage, `--reason says why, in at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   const file = join(config.state, 'state.db');
-  // Opening would make one.
+  // Check first, because opening would create the database.
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
   await using opened = new AsyncDisposableStack();
   const store = opened.adopt(await openState(config.state), (open) => open.close());
@@ -47,7 +53,7 @@ export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { re
   const at = new Date().toISOString();
   const leave = (): UsedUp => {
     replica.leave();
-    // Lists of key states are numbered by this log from now on, and have to stay above those of the cluster.
+    // This log now numbers the key status lists, and the numbers must stay above the cluster's.
     const before = restores.last();
     const sums = before?.sums ?? JSON.stringify(sumsOf(undefined));
     restores.put({
@@ -76,7 +82,7 @@ export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { re
   return { ...value, leafIndex };
 }
 
-/** Of the policy that was in force here, and of the file, which may be so from the next start on. */
+/** Returns the rules of the active policy and of the policy file, which may become active at the next start. */
 async function rulesOf(config: LastmileConfig, store: StateStore) {
   const { inForce } = new PolicyRows(store).known();
   const kept =

@@ -1,4 +1,7 @@
-/** The file `manifest.json`, which is written last and names everything else in a backup. deploy/backup.md has the format. */
+/**
+ * Reads `manifest.json`, which is written last and lists every other file in a backup. See
+ * docs/guides/backup-restore.md.
+ */
 
 import { join } from 'node:path';
 import { z } from 'zod';
@@ -11,19 +14,19 @@ export const MANIFEST = 'manifest.json';
 export const FORMAT = 'lastmile-backup-v1';
 export const STATE_FILE = 'state/state.db';
 export const ANOTHER_COPY = 'take another copy of this backup, or the backup before it';
-/** A manifest has a record for each tile of the log. This is just below the longest string that V8 can parse. */
+/** Large because the manifest lists every log tile. This is just below V8's maximum string length. */
 const MAX_MANIFEST_BYTES = 500 << 20;
 
 const manifestSchema = z.object({
   format: z.literal(FORMAT),
-  /** The version that made it. */
+  /** The Lastmile version that created the backup. */
   lastmile: z.string(),
   createdAt: z.iso.datetime(),
   origin: z.string(),
-  /** Leaf index of the entry that has the digest of the state; absent: no broker ran. */
+  /** Leaf index of the entry with the state's digest. Absent if the broker was stopped. */
   snapshotEntry: z.int().nonnegative().optional(),
   files: z.record(
-    // No part begins with a dot, so that no path leads out of where it is restored to.
+    // No path segment may start with a dot, which prevents traversal out of the restore directory.
     z.string().regex(/^(state|log)(\/[\w%-][\w.%-]*)+$/),
     z.object({ bytes: z.int().nonnegative(), sha256: z.string() }),
   ),

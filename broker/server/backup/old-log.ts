@@ -1,4 +1,7 @@
-/** All that can still be read of the log that a restore ends: a copy of its directory, and after that a sink's lines. */
+/**
+ * Reads the surviving entries of the log that a restore replaces: first from a copy of its directory, then from a
+ * sink's export.
+ */
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { type Entry, parseEntry } from '../../audit/entry/entry-format.ts';
@@ -21,14 +24,14 @@ export interface OldEntry {
 
 export interface OldLog {
   readonly origin: string;
-  /** Was verified, and is only read. */
+  /** Already verified, and used read-only. */
   readonly storage: Storage;
   readonly recovered: Recovered;
   /** Path of a sink's JSON lines. */
   readonly lines: string | undefined;
 }
 
-/** A log's directory as far as its checkpoint goes: whoever can write the directory can add to the rest. */
+/** Exposes only the part of a log that its checkpoint covers. Anyone with write access could have added to the rest. */
 export class SignedPart extends FileStorage {
   override async read(path: string): Promise<Uint8Array> {
     if (path === TREE_HEAD) throw new StorageError('not-found', `${path} is not signed`);
@@ -41,9 +44,9 @@ export class SignedPart extends FileStorage {
 }
 
 /**
- * In their order and each once. Of pruned entries there are those that the log keeps for good, and a sink may lack any.
- *
- * @throws CliError for lines that are not of this log
+ * Yields entries in order, without duplicates. The pruned range has only the permanently retained entries, and a sink's
+ * export may have gaps.
+ * @throws CliError if the exported lines belong to another log
  */
 export async function* oldEntries(log: OldLog): AsyncGenerator<OldEntry> {
   for await (const bytes of entriesInDirectory(log)) {
@@ -67,7 +70,9 @@ async function* entriesInDirectory({ storage, recovered }: OldLog): AsyncGenerat
 
 const MAX_LINE_LENGTH = 16 << 20;
 
-/** Sinks deliver in order and at least once, and a crash can leave half a line, whose entry then follows whole. */
+/**
+ * Sinks deliver in order and at least once. A crash can leave a partial line, which the complete entry then follows.
+ */
 async function* entriesInLines(file: string, origin: string, after: Uint8Array): AsyncGenerator<OldEntry> {
   const refused = (what: string): CliError =>
     new CliError(EXIT.usage, `${file} ${what}`, {
@@ -120,7 +125,7 @@ function entryOf(sent: Sent): OldEntry | undefined {
     const entry = parseEntry(bytes);
     return { leafIndex: entry.leaf, entry, bytes };
   } catch (error) {
-    // The second is of JSON that has no canonical form.
+    // TypeError means that the JSON has no canonical form.
     if (error instanceof TlogError || error instanceof TypeError) return undefined;
     throw error;
   }

@@ -1,17 +1,20 @@
-/** What `lastmile backup` and `lastmile restore` have done for them. Paths are absolute; methods throw CliError. */
+/**
+ * Defines the options and reports of `lastmile backup` and `lastmile restore`. Paths are absolute, and methods throw
+ * CliError.
+ */
 
 export interface Backups {
   create(options: CreateOptions): Promise<BackupReport>;
-  /** @param verifierKeys C2SP vkeys; without any, no signature is checked */
+  /** @param verifierKeys C2SP vkeys; if undefined, signatures are not checked */
   verify(directory: string, verifierKeys: readonly string[] | undefined): Promise<BackupReport>;
   restore(options: RestoreOptions): Promise<RestoreReport>;
 }
 
 export interface CreateOptions {
   readonly configPath: string;
-  /** Is not there yet. */
+  /** Must not exist yet. */
   readonly directory: string;
-  /** Calls Admin.SnapshotState. Undefined: no broker runs. */
+  /** Calls Admin.SnapshotState. Undefined if the broker is stopped. */
   readonly snapshot: (() => Promise<{ readonly file: string; readonly leafIndex: number }>) | undefined;
 }
 
@@ -25,7 +28,7 @@ export interface BackupReport {
   readonly prunedBefore: number;
   readonly files: number;
   readonly bytes: number;
-  /** What the log's key vouches for, by the keys that were given. */
+  /** The parts covered by a signature from the given verifier keys. */
   readonly signed: 'log and state' | 'log' | 'not checked';
 }
 
@@ -34,61 +37,61 @@ export interface RestoreOptions {
   readonly backup: string;
   readonly reason: string;
   readonly verifierKeys: readonly string[] | undefined;
-  /** The log in `audit.directory` has survived, and goes on. */
+  /** Continue the surviving log in `audit.directory`. */
   readonly keepLog: boolean;
-  /** A state's directory that is newer than the backup's. */
+  /** A state directory that is newer than the backup. */
   readonly state: string | undefined;
-  /** A log's directory that is newer than the backup's. */
+  /** A log directory that is newer than the backup. */
   readonly log: string | undefined;
-  /** A sink's JSON lines. */
+  /** Path of a sink's JSON lines. */
   readonly entries: string | undefined;
 }
 
 export interface RestoreReport {
-  /** Of the log that the broker writes from now on. */
+  /** Origin of the log that the broker writes after the restore. */
   readonly origin: string;
-  /** Of the entry that records the restore. */
+  /** Index of the audit entry that records the restore. */
   readonly leafIndex: number;
-  /** Absent: the log goes on. */
+  /** Absent if the existing log continues. */
   readonly newLog?: {
     readonly predecessor: string;
-    /** C2SP vkey under the new origin; empty: the log has no key. */
+    /** C2SP vkey for the new origin, or empty if the log has no key. */
     readonly verifierKey: string;
     /** The last entry of the old log that was read. */
     readonly knownUntil: { readonly leafIndex: number; readonly time: string };
-    /** Leaf indexes before it that were nowhere, the first and the last of each stretch. */
+    /** Inclusive ranges of earlier leaf indexes that no source contained. */
     readonly gaps: readonly (readonly [number, number])[];
   } & Restricted;
 }
 
-/** What counts as used up, because nobody knows. */
+/** The approvals, budgets and guards that are treated as exhausted because their recent use is unknown. */
 export interface UsedUp {
   readonly voidApprovals: number;
-  /** Ids of the rules whose limits for life are used up. */
+  /** IDs of the rules whose budgets are now exhausted. */
   readonly spentRules: readonly string[];
-  /** Ids of the rules with guards, which are frozen. */
+  /** IDs of the rules with guards, which are now frozen. */
   readonly frozenRules: readonly string[];
 }
 
-/** What a restore has taken away, or could not bring back. */
+/** The restrictions that a restore imposed, and the items that it could not recover. */
 export interface Restricted extends UsedUp {
-  /** All that are in force, those included. */
+  /** Number of active freezes, including those of `frozenRules`. */
   readonly freezes: number;
   /** Keys that do not encrypt until they are rotated. */
   readonly decryptOnly: readonly string[];
   readonly pausedRotations: readonly string[];
   readonly pausedPlans: readonly string[];
-  /** `KEY@VERSION` whose time to be destroyed begins anew. */
+  /** Each `KEY@VERSION` whose destruction delay restarts. */
   readonly delayedDestructions: readonly string[];
-  /** `KEY#VERSION (state)` that entries tell of, and the state lacks. */
+  /** Each `KEY#VERSION (state)` that appears in the log but is missing from the state. */
   readonly lostVersions: readonly string[];
-  /** Hash of the policy that was activated last, where its text is nowhere; empty otherwise. */
+  /** Hash of the last activated policy if its text is lost, otherwise empty. */
   readonly lostPolicy: string;
 }
 
 export interface LeaveOptions {
   readonly configPath: string;
   readonly reason: string;
-  /** No other broker has used anything that this one has not seen, and none will. */
+  /** The operator asserts that this broker has seen every use by the other brokers, and that there will be no more. */
   readonly isNothingLost: boolean;
 }

@@ -1,6 +1,6 @@
 /**
- * `lastmile restore`. No backup can show that nothing was signed after it, so its log never goes on: a new one begins, under an
- * origin that is drawn here, and no two restores have the same.
+ * Implements `lastmile restore`. A backup cannot prove that nothing was signed after it, so its log is never continued.
+ * Each restore starts a new log with a unique random origin.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -44,23 +44,26 @@ import { intoTarget } from './target.ts';
 import { changed, requireSoundLog, verifyBackup } from './verify.ts';
 
 const MAX_REASON_BYTES = 256;
-/** Of the origin before: with what a restore adds it has at most the 255 characters of `audit.origin`. */
+/** Maximum length kept from the old origin, so that the suffix fits within the 255 characters of `audit.origin`. */
 const MAX_STEM = 220;
-/** Stretches that the entry names; all are counted. */
+/** Number of gaps listed in the audit entry. All gaps are counted. */
 const NAMED_GAPS = 100;
 
 interface Restoring {
   readonly options: RestoreOptions;
   readonly config: LastmileConfig;
   readonly manifest: Manifest;
-  /** Where the backup's log ends. */
+  /** The tree head of the backup's log. */
   readonly tree: TreeHead;
   readonly store: StateStore;
-  /** Of the backup's log, by the state. */
+  /** The verifier keys of the backup's log, according to the restored state. */
   readonly verifierKeys: readonly string[];
 }
 
-/** All or nothing; the backup is only read. @throws CliError, ConfigError, StateError, AuditError */
+/**
+ * Restores atomically, without modifying the backup.
+ * @throws CliError, ConfigError, StateError, AuditError
+ */
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { backup, reason, keepLog } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
@@ -106,12 +109,12 @@ async function placeState(
   if (state === undefined) {
     await copyFile(join(backup, STATE_FILE), file);
     await chmod(file, 0o600);
-    // Whoever keeps the backup can still write it.
+    // Hash the copy, because the backup may have been modified since it was verified.
     if ((await sha256OfFile(file)) !== files[STATE_FILE]?.sha256)
       throw changed(`${STATE_FILE} has changed since it was verified`);
     await putApplicationId(file, STATE_IDS.live);
   } else {
-    // Opening would make one.
+    // Check first, because opening would create the database.
     await stat(join(state, 'state.db'));
     const survivor = new StateStore(join(state, 'state.db'), 'as it is');
     await survivor.copyTo(file).finally(() => survivor.close());
@@ -164,7 +167,7 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
     ...inForce(store, succession),
   ];
   const [first] = await Promise.all(drafts.map((draft) => log.append(draft))).finally(() => log.close());
-  // A state that remembers no tree of this origin would begin it once more in an empty directory.
+  // Record the new tree. Otherwise an empty log directory would make the broker start this origin a second time.
   const begun = await treeOf(config.audit.directory);
   new LogRows(store).putSignedTree(origin, begun.treeSize, encodeBase64(begun.rootHash));
   const [key] = (await catalogOf(store)).find(config.audit.key, 0)?.objects ?? [];
@@ -176,7 +179,7 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
   };
 }
 
-/** So that the new log tells by itself what holds at its beginning. */
+/** Returns entries for the active policy, freezes and trust bundles, so that the new log is self-contained. */
 function inForce(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
   const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
   const freezes = new FreezeRows(store).all().map(
@@ -216,7 +219,7 @@ async function openOldLog({
     await checkLogFormat(directory);
     await requireSoundLog(directory, advice, { verifierKeys: options.verifierKeys });
   }
-  // The marks of a state that has gone on to another log are places in that one.
+  // A state that has moved to another log stores positions in that log, which do not apply to this one.
   if (
     options.state !== undefined &&
     (new LogRows(store).signedTree(origin) === undefined || new RestoreRows(store).hasEnded(origin))
@@ -243,7 +246,10 @@ async function openOldLog({
   }
 }
 
-/** The state alone was lost. The start holds the restored one against the log, as it does any that is older. */
+/**
+ * Handles `--keep-log`, where only the state was lost. At startup the broker replays the log into the restored state,
+ * as for any stale state.
+ */
 async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
   const { config, manifest, tree, store, verifierKeys } = restoring;
   const { origin, directory } = config.audit;
@@ -254,7 +260,7 @@ async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
     });
   if (manifest.origin !== origin)
     throw refused(`audit.origin is ${origin}, and the backup is of ${manifest.origin}`);
-  // Opening would begin one.
+  // Check first, because opening would create a new log.
   if (!existsSync(join(directory, TREE_HEAD)))
     throw new CliError(EXIT.usage, `${directory} holds no log that could be kept`, {
       advice: 'leave --keep-log out',
@@ -295,7 +301,7 @@ function aboutBackup({ options, manifest, tree }: Restoring) {
   };
 }
 
-/** Without a key: the broker signs at its start. */
+/** Opens the log without a signing key. The broker signs it at startup. */
 function openLog(
   { audit, state }: LastmileConfig,
   origin: string,

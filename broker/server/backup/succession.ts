@@ -1,6 +1,6 @@
 /**
- * Takes a state from the log that it knew to a new one. What can be read of the old log puts it right, as at any start. Whatever
- * came after that is unknown, so everything that can be used up counts as used up.
+ * Moves a restored state from its old log to a new one. It first replays the readable part of the old log, as at
+ * startup. Later activity is unknown, so every approval, budget and guard is treated as exhausted.
  */
 
 import { rm } from 'node:fs/promises';
@@ -41,24 +41,30 @@ export interface Succession {
   /** The last entry of the old log that was read. */
   readonly knownUntil: { readonly leafIndex: number; readonly time: string };
   readonly gaps: readonly (readonly [number, number])[];
-  /** In force in the new log; undefined: the file decides at the first start. */
+  /** The active policy for the new log. If undefined, the policy file applies at the first start. */
   readonly policy: (KnownPolicy & { readonly rules: number }) | undefined;
-  /** `detail` of the last entry about each fetched trust bundle, by its `credential`: every start holds the bundles against them. */
+  /**
+   * The `detail` of each fetched trust bundle's latest entry, keyed by `credential`. Every startup compares the bundles
+   * with these.
+   */
   readonly bundles: ReadonlyMap<string, NonNullable<Entry['detail']>>;
 }
 
 interface Activation extends KnownPolicy {
-  /** No checkpoint covers its entry. */
+  /** True if no checkpoint covers its entry. */
   readonly isUnsigned?: boolean;
 }
 
-/** The uses that another log tells of cite no software generation of this one. */
+/** Marks uses inherited from another log, which refer to no runtime manifest in this one. */
 const NO_GENERATION = Number.MAX_SAFE_INTEGER;
 
-/** The states that can follow `destroy-scheduled`, at once or later, other than `destroying`. */
+/** The states other than `destroying` that can follow `destroy-scheduled`, directly or later. */
 const TAKEN_OUT: readonly string[] = ['deactivated', 'compromised', 'compromised-decrypts', 'destroyed'];
 
-/** @param next the log that begins, and when (RFC 3339) @throws CliError as `oldEntries` does */
+/**
+ * @param next the new log's origin and start time (RFC 3339)
+ * @throws CliError from `oldEntries`
+ */
 export async function succeed(
   config: LastmileConfig,
   store: StateStore,
@@ -67,7 +73,7 @@ export async function succeed(
 ): Promise<Succession> {
   const { sums, activations, lostVersions, used, ...read } = await replayOldLog(config, store, old);
   const { policy, lostPolicy, rules } = await policiesOf(config, store, activations);
-  // Nothing signs these files, and without an entry nothing would narrow one.
+  // These files are unsigned, so delete any that has no audit entry to check it against.
   for (const name of await new FileStorage(config.state).list('bundles'))
     if (!read.bundles.has(basename(name, '.json'))) await rm(join(config.state, 'bundles', name));
   const restores = new RestoreRows(store);
@@ -99,10 +105,10 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   const remains = new Remains(pruned);
   const gaps: (readonly [number, number])[] = [];
   const lost = new Map<string, unknown>();
-  /** Those that the state has not seen. */
+  /** Policy activations that the state has not seen. */
   const activations: Activation[] = [];
   const bundles = new Map<string, NonNullable<Entry['detail']>>();
-  /** By entries that the state has not seen: the policy that allowed them may be lost. */
+  /** Budgets and guards used by entries that the state has not seen. The policy that allowed them may be lost. */
   const used: Counting = { budgets: new Set(), guarded: new Set() };
   let knownUntil = { leafIndex: -1, time: '' };
   const look = ({ leafIndex, entry, bytes }: OldEntry): void => {
@@ -132,7 +138,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
     )
       lost.set(`${entry.key}#${version}`, state);
   };
-  // One reading serves guards and the rest: a sink's lines may come through a pipe.
+  // Feed the guards and the replayers in a single pass, because a sink's lines may come from a pipe.
   async function* looked(fromLeaf: number): AsyncGenerator<OldEntry> {
     for await (const one of oldEntries(old)) {
       look(one);
@@ -163,8 +169,9 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
 }
 
 /**
- * Runs `replay` of entries that anybody may have written. A version that they call `destroying` would be off its tokens at the first
- * start, so it waits; and one that was to be destroyed never goes into use again, whatever they say.
+ * Runs `replay` over unauthenticated entries without letting them destroy or revive a key. A version that they mark
+ * `destroying` would be deleted at the first start, so it becomes `destroy-scheduled` instead. A version that was
+ * already scheduled never returns to use.
  */
 function keepingDestructionsBack(keys: KeyRows, replay: () => void): void {
   const before = keys.all();
@@ -182,7 +189,7 @@ function noteUse({ kind, subject, key = '', rule = '', inputs, attested }: Entry
   const { charges = [], guards = [] } = inputs ?? {};
   for (const { counter, perMs } of decodeCharges(charges, subject, key, attested?.onBehalfOf?.subject))
     if (perMs === undefined) used.budgets.add(counter);
-  // A long name is cut short.
+  // A long guard name is truncated, so fall back to the entry's rule.
   for (const { guard } of decodeGuards(guards)) used.guarded.add(guard.includes('/') ? ruleOf(guard) : rule);
 }
 
@@ -191,7 +198,10 @@ function activatedBy({ kind, operation, decision, detail }: Entry): readonly Kno
   return [{ hash: String(detail?.['after']), isGoverned: detail?.['governed'] === true }];
 }
 
-/** The newest policy whose text is at hand, and the rules of every policy that may have been in force since the backup. */
+/**
+ * Returns the newest policy whose text is available, and the rules of every policy that may have been active since the
+ * backup.
+ */
 async function policiesOf(config: LastmileConfig, store: StateStore, activations: readonly Activation[]) {
   const history = await PolicyHistory.open(join(config.state, 'policies'));
   const file = await readPolicyFile(config.policy);
@@ -199,10 +209,11 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   const known: readonly Activation[] = inForce === undefined ? activations : [inForce, ...activations];
   let { rules } = loaded(file, config.policy);
   let policy: Succession['policy'];
-  /** Those after `policy`. */
+  /** Activations after `policy` whose text is missing. */
   let missing: KnownPolicy[] = [];
   for (const one of known) {
-    // Whoever could add an entry could add a text beside it: such a one counts with the operator's own file alone.
+    // An attacker who could add an unsigned entry could also add its text, so accept it only if it matches the
+    // operator's policy file.
     const kept = one.isUnsigned === true ? undefined : await history.read(one.hash);
     const bytes = one.hash === policyHash(file) ? file : kept;
     if (bytes === undefined) {
@@ -216,7 +227,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
     missing = [];
   }
   const last = missing.at(-1);
-  // To go on with the file would be a way around governance.
+  // Falling back to the file would bypass governance.
   if (last?.isGoverned === true && policy?.isGoverned !== true)
     throw new CliError(
       EXIT.usage,
@@ -239,10 +250,10 @@ function closeWhatCounts(store: StateStore, counting: Counting, at: string) {
   return { ...usedUp, freezes: new FreezeRows(store).all().length };
 }
 
-/** What the broker would go on with by itself, and an operator may have stopped since. */
+/** Pauses automatic work that an operator may have stopped after the backup. */
 function holdWhatGoesOn(store: StateStore) {
   const rotations = new RotationRows(store);
-  // The last step takes a version out of use, and a queued key waits for its plan.
+  // Leave the rest running: the last step only deactivates a version, and a queued key waits for its plan.
   const running = rotations.all().filter(({ step }) => step === 'prepare' || step === 'activate');
   for (const row of running) rotations.change({ ...row, isPaused: true });
   const plans = new Set(
@@ -250,9 +261,9 @@ function holdWhatGoesOn(store: StateStore) {
   );
   for (const id of plans) new PlanRows(store).pause(id, true);
   const destructions = new DestructionRows(store);
-  // By their state: one that entries have scheduled has no plan yet.
+  // Select by state, because a destruction scheduled during replay has no plan yet.
   const due = new KeyRows(store).all().filter(({ state }) => state === 'destroy-scheduled');
-  // Without a plan the broker makes one, with the whole time to take it back.
+  // Drop the plan. The broker creates a new one with the full cancellation period.
   for (const { name, version } of due) destructions.end(name, version);
   return {
     pausedRotations: running.map(({ key }) => key),

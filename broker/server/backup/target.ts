@@ -1,4 +1,7 @@
-/** The directories that a restore writes: empty before it, and of no use to a broker until it has ended. */
+/**
+ * Guards the directories that a restore writes. They must be empty beforehand, and a broker cannot use them until the
+ * restore finishes.
+ */
 
 import { mkdir, readdir, readFile, rm, stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -13,11 +16,10 @@ import type { LastmileConfig } from '../config/config.ts';
 import { RESTORING } from '../recovery/restored.ts';
 
 /**
- * Runs `write` with the log's lock held. Where it throws, what it wrote is removed; where it is killed, by the next restore.
- * Nothing else is ever removed or written over.
- *
- * @param log the origin of the log that `write` begins; `kept`: the log's directory stays as it is
- * @throws CliError, AuditError when a broker runs
+ * Runs `write` while holding the log's lock. If it throws, its output is removed; if the process is killed, the next
+ * restore removes it. Nothing else is ever deleted or overwritten.
+ * @param log the origin of the log that `write` creates, or `kept` to preserve the log directory
+ * @throws CliError; AuditError if a broker is running
  */
 export async function intoTarget<T>(
   config: LastmileConfig,
@@ -59,14 +61,16 @@ export async function intoTarget<T>(
   return result;
 }
 
-/** The old log may have been put back since a restore was killed, and be the only copy. */
+/** After a killed restore, an operator may have moved the old log back, and it may be the only copy. */
 async function holdsAnotherLog(directory: string, origin: string): Promise<boolean> {
   const storage = new FileStorage(directory);
   const heads = await Promise.all([TREE_HEAD, CHECKPOINT].map((path) => readIfPresent(storage, path)));
   return heads.some((head) => head !== undefined && !Buffer.from(head).toString().startsWith(`${origin}\n`));
 }
 
-/** Files are for their owner alone: those of another user would keep the broker out. */
+/**
+ * Requires that the current user owns the directory. Files are owner-only, so the broker could not read another user's.
+ */
 async function requireOwn(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const { uid } = await stat(directory);
@@ -80,7 +84,10 @@ async function requireOwn(directory: string): Promise<void> {
     );
 }
 
-/** Without what a file system, the lock and a restore have put there, and the other directory where it lies inside. */
+/**
+ * Lists a directory, ignoring `lost+found`, the lock, the restore marker, and the state or log directory if nested
+ * inside.
+ */
 async function contentOf(directory: string, { state, audit }: LastmileConfig): Promise<readonly string[]> {
   return (await readdir(directory)).filter(
     (name) =>

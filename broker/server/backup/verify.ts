@@ -1,4 +1,7 @@
-/** `backup verify`: whether a backup is whole, is what the log's key signed, and can be restored by this version. */
+/**
+ * Implements `backup verify`, which checks that a backup is complete, signed by the log's key and restorable by this
+ * version.
+ */
 
 import { stat } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -17,7 +20,10 @@ import type { BackupReport } from './reports.ts';
 
 const NAMED = 5;
 
-/** Files that the manifest does not name are not looked at. @throws CliError; AuditError for a log of a newer version */
+/**
+ * Ignores files that the manifest does not list.
+ * @throws CliError; AuditError if the log's format is too new
+ */
 export async function verifyBackup(
   directory: string,
   verifierKeys: readonly string[] | undefined,
@@ -58,7 +64,7 @@ export async function verifyBackup(
   };
 }
 
-/** @throws CliError with the first thing that is wrong or missing */
+/** @throws CliError describing the first invalid or missing item */
 export async function requireSoundLog(
   directory: string,
   advice: string,
@@ -82,7 +88,7 @@ async function requireFiles(directory: string, { files }: Manifest): Promise<voi
     const file = join(directory, path);
     try {
       const stats = await stat(file);
-      // A device or a pipe may have no end.
+      // Reading a device or a pipe might never finish.
       if (!stats.isFile()) damaged.push(`${path} is not a regular file`);
       else if (stats.size < bytes) missing.push(`${path} has ${stats.size} of ${bytes} bytes`);
       else if (stats.size > bytes || (await sha256OfFile(file)) !== sha256)

@@ -1,4 +1,4 @@
-/** Joins the keys of a cluster's broker to those of the others: its tokens, its log's signers, and what it knows of uses. */
+/** Connects this broker's tokens, log signers and key usage data to the rest of the cluster. */
 
 import { agreementsNeeded } from '../../api/control/keys/key-agreement.ts';
 import { SharedKeys } from '../../keys/cluster/shared-keys.ts';
@@ -9,10 +9,10 @@ import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { PolicyHolder } from '../policy/policy-in-force.ts';
 
-/** No rotation of this broker's tries a hand-over again that a token's trouble has ended. */
+/** Retry interval for a log key handover that a token failure interrupted. No local rotation would retry it. */
 const SIGN_AGAIN_MS = 15_000;
 
-/** @returns undefined for a broker that is alone. `opened` closes it. */
+/** @returns undefined for a standalone broker; otherwise the shared keys, which `opened` disposes of */
 export function shareKeys(
   opened: Pick<AsyncDisposableStack, 'use' | 'adopt'>,
   parts: {
@@ -34,7 +34,7 @@ export function shareKeys(
     new SharedKeys({
       ...parts,
       cluster,
-      // The first time is the start's, which asks the log's witnesses before.
+      // Leave the first connection to startup, which consults the log's witnesses first.
       onProven: (key) => {
         if (key === signers.key && signers.outcome !== undefined) void signedLog.connectSigner(keys);
       },

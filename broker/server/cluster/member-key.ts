@@ -1,11 +1,15 @@
-/** The key with which a broker signs what it tells the others, as lastmile.yaml names it. */
+/** Creates and reads `cluster.key`, with which a broker signs its messages to the other brokers. */
 
 import { createPrivateKey, createPublicKey, generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { writeFile } from 'node:fs/promises';
 import { readText } from '../../common/text/read-file.ts';
 import { StateError } from '../../state/sqlite/database.ts';
 
-/** Makes it unless the file is there. @returns its `public_key` @throws StateError */
+/**
+ * Generates the key unless the file exists.
+ * @returns its `public_key`
+ * @throws StateError
+ */
 export async function memberKey(file: string): Promise<string> {
   const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
   await writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true }).catch(

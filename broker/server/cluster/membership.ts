@@ -1,4 +1,7 @@
-/** A broker's place in its cluster, by `cluster` of lastmile.yaml as it is in force. Loaded only where there is one. */
+/**
+ * Joins the cluster described by `cluster` in lastmile.yaml and applies reloads of that section. Standalone brokers
+ * never load this module.
+ */
 
 import type { KeyObject } from 'node:crypto';
 import { join } from 'node:path';
@@ -19,7 +22,7 @@ interface MembershipOptions {
   readonly config: Pick<LastmileConfig, 'state' | 'audit'>;
   readonly cluster: ClusterConfig;
   readonly store: StateStore;
-  /** The highest version that this broker's log says it has gone by. */
+  /** The highest cluster state version that this broker has used, according to its audit log. */
   readonly seenVersion: number;
   readonly log: Log;
 }
@@ -38,7 +41,10 @@ function otherKeys({ members }: Keys, origin: string, privateKey: KeyObject): re
     : [];
 }
 
-/** @returns that of `cluster.key` @throws StateError unless it is the one that the others know */
+/**
+ * @returns the private key in `cluster.key`
+ * @throws StateError if it does not match this broker's entry in `cluster.members`
+ */
 export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyObject> {
   const privateKey = await readMemberKey(cluster.key);
   const [objection] = otherKeys(cluster, origin, privateKey);
@@ -70,10 +76,10 @@ export async function openMembership(options: MembershipOptions): Promise<Member
   return {
     member,
     repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
-    // To come and go, `cluster` needs a restart.
+    // Adding or removing `cluster` requires a restart.
     objections: async ({ cluster: next = cluster }) => [
       ...otherKeys(next, origin, privateKey),
-      // The wait would end as if that broker had said that nothing is lost.
+      // Removing an awaited broker would end the wait as if it had confirmed that no records are lost.
       ...member
         .awaited()
         .filter((awaited) => !next.members.some((one) => one.origin === awaited))
@@ -93,7 +99,7 @@ export async function openMembership(options: MembershipOptions): Promise<Member
         commit: () => {
           members = keys;
           acceptsLoss = next.acceptsLoss;
-          // Another object is another connection.
+          // Assign only on a change, because a new object causes a reconnect.
           if (isChanged) database = next.database;
         },
       };

@@ -1,4 +1,4 @@
-/** What an operator's decision about the shared database takes with it in the other rooms. */
+/** Applies an operator's repair of the shared database, including its effects on approvals, budgets and guards. */
 
 import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -9,7 +9,7 @@ import { countingOf, loaded, usingUp } from '../recovery/used-up.ts';
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
   readonly store: StateStore;
-  /** The text of the policy in force; undefined: it is not kept any more. */
+  /** Returns the text of the active policy, or undefined if it is no longer stored. */
   readonly policyText: () => Promise<Uint8Array | undefined>;
 }
 
@@ -34,7 +34,8 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
           'REQUEST_INVALID',
           `${stranger.slice(0, 255)} is none of the other brokers: ${listed.join(', ')}`,
         );
-      // Now, and not only when the record is made: what is read below has all that the others have seen.
+      // Check this now as well as at commit, so that the state read below includes all records of the remaining
+      // brokers.
       const others = cluster.awaited().filter((origin) => !origins.includes(origin));
       if (others.length > 0)
         throw new Failure(

@@ -1,6 +1,6 @@
 /**
- * Tells the other brokers what this one decides with, and says where theirs is another. Build, modules and configuration change one
- * broker at a time, so that a difference is no fault: it is one when it stays.
+ * Shares digests of this broker's build, modules and configuration, and warns when a peer's differ. Skew is normal
+ * during a rolling change and is a problem only if it persists.
  */
 
 import { hash } from 'node:crypto';
@@ -9,7 +9,7 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 interface SoftwareSources {
-  /** Of the software generation. */
+  /** The program fields of the runtime manifest. */
   readonly program: Readonly<Record<string, string>>;
   readonly configuration: {
     readonly current: Pick<LastmileConfig, 'administrators' | 'attestation' | 'limits' | 'cluster'>;
@@ -35,7 +35,7 @@ export class SameSoftware implements Disposable {
     const own = Object.entries(this.#digests());
     return this.#cluster.peers().flatMap(({ origin, isLive, reports }) => {
       const theirs = new Map(Object.entries(reports[REPORT] ?? {}));
-      // A token that one of the two lacks is no difference.
+      // A token that only one of the two brokers has does not count as skew.
       const other = own.filter(([name, digest]) => theirs.has(name) && theirs.get(name) !== digest);
       if (!isLive || other.length === 0) return [];
       const names = other.map(([name]) => name).join(', ');
@@ -49,7 +49,10 @@ export class SameSoftware implements Disposable {
     this.#reporting[Symbol.dispose]();
   }
 
-  /** By names for people. Of lastmile.yaml what decides, and has no path or address of one machine in it. */
+  /**
+   * Returns digests keyed by display name. From lastmile.yaml it covers only settings that affect decisions and contain
+   * no machine-specific path or address.
+   */
   #digests(): Record<string, string> {
     const { program, configuration, tls, tokens } = this.#sources;
     const { administrators, attestation, limits, cluster } = configuration.current;

@@ -1,4 +1,7 @@
-/** Joins freezes, entries, status and the control listener to a broker's view of its cluster; alone, it has none. */
+/**
+ * Connects freezes, audit entries, status and the control listener to the local replica of the cluster's state, if the
+ * broker is in a cluster.
+ */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { amongBrokers } from '../../api/control/cluster/among-brokers.ts';

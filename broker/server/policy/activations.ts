@@ -1,4 +1,4 @@
-/** When which policy came into force, as the log tells it. */
+/** Writes and reads the audit entries for policy activations. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { ApprovalUse } from '../../approvals/request/petition.ts';
@@ -10,23 +10,23 @@ import { StateError } from '../../state/sqlite/database.ts';
 import type { KnownPolicies, KnownPolicy } from '../../state/tables/policy-rows.ts';
 import type { PolicyHistoryStore } from './history.ts';
 
-/** What the holder needs of the log. */
+/** The parts of the audit log that `PolicyHolder` uses. */
 export interface PolicyLog {
   append(draft: EntryDraft): Promise<Appended>;
-  /** Undefined while entries can be written; otherwise why not. */
+  /** Set if the log cannot be written. */
   readonly failure: AuditError | undefined;
   readonly reader: ActivationReader;
 }
 
 export interface ActivationReader {
-  /** Goes by the index. */
+  /** Queries the index. */
   query(filter: {
     readonly kind: string;
     readonly operation: string;
     readonly decision: string;
     readonly limit: number;
   }): Promise<readonly LoggedActivation[]>;
-  /** Every durable entry from this one on, without the index. */
+  /** Reads every durable entry from `fromLeaf` onwards, without using the index. */
   read(
     fromLeaf: number,
     onGap?: () => void,
@@ -41,52 +41,51 @@ interface LoggedActivation {
   };
 }
 
-/** One time that a policy came into force, as the log tells it. */
+/** One policy activation from the audit log. */
 export interface PolicyActivation {
   readonly policyHash: string;
-  /** Of the policy that it replaced; empty for the first. */
+  /** Hash of the replaced policy, or empty for the first activation. */
   readonly before: string;
   /** RFC 3339. */
   readonly at: string;
-  /** SPIFFE ID of who activated it by its hash; empty: the file was changed. */
+  /** SPIFFE ID of the operator who activated it by hash, or empty if a file change activated it. */
   readonly by: string;
   readonly rules: number;
   readonly leafIndex: number;
   readonly differences: readonly string[];
-  /** It has `governance`: from then on a changed file alone changed nothing. */
+  /** True if the policy has `governance`, so that editing the file cannot replace it. */
   readonly isGoverned: boolean;
   /** In a cluster: `founded`, `narrower`, `at-once`, `staged` or `went-back`. */
   readonly way?: string;
-  /** It can be read and activated again. */
+  /** True if its text is still stored, so that it can be read and reactivated. */
   readonly isKept: boolean;
 }
 
-/** What the entry of an activation says beside the two policies. */
+/** The fields of an activation entry other than the two policy hashes. */
 export interface ActivationNote {
-  /** SPIFFE ID; empty: the file was changed. */
+  /** The operator's SPIFFE ID, or empty for a file change. */
   readonly by: string;
   readonly differences: readonly string[];
-  /** How many were left out of them already. */
+  /** The number of lines already omitted from `differences`. */
   readonly furtherDifferences?: number;
   readonly approval?: Pick<ApprovalUse, 'record'> | undefined;
-  /** In a cluster: in which `way` it came, at which `origin` it was asked for, `why`, and under which approval. */
+  /** In a cluster: the rollout `way`, the requesting `origin`, the reason (`why`) and the approval ID. */
   readonly cluster?: Readonly<Record<string, string>>;
 }
 
 const ACTIVATION = { kind: 'policy', operation: 'activate', decision: 'allow' } as const;
 const MAX_DIFFERENCES = 100;
-/** As JSON, and what a mark of further ones may take beside it. */
+/** Size limit for the differences as JSON, and the space reserved for `furtherDifferences`. */
 const MAX_DIFFERENCES_BYTES = 4096;
 const FURTHER_BYTES = 64;
 
 /**
- * The entry that tells of one. It is durable before the policy is in force.
- *
- * @throws Error when it has no room for what has to be read from it again
+ * Builds the audit entry for an activation. It must be durable before the policy takes effect.
+ * @throws Error if the fields that must be read back do not fit
  */
 export function activationEntry(
   activation: ActivationNote & {
-    /** Hash of the policy that is replaced; empty: none. */
+    /** Hash of the replaced policy, or empty if there is none. */
     readonly before: string;
     readonly policy: PolicySet;
   },
@@ -101,7 +100,7 @@ export function activationEntry(
     ...(approval === undefined ? {} : { approval: approval.record }),
     ...cluster,
   };
-  // An entry drops a `detail` beyond its bound as a whole, `governed` with it.
+  // An oversized `detail` is dropped entirely, which would lose `governed`.
   const room = BOUNDS.detail - Buffer.byteLength(canonicalize(detail)) - FURTHER_BYTES;
   if (room < 0) throw new Error('the entry has no room for the approval of this policy');
   const first = firstDifferences(differences, Math.min(room, MAX_DIFFERENCES_BYTES));
@@ -140,10 +139,12 @@ export async function activationsIn(
   }));
 }
 
-/** Of the newest activation, read from every entry: the index is a file that grants nothing. Undefined: there is none. */
+/**
+ * Returns the latest activation, or undefined if there is none. Scans every entry, because the index is not trusted.
+ */
 export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise<KnownPolicy | undefined> {
   let last: KnownPolicy | undefined;
-  // Retention keeps every activation, so what the archive lacks does not matter.
+  // Retention keeps every activation, so gaps in the archive do not matter.
   for await (const { entry } of reader.read(0, () => undefined)) {
     const { kind, operation, decision, detail = {} } = entry;
     if (kind === ACTIVATION.kind && operation === ACTIVATION.operation && decision === ACTIVATION.decision)
@@ -153,12 +154,11 @@ export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise
 }
 
 /**
- * What was activated last, where the log and the state agree on it. Undefined: nothing was, ever.
- *
- * Where nothing is remembered yet, or the index disagrees with what is, the whole log is read: "no governance" is an
- * answer that the index alone cannot give.
- *
- * @throws StateError when log and state disagree; AuditError when the log cannot be gone by anyway
+ * Returns the last activated policy, on which the log and the state must agree, or undefined if there has never been
+ * one.
+ * Scans the whole log if the index disagrees with the state, or if the state has no record yet. The index alone is
+ * never trusted to show that a policy has no governance.
+ * @throws StateError if the log and the state disagree; AuditError if the log has also failed
  */
 export async function policyInForce(
   audit: PolicyLog,
@@ -180,12 +180,12 @@ export async function policyInForce(
   );
 }
 
-/** How log and state disagree about the policy in force, in words; undefined: they do not. */
+/** Describes how the log and the state disagree about the active policy, or returns undefined if they agree. */
 export function policyDispute(
   logged: KnownPolicy | undefined,
   { inForce, next }: KnownPolicies,
 ): string | undefined {
-  // A state from before it remembered policies.
+  // States from older versions do not record the policy.
   if (inForce === undefined && next === undefined) return undefined;
   if (isSame(logged, inForce) || (next !== undefined && isSame(logged, next))) return undefined;
   return `the log and the state disagree about the policy in force: by the log it is ${policyInWords(logged)}, by the state ${policyInWords(inForce)}`;
@@ -196,7 +196,7 @@ function policyInWords(policy: KnownPolicy | undefined): string {
   return `${policy.hash} ${policy.isGoverned ? 'with' : 'without'} \`governance\``;
 }
 
-/** @throws StateError when the entry had no room for it: what it left out is not "no governance" */
+/** @throws StateError if the entry's detail was dropped, which must not be read as "no governance" */
 function knownIn(detail: { readonly [name: string]: EntryValue | undefined }): KnownPolicy {
   if (detail['omittedBytes'] !== undefined || text(detail['after']) === '')
     throw new StateError(
@@ -210,10 +210,9 @@ function isSame(a: KnownPolicy | undefined, b: KnownPolicy | undefined): boolean
 }
 
 /**
- * What was activated last, where that has governance: log and state say so, and no file that somebody else writes.
- * Undefined: the file decides.
- *
- * @throws StateError when it is not kept any more: to go by the file would be a way around governance
+ * Returns the text of the last activated policy if it has governance, because the log and state then override the
+ * policy file. Otherwise returns undefined, and the file applies.
+ * @throws StateError if the text is no longer stored, since falling back to the file would bypass governance
  */
 export async function governedPolicy(
   last: KnownPolicy | undefined,
@@ -227,7 +226,7 @@ export async function governedPolicy(
   );
 }
 
-/** As much of them as has room in an entry. */
+/** Returns the leading lines that fit in an audit entry, and the number omitted. */
 export function firstDifferences(
   lines: readonly string[],
   maxBytes: number = MAX_DIFFERENCES_BYTES,

@@ -1,7 +1,7 @@
 /**
- * Freezes rules that have allowed nothing for their `dormant-after`. The log is the only record of that, so a restart or a
- * restored state does not begin the time anew. In a cluster each log knows of its own broker's uses alone: a rule is frozen when all
- * brokers say that it is dormant.
+ * Freezes rules that have allowed no request within their `dormant-after` period. Idle time comes from the audit log,
+ * so a restart or a restored state does not reset it. In a cluster each log covers only one broker, so all brokers must
+ * report a rule as dormant.
  */
 
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -24,21 +24,24 @@ interface DormantRulesOptions {
 }
 
 const LOOK_EVERY_MS = 60_000;
-/** The name of the ids in a heartbeat, and how many of them it has. */
+/** The heartbeat field that lists dormant rule IDs, and its maximum length. */
 const REPORT = 'dormantRules';
 const MAX_REPORTED = 256;
 const DAY_MS = 86_400_000;
 const OWN = { subject: 'lastmile', decision: 'allow' } as const;
-/** Written daily for an unused rule. Its `since` carries the time of the last use beyond the retention of that use's entry. */
+/**
+ * Written daily for an idle rule. Its `since` preserves the time of the last use after that use's entry has been
+ * pruned.
+ */
 const IDLE = { kind: 'policy', operation: 'rule.idle' } as const;
 
 export class DormantRules implements AsyncDisposable {
   readonly #options: DormantRulesOptions;
   readonly #ended = new AbortController();
   readonly #timer = setInterval(() => void this.look(), LOOK_EVERY_MS).unref();
-  /** Nothing is due for a rule before this moment. By the rule of one policy: the next policy's are looked at anew. */
+  /** The next time each rule needs checking. Keyed by rule object, so a new policy's rules are checked afresh. */
   readonly #restsUntil = new WeakMap<object, number>();
-  /** Ids of the rules that are dormant by this broker's log. */
+  /** IDs of the rules that this broker's log shows as dormant. */
   readonly #dormant = new Set<string>();
   readonly #inCluster = new DisposableStack();
   #looking: Promise<void> | undefined;
@@ -47,7 +50,7 @@ export class DormantRules implements AsyncDisposable {
     this.#options = options;
     const { cluster, freezes, policy } = options;
     this.#inCluster.use(cluster?.report(REPORT, () => [...this.#dormant].sort().slice(0, MAX_REPORTED)));
-    // Before the next look the rule may be unfrozen, which begins its time anew.
+    // Stop reporting frozen rules promptly: an unfreeze before the next check would reset their idle time.
     const forget = (): void => {
       for (const id of this.#dormant)
         if (freezes.rules.has(id) || policy.current.allowRules.get(id)?.dormantAfterMs === undefined)
@@ -56,7 +59,7 @@ export class DormantRules implements AsyncDisposable {
     this.#inCluster.use(cluster?.watch(forget));
   }
 
-  /** Never rejects: what fails is in the operator's log, and is tried again. */
+  /** Checks all rules. Never rejects: failures go to the operational log and are retried. */
   look(): Promise<void> {
     this.#looking ??= this.#lookAtAll().finally(() => {
       this.#looking = undefined;
@@ -85,7 +88,7 @@ export class DormantRules implements AsyncDisposable {
     }
   }
 
-  /** Not by a clock in doubt: one that has jumped ahead would freeze every rule at once. */
+  /** Requires a reliable clock, because a forward jump would freeze every rule at once. */
   #mayAct(id: string, rule: object): boolean {
     const { policy, clock, freezes } = this.#options;
     const { allowRules, maxClockDoubtMs } = policy.current;
@@ -128,7 +131,10 @@ export class DormantRules implements AsyncDisposable {
     }
   }
 
-  /** A broker that has ended so long ago has not used it either. One that is only silent may be serving. */
+  /**
+   * True on the leader if every peer reports the rule as dormant or has been stopped for the whole period. A merely
+   * silent peer may still be serving.
+   */
   #isDormantElsewhere(id: string, dormantAfterMs: number): boolean {
     const { cluster } = this.#options;
     if (cluster === undefined) return true;
@@ -142,13 +148,16 @@ export class DormantRules implements AsyncDisposable {
     );
   }
 
-  /** Since when the rule is unused, and when the log said so last: milliseconds of the Unix epoch, 0 where it says nothing. */
+  /**
+   * Returns when the rule became idle and when the log last recorded its status, in epoch milliseconds, or 0 if
+   * unknown.
+   */
   async #signs(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
     const log = this.#options.reader.questions({ signal: this.#ended.signal });
     const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;
     const noted = note === undefined ? undefined : String(note.entry.detail?.['since']);
     let latest = 0;
-    // By time and not by leaf index: a use may have come between the question for a note and its entry.
+    // Filter by time instead of leaf index, because a use may fall between an idle check and the entry that it wrote.
     for await (const { entry } of allEntries(log, { kind: 'unfreeze', since: noted })) {
       const { what, whom } = entry.detail ?? {};
       if (what === 'rule' && whom === rule) latest = Math.max(latest, Date.parse(entry.time));

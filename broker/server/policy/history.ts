@@ -1,4 +1,4 @@
-/** The policies that were in force or proposed, each in a file that its hash names, and the policy file itself. */
+/** Stores activated and proposed policies by hash, and reads and writes the policy file. */
 
 import { createHash } from 'node:crypto';
 import { access, constants, mkdir, readdir, readFile, realpath, rm, stat } from 'node:fs/promises';
@@ -11,7 +11,7 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { readBytes } from '../../common/text/read-file.ts';
 import type { Port } from '../../state/sqlite/port.ts';
 
-/** `sha256:<hex>` of a policy file's bytes: its name in decisions, entries and here. */
+/** Returns `sha256:<hex>` of a policy file's bytes, which identifies it in decisions, audit entries and the history. */
 export function policyHash(bytes: Uint8Array): string {
   return `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
 }
@@ -19,16 +19,15 @@ export function policyHash(bytes: Uint8Array): string {
 const HASH = /^sha256:([0-9a-f]{64})$/;
 const SUFFIX = '.yaml';
 const PROPOSED_SUFFIX = '.proposed.yaml';
-/** Policies that were proposed and never in force. */
+/** Limit on stored proposals that were never activated. */
 const MAX_PROPOSED = 64;
 
 export type PolicyHistoryStore = Port<PolicyHistory>;
 
 /**
- * Every policy that was ever in force, each in a file that its hash names: `<hex>.yaml`, 0600, never changed. What
- * is read back is what its name says, or nothing.
- *
- * What was proposed stands beside in `<hex>.proposed.yaml` until it is in force, or many newer ones were proposed.
+ * A content-addressed store of every policy ever activated, as immutable `<hex>.yaml` files with mode 0600. Reads
+ * verify the hash.
+ * A proposal is stored as `<hex>.proposed.yaml` until it is activated or evicted by newer proposals.
  */
 export class PolicyHistory {
   readonly #directory: string;
@@ -41,16 +40,19 @@ export class PolicyHistory {
     await mkdir(directory, { recursive: true, mode: 0o700 });
     await syncDirectory(dirname(directory));
     for (const name of await readdir(directory)) {
-      // What a crash left half written, and nothing that somebody else has put there.
+      // Remove only this class's own partial files left by a crash.
       if (isLeftover(name, isOurs)) await rm(join(directory, name), { force: true });
     }
     return new PolicyHistory(directory);
   }
 
-  /** Durable once it resolves: before the policy is in force. @returns the hash */
+  /**
+   * Stores a policy durably. Call it before activating the policy.
+   * @returns the hash
+   */
   async keep(bytes: Uint8Array): Promise<string> {
     const hash = policyHash(bytes);
-    // A damaged file is not a version that was kept: it is written again.
+    // Rewrite the file if it is missing or corrupt.
     if ((await this.#read(hash, SUFFIX)) === undefined) {
       await replaceFile(join(this.#directory, fileName(hash, SUFFIX)), bytes);
     }
@@ -58,7 +60,7 @@ export class PolicyHistory {
     return hash;
   }
 
-  /** For who is to agree to it and who activates it; the oldest make room. Durable once it resolves. */
+  /** Stores a proposal durably for approval and activation, evicting the oldest ones. */
   async keepProposed(bytes: Uint8Array): Promise<void> {
     const hash = policyHash(bytes);
     if ((await this.#read(hash, SUFFIX)) !== undefined) return;
@@ -75,7 +77,7 @@ export class PolicyHistory {
     for (const { other } of aged.slice(MAX_PROPOSED - 1)) await rm(join(this.#directory, other));
   }
 
-  /** In force once, or proposed. Undefined: it was never kept, or is no longer what its name says. */
+  /** Returns an activated or proposed policy, or undefined if it is missing or does not match its hash. */
   async read(hash: string): Promise<Uint8Array | undefined> {
     if (!HASH.test(hash)) return undefined;
     return (await this.#read(hash, SUFFIX)) ?? (await this.#read(hash, PROPOSED_SUFFIX));
@@ -92,7 +94,7 @@ export class PolicyHistory {
     return policyHash(bytes) === hash ? bytes : undefined;
   }
 
-  /** Hashes of what is kept, without what was only proposed. */
+  /** Returns the hashes of the stored policies, excluding proposals. */
   async list(): Promise<ReadonlySet<string>> {
     const names = await readdir(this.#directory);
     return new Set(
@@ -108,12 +110,15 @@ function fileName(hash: string, suffix: string): string {
   return `${hash.slice('sha256:'.length)}${suffix}`;
 }
 
-/** The name of a file in here that this class makes. */
+/** True for a file name that this class creates. */
 function isOurs(name: string): boolean {
   return /^[0-9a-f]{64}(\.proposed)?\.yaml$/.test(name);
 }
 
-/** The exact bytes, which the policy's hash covers. @throws PolicyError above the size limit, or the system's error */
+/**
+ * Returns the exact bytes, which the policy hash covers.
+ * @throws PolicyError if the file is too large, or a system error
+ */
 export async function readPolicyFile(file: string): Promise<Buffer> {
   try {
     return await readBytes(file, MAX_POLICY_BYTES);
@@ -125,11 +130,10 @@ export async function readPolicyFile(file: string): Promise<Buffer> {
 }
 
 /**
- * Writes the policy file. What somebody has written there and was never in force is kept first, among what was
- * proposed: it may be an edit of an hour, and it is theirs.
- *
- * @returns the hash of what was kept; undefined: the file held nothing that is not kept already
- * @throws the system's error, also where there is no policy file
+ * Replaces the policy file. An edit that was never activated is first saved as a proposal, so that an operator's work
+ * is not lost.
+ * @returns the hash of the saved edit, or undefined if there was nothing to save
+ * @throws a system error, including when the policy file does not exist
  */
 export async function writePolicyFile(
   file: string,
@@ -144,7 +148,10 @@ export async function writePolicyFile(
   return isKept ? undefined : hash;
 }
 
-/** Asked before a change goes on record: in many places the file is mounted read-only. @throws Failure CONFLICT */
+/**
+ * Call this before auditing a change, because the policy file is often mounted read-only.
+ * @throws Failure CONFLICT
+ */
 export async function requireWritable(file: string): Promise<void> {
   try {
     await access(dirname(await realpath(file)), constants.W_OK);

@@ -1,6 +1,6 @@
 /**
- * How long the issuers of certificate profiles go on: told of in time, because a profile whose issuer has ended issues
- * nothing, and time alone refuses no policy (a change that takes rights away must not wait for a renewed certificate).
+ * Warns before the issuer of a certificate profile expires, since the profile then stops issuing. Expiry never
+ * invalidates a policy, because a restrictive change must not have to wait for a renewed certificate.
  */
 
 import { createHash, X509Certificate } from 'node:crypto';
@@ -11,29 +11,29 @@ import { lastmile } from '../../common/command-hint.ts';
 import { pastedDer } from '../../common/text/pem.ts';
 import type { SeveralKeys } from '../../keys/public-keys.ts';
 
-/** Milliseconds of the Unix epoch. */
+/** A validity period, in milliseconds since the epoch. */
 interface Term {
   readonly notBefore: number;
   readonly notAfter: number;
 }
 
-/** The certificates of one key, which can stand in for each other. */
+/** The interchangeable certificates of one issuer key. */
 interface IssuerKey {
-  /** Of its SubjectPublicKeyInfo. */
+  /** Digest of the SubjectPublicKeyInfo. */
   readonly sha256: string;
   readonly subject: string;
   readonly terms: readonly Term[];
-  /** The subject key identifiers that they have, hex. */
+  /** The certificates' subject key identifiers, in hex. */
   readonly identifiers: ReadonlySet<string>;
 }
 
-/** What is left of a lifetime when it is time to think of the next: a third, as for other certificates. */
+/** Warn when this fraction of the lifetime remains, as for other certificates. */
 const WARNED_FROM = 1 / 3;
 const DAY_MS = 86_400_000;
-/** Profiles live as long as their policy, and are looked at once. */
+/** Caches each profile's parsed issuer for the lifetime of its policy. */
 const known = new WeakMap<CertificateProfile, readonly IssuerKey[]>();
 
-/** Lines for people, the same for `policy check` and `status`; empty while nothing has to be done. `now`: milliseconds. */
+/** Returns the issuer warnings that `policy check` and `status` show. `now` is in milliseconds. */
 export function issuerWarnings(profile: CertificateProfile, now: number): readonly string[] {
   return [...termWarnings(profile, now), ...identifierWarnings(profile)];
 }
@@ -73,7 +73,10 @@ function termWarnings(profile: CertificateProfile, now: number): readonly string
   });
 }
 
-/** For each key of the profile's issuer, the certificate with which its issuing ends or has ended. One that has never begun has none. */
+/**
+ * Returns, per issuer key, the validity of the certificate whose expiry stops or has stopped issuance. Omits keys that
+ * have never been valid.
+ */
 export function issuerTerms(profile: CertificateProfile, now: number): readonly Term[] {
   return issuerKeys(profile).flatMap(({ terms }) => {
     const { end, lifetimeMs } = coverage(terms, now);
@@ -84,8 +87,8 @@ export function issuerTerms(profile: CertificateProfile, now: number): readonly 
 }
 
 /**
- * An issuer that is another key on each of its tokens needs a certificate of each: without one, a token can sign nothing
- * of the profile. Lines for people, as above.
+ * Warns if an issuer has a different key on each token and some of those keys lack a certificate. Such tokens cannot
+ * sign for the profile.
  */
 export function issuerKeyWarnings(
   profile: CertificateProfile,
@@ -103,8 +106,8 @@ export function issuerKeyWarnings(
 }
 
 /**
- * What keeps the next version of an issuer's key from being used: nobody has certified it, and nothing could be issued.
- * Undefined: nothing does.
+ * Returns an error message if an issuer key's next version has no certificate and so could not issue anything,
+ * otherwise undefined.
  */
 export function issuerObjection(
   profiles: readonly CertificateProfile[],
@@ -125,7 +128,10 @@ function digest(spki: Uint8Array): string {
   return createHash('sha256').update(spki).digest('hex');
 }
 
-/** Hex. Finds the extension by its DER prefix, because `X509Certificate` does not expose it and this module loads no ASN.1 parser. */
+/**
+ * Returns the identifier in hex. Searches for the extension's DER prefix, because `X509Certificate` does not expose it
+ * and this module loads no ASN.1 parser.
+ */
 function subjectKeyIdentifierOf({ raw }: X509Certificate): string | undefined {
   // OBJECT IDENTIFIER 2.5.29.14, then an OCTET STRING that wraps another.
   const at = raw.indexOf('0603551d0e04', 0, 'hex');
@@ -158,8 +164,8 @@ function issuerKeys(profile: CertificateProfile): readonly IssuerKey[] {
 }
 
 /**
- * Until when one certificate or another is valid from now on without a gap, and how long the last of them lives.
- * `end` undefined: none is valid now; `next`: when one will be.
+ * Computes the continuous validity from `now`. `end` is when it stops, or undefined if no certificate is valid now.
+ * `lifetimeMs` is the last certificate's lifetime, and `next` is the earliest future start.
  */
 function coverage(
   terms: readonly Term[],

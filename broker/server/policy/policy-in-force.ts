@@ -1,8 +1,6 @@
 /**
- * The policy in force, and how another one replaces it.
- *
- * In one file because the order of the steps is the security property, and is read in one piece: read, agreed to, kept,
- * remembered, recorded, and only then in force.
+ * Holds the active policy and replaces it. Security depends on the order of the steps: validate, approve, store the
+ * text, update the state, audit, and only then enforce.
  */
 
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
@@ -46,24 +44,30 @@ interface PolicyHolderOptions {
   readonly administrators: readonly string[];
   readonly trustDomain: string;
   readonly audit: PolicyLog;
-  /** What is in force, remembered beside the log. */
+  /** Records the active policy in the state, independently of the audit log. */
   readonly store: PolicyStore;
-  /** Keys that there are and workloads that were seen: rules about none of them are warned of. */
+  /** Known keys and workloads, used to warn about rules that match none of them. */
   readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
-  /** A policy that asks for other evidence does not come into force. One that is in force stays, and those rules do not hold. */
+  /**
+   * A new policy that requires other evidence is rejected. An already active one stays, and the affected rules do not
+   * match.
+   */
   readonly evidenceSources?: KnownNames['evidenceSources'];
-  /** Keys that are another on each of their tokens. */
+  /** Keys that have different material on each of their tokens. */
   readonly severalKeys?: (() => readonly SeveralKeys[]) | undefined;
-  /** Asked when governance wants people to agree. Undefined: nobody can be asked, and nothing governed changes. */
+  /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
   readonly approvals?: (() => AskedApprovals | undefined) | undefined;
-  /** Of the new broker of an upgrade. Saves the time of compiling, if it turns out to be the one in force. */
+  /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
   readonly compiled?: CompiledPolicy | undefined;
-  /** Of a broker whose cluster has a policy. */
+  /** Set if the broker's cluster already has a policy. */
   readonly shared?: SharedStart | undefined;
   readonly log: Log;
 }
 
-/** What a broker starts with in place of its file, and what its log says of that where it is another than before. */
+/**
+ * The cluster's policy, which replaces the file at startup, and the note to audit if it differs from the previous
+ * policy.
+ */
 export interface SharedStart {
   readonly bytes: Uint8Array;
   readonly note: ActivationNote;
@@ -83,50 +87,48 @@ export function compileInForce(
   return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
 }
 
-/** Another policy, as it was proposed. */
 export interface PolicyProposal {
   readonly policyHash: string;
-  /** Id of the approval that it needs, or has. */
+  /** ID of its pending or granted approval. */
   readonly approval: string;
-  /** People have agreed: it can be activated by who proposed it. */
+  /** True if the proposer can now activate it. */
   readonly isApproved: boolean;
   readonly differences: readonly string[];
-  /** In a cluster: why it goes in stages, in words; undefined: nobody gains by it. */
+  /** In a cluster, why the change needs a staged rollout. Undefined if it grants no new access. */
   readonly possibleGain?: string | undefined;
 }
 
 const RETRY_MS = 1000;
 
 /**
- * The policy in force. A file is read whole before it replaces another; one with a mistake is refused, the old policy
- * stays, and the refusal is in the log and in `status` until a good file comes.
- *
- * A policy is in force only when it is kept in the history and the entry that tells of it is durable: what the rules
- * were can be shown for every decision. One change at a time.
- *
- * Under `governance` the policy in force is the one that was activated last, whatever the file says, over restarts too:
- * another one is proposed, agreed to, and activated by its hash. In a cluster likewise: `cluster/` decides, and has it adopted.
+ * Holds the active policy and applies changes one at a time. A new file is validated in full first. If it is invalid,
+ * the old policy stays, and the rejection is audited and shown in `status` until a valid file appears.
+ * A policy takes effect only after its text is stored and its audit entry is durable, so the rules behind every
+ * decision can be shown.
+ * Under `governance`, the last activated policy stays active across restarts regardless of the file. A replacement must
+ * be proposed, approved and activated by hash. In a cluster the file is also ignored: `cluster/` decides and calls
+ * `adopt`.
  */
 export class PolicyHolder {
   #options: PolicyHolderOptions;
   #policy: PolicySet;
-  /** What the log says was activated last: another one where the file could not be written after it. */
+  /** The last activation in the audit log. It differs from `#policy` if writing the file failed afterwards. */
   #recorded: KnownPolicy | undefined;
   #seenHash: string;
-  /** Hash of the policy that the cluster has activated for all; undefined: this broker is alone. */
+  /** Hash of the cluster-wide policy, or undefined on a standalone broker. */
   #ofCluster: string | undefined;
-  /** What the file may hold and be written over, when the cluster goes on from it. */
+  /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
   #superseded: string | undefined;
   #refusal = '';
-  /** Why the file is not what was activated last; empty when it is. */
+  /** Why the last activated policy could not be written to the file, or empty. */
   #unwritten = '';
   #loadedAt = new Date().toISOString();
   #watched: WatchedFiles | undefined;
   #reloadTimer: NodeJS.Timeout | undefined;
   #tail: Promise<unknown> = Promise.resolve();
-  /** What would be refused of the policy in force, were it new. */
+  /** Issues in the active policy that would be errors in a new one. */
   #tolerated: readonly SourceIssue[] = [];
-  /** Answered again while nothing has changed that it depends on. */
+  /** Caches the result of `ruleWarnings` until its inputs change. */
   #ruleWarnings: { readonly question: string; readonly rules: readonly string[] } = {
     question: '',
     rules: [],
@@ -141,9 +143,10 @@ export class PolicyHolder {
   }
 
   /**
-   * @throws PolicyError: without a policy the broker does not start
-   * @throws AuditError when it is another one than before and that cannot be recorded
-   * @throws StateError when log and state disagree about the policy in force, or a governed one is not kept
+   * @throws PolicyError if there is no valid policy, without which the broker does not start
+   * @throws AuditError if the policy changed and the change cannot be audited
+   * @throws StateError if the log and the state disagree about the active policy, or a governed policy's text is
+   * missing
    */
   static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
     const { administrators, trustDomain, file, history, compiled, shared } = options;
@@ -151,9 +154,9 @@ export class PolicyHolder {
     const last = await policyInForce(options.audit, await options.store.known());
     await options.store.settle(last);
     const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
-    // An upgrade leaves the file to `startWatching`: a mistake that was saved meanwhile must not end the service.
+    // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
     const handedOver = compiled && last && (await history.read(last.hash));
-    // Nobody waits yet: no thread is needed.
+    // No requests are being served yet, so compile on the main thread.
     const bytes = shared?.bytes ?? governed ?? handedOver ?? (await readPolicyFile(file));
     const { loaded, policy } =
       compiled?.policy.hash === policyHash(bytes) ? compiled : compileInForce(bytes, names);
@@ -169,7 +172,7 @@ export class PolicyHolder {
         await holder.#record({ ...shared.note, before, policy });
         return holder;
       }
-      // What was in force before may stay; what is new is taken up now, and may be late for that.
+      // A previously active policy may stay, but a new one must pass the full checks as of now.
       const { issues } = loadPolicy(bytes, {
         ...names,
         evidenceSources: options.evidenceSources,
@@ -184,12 +187,14 @@ export class PolicyHolder {
     return holder;
   }
 
-  /** Called whenever another policy is in force. */
+  /** Registers a callback for policy changes. */
   follow(follower: () => void): void {
     this.#followers.push(follower);
   }
 
-  /** A policy file that was refused is read again: it may have been saved a moment before the issuer that it names. */
+  /**
+   * Also retries a rejected policy file, which may have been saved just before the issuer that it names was configured.
+   */
   setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
     this.#options = { ...this.#options, evidenceSources };
     void this.#inTurn(async () => {
@@ -207,27 +212,30 @@ export class PolicyHolder {
     return this.#loadedAt;
   }
 
-  /** What an older version took and this one would refuse, where it stands: it stays in force as it is. */
+  /**
+   * Issues that an older version accepted and this one would reject, with their source positions. The policy stays
+   * active.
+   */
   get tolerated(): readonly SourceIssue[] {
     return this.#tolerated;
   }
 
-  /** Why the newest file is not in force; empty when it is. */
+  /** Why the latest policy file is not active, or empty if it is. */
   get refusal(): string {
     return this.#refusal;
   }
 
-  /** Resolves once a change of the file is noticed, however it comes about. */
+  /** Starts watching the policy file. Once this resolves, any kind of change is detected. */
   startWatching(): Promise<void> {
     const { file, log } = this.#options;
     this.#watched = new WatchedFiles({
       paths: [file],
       maxBytes: MAX_POLICY_BYTES,
-      // A file that is away, or too large, is told of once.
+      // Report a missing or oversized file once.
       changed: async ([found]) => {
         if (found?.bytes === undefined) await this.#reloadQuietly();
       },
-      // By what was taken up last, not by the last look: a policy that was activated meanwhile was written here too.
+      // Compare with the last processed hash instead of the last poll, because an activation also writes this file.
       looked: ([found]) => {
         if (found?.bytes !== undefined && `sha256:${found.sha256}` !== this.#seenHash)
           void this.#reloadQuietly();
@@ -238,10 +246,9 @@ export class PolicyHolder {
   }
 
   /**
-   * Reads the file now.
-   *
-   * @throws Failure REQUEST_INVALID with every mistake, its line and column
-   * @throws AuditError when the change cannot be recorded: the old policy stays in force, and it is tried again
+   * Reloads the policy file now.
+   * @throws Failure REQUEST_INVALID listing every error with its line and column
+   * @throws AuditError if the change cannot be audited; the old policy stays active and the reload is retried
    */
   reload(): Promise<PolicySet> {
     return this.#inTurn(async () => {
@@ -279,20 +286,18 @@ export class PolicyHolder {
     return this.#replaceBy(bytes, hash, '', async () => undefined);
   }
 
-  /** The policy file as it is now. */
   readFile(): Promise<Uint8Array> {
     return readPolicyFile(this.#options.file).catch(asRequest);
   }
 
-  /** Reads a policy as one that is new here, and changes nothing. */
+  /** Validates a policy as a new one, without applying it. */
   examine(bytes: Uint8Array, before?: Uint8Array): Promise<PolicyReading> {
     return this.#readAgainst(bytes, before, true);
   }
 
   /**
-   * Puts into force what the cluster has activated, or staged here.
-   *
-   * @throws PolicyError, AuditError: then nothing has changed
+   * Activates a policy that the cluster has activated or staged on this broker.
+   * @throws PolicyError, AuditError, in which case nothing has changed
    */
   adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
     return this.#inTurn(async () => {
@@ -306,13 +311,13 @@ export class PolicyHolder {
   }
 
   /**
-   * This is the policy of the cluster, and from now on the file changes nothing. A file that holds the policy before is brought up
-   * to date; what somebody has edited stays, and is told of.
+   * Records the cluster's policy, after which the file has no effect. A file that contains the previous policy is
+   * updated. An edited file is kept and reported.
    */
   async goWithCluster(hash: string): Promise<void> {
     const { file, history, log } = this.#options;
     const superseded = this.#ofCluster ?? this.#superseded;
-    // What the file holds may have been staged here until now.
+    // Recheck a file with another hash, since it may contain a policy that was staged here until now.
     if (hash === this.#ofCluster && this.#seenHash === hash) return;
     this.#ofCluster = hash;
     await this.#inTurn(async () => {
@@ -327,12 +332,12 @@ export class PolicyHolder {
     await this.#lookAtFile();
   }
 
-  /** The bytes of a version that was in force; of the one in force for an empty hash. Undefined: not kept. */
+  /** Returns the text of a stored policy, or undefined. An empty hash selects the active policy. */
   read(hash: string): Promise<Uint8Array | undefined> {
     return this.#options.history.read(hash === '' ? this.#policy.hash : hash);
   }
 
-  /** What is wrong in a policy that nobody takes up, and probably not meant, by the names that are known here. */
+  /** Returns a policy's errors and warnings, using this broker's known names, without applying it. */
   async check(bytes: Uint8Array, file: string): Promise<PolicyCheck> {
     const { administrators, trustDomain, evidenceSources, names } = this.#options;
     const options = { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
@@ -370,12 +375,11 @@ export class PolicyHolder {
   }
 
   /**
-   * Proposes another policy, where `governance` wants people to agree: reads it whole, keeps it, and asks them.
-   *
-   * @param content undefined: of the policy file as it is now
-   * @param by SPIFFE ID of who proposes it, and does not approve it
-   * @param why for who is to agree
-   * @throws Failure REQUEST_INVALID with every mistake in it, or when nobody has to agree
+   * Validates and stores a proposed policy, and requests the approval that `governance` requires.
+   * @param content defaults to the current policy file
+   * @param by SPIFFE ID of the proposer, who cannot approve it
+   * @param why the justification shown to approvers
+   * @throws Failure REQUEST_INVALID listing every error in the policy, or if no approval is required
    */
   propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
     return this.#inTurn(async () => {
@@ -391,23 +395,22 @@ export class PolicyHolder {
       const reading = await this.#read(bytes, this.#policy.hash);
       const policy = await compileInSlices(reading.loaded, hash).catch(asRequest);
       const governed = this.#governed(policy, reading, by);
-      // Where people have agreed already, it stays theirs to be used.
+      // An approval that was already granted is returned without being consumed.
       const { id, isApproved } =
         governed === undefined
           ? { id: '', isApproved: true }
           : await governed.approvals.ask({ ...governed.petition, why });
-      // After it: who asks for too much is refused there, and takes nobody's place among what is kept.
+      // Store it only now, so that a requester who exceeds the approval quota cannot evict other proposals.
       await this.#options.history.keepProposed(bytes);
       return { policyHash: hash, differences: reading.differences, approval: id, isApproved };
     });
   }
 
   /**
-   * Puts a version of the history, or one that was proposed, into force and writes it to the policy file.
-   *
-   * @param by SPIFFE ID of who asks for it; under `governance`, who proposed it
-   * @throws Failure REQUEST_INVALID when it is not kept, or is no policy for this broker any more; APPROVAL_REQUIRED
-   *   with `approval` while `governance` wants more people to agree
+   * Activates an earlier or proposed policy and writes it to the policy file.
+   * @param by SPIFFE ID of the caller, who must be the proposer under `governance`
+   * @throws Failure REQUEST_INVALID if the policy is not stored or no longer valid for this broker; APPROVAL_REQUIRED,
+   * with `approval`, until the quorum is met
    */
   activate(hash: string, by: string): Promise<PolicySet> {
     return this.#inTurn(async () => {
@@ -417,7 +420,7 @@ export class PolicyHolder {
       try {
         const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
         this.#refusal = this.#unwritten;
-        // Else the file is what it was, and says nothing new.
+        // If the write failed, the file is unchanged and `#seenHash` still describes it.
         if (this.#unwritten === '') this.#seenHash = hash;
         return policy;
       } catch (cause) {
@@ -430,10 +433,10 @@ export class PolicyHolder {
   }
 
   /**
-   * Puts into force what `edit` makes of the policy in force, and writes it to the policy file. In one turn: of two who change
-   * different parts, neither undoes the other.
-   *
-   * @throws PolicyError; Failure CONFLICT while the file has a change that would be written over; APPROVAL_REQUIRED
+   * Applies `edit` to the active policy, activates the result and writes the policy file. This is one serialised step,
+   * so concurrent edits cannot undo each other.
+   * @throws PolicyError; Failure CONFLICT if the file has an unapplied change that would be overwritten;
+   * APPROVAL_REQUIRED
    */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
     return this.#inTurn(async () => {
@@ -449,8 +452,8 @@ export class PolicyHolder {
   }
 
   /**
-   * The policy in force with other `administrators` of lastmile.yaml, and what speaks against them. Under `governance` none is added
-   * while the broker serves: that would be a role that nobody has agreed to. Taking one away waits for nobody.
+   * Validates the active policy against a new `administrators` list from lastmile.yaml. Under `governance`, additions
+   * are rejected while the broker runs, since they would grant a role without approval. Removals need no approval.
    */
   async tryAdministrators(
     administrators: readonly string[],
@@ -473,7 +476,10 @@ export class PolicyHolder {
     };
   }
 
-  /** No other policy comes into force until `commit` or `undo` is called. @throws Error with the objections */
+  /**
+   * Prepares a change of administrators, blocking other policy changes until `commit` or `undo` is called.
+   * @throws Error listing the reasons for rejection
+   */
   prepareAdministrators(administrators: readonly string[]): Promise<{ commit(): void; undo(): void }> {
     return new Promise((prepared, refused) => {
       this.#inTurn(async () => {
@@ -506,8 +512,8 @@ export class PolicyHolder {
   }
 
   /**
-   * @param hash of `bytes`
-   * @throws PolicyError, AuditError, or what `write` throws: then nothing has changed in here
+   * @param hash the hash of `bytes`
+   * @throws PolicyError, AuditError, or the error from `write`; the active policy is then unchanged
    */
   async #replaceBy(
     bytes: Uint8Array,
@@ -530,7 +536,7 @@ export class PolicyHolder {
     for (const warning of loaded.warnings)
       this.#options.log('warn', 'in the policy that comes into force', { what: formatSourceIssue(warning) });
     const approval = await governed?.approvals.take(governed.petition);
-    // Recorded first: what is not on record does not grant.
+    // Audit first, so that an unaudited policy never grants access.
     try {
       await this.#options.history.keep(bytes);
       await this.#record({ before, policy, differences, by, approval }, approval);
@@ -543,7 +549,7 @@ export class PolicyHolder {
       await write();
     } catch (error) {
       if (policy.governance !== undefined && approval !== undefined) {
-        // The log says what is in force, and the file nothing.
+        // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
         this.#enforce(policy);
         this.#unwritten = `the policy file cannot be written, and is not what is in force: ${String(error)}`;
         this.#options.log('warn', 'policy activated, but the policy file is another', {
@@ -569,12 +575,12 @@ export class PolicyHolder {
     for (const follower of this.#followers) follower();
   }
 
-  /** Durable once it resolves, and remembered beside the log. */
+  /** Durably records an activation in the audit log and the state. */
   async #record(activation: Parameters<typeof activationEntry>[0], approval?: ApprovalUse): Promise<void> {
     const { audit, store, log } = this.#options;
     const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
     await store.begin(this.#recorded, next);
-    // While the state answered, people may have rejected it: looked at in the turn in which the log gets the entry.
+    // The approval may have been rejected during the state write. Recheck it in the same tick as the append.
     const objection = approval?.objection();
     if (objection !== undefined) throw objection;
     await audit.append(activationEntry(activation));
@@ -582,15 +588,15 @@ export class PolicyHolder {
     try {
       await store.settle(next);
     } catch (error) {
-      // What was begun, with the log, says as much at the next start.
+      // The next startup recovers this from the pending record and the audit log.
       log('warn', 'the state does not say yet which policy is in force', { error: String(error) });
     }
   }
 
   /**
-   * What people have to agree to, and who asks them; undefined: nothing.
-   *
-   * @throws Failure BUSY when nobody can be asked; REQUEST_INVALID when they could not be shown what changes
+   * Returns the approval requirement for a change, with the approval service, or undefined if none applies.
+   * @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed for
+   * approvers
    */
   #governed(
     policy: PolicySet,
@@ -612,7 +618,10 @@ export class PolicyHolder {
     return { petition, approvals };
   }
 
-  /** After a start under governance, and in a cluster: a file that is not what is in force is told of, and changes nothing. */
+  /**
+   * Reports a policy file that differs from the active policy. Used in a cluster and after a governed startup, where
+   * the file has no effect.
+   */
   async #lookAtFile(): Promise<void> {
     try {
       await this.reload();
@@ -666,12 +675,12 @@ export class PolicyHolder {
   async #reloadQuietly(): Promise<void> {
     try {
       const hash = await readPolicyFile(this.#options.file).then(policyHash, (error: unknown) => {
-        // `reload` records the refusal of a file that is too large.
+        // `reload` audits the rejection of an oversized file.
         if (!(error instanceof PolicyError)) throw error;
       });
       if (hash !== this.#seenHash) await this.reload();
     } catch (error) {
-      // Told by reload itself; a file that is away for a moment is told when it comes back wrong.
+      // `reload` has already logged any Failure. A briefly missing file is audited only if it comes back invalid.
       if (!(error instanceof Failure))
         this.#options.log('warn', 'policy file is not in force', { error: String(error) });
     }
@@ -679,7 +688,7 @@ export class PolicyHolder {
 
   #inTurn<T>(change: () => Promise<T>): Promise<T> {
     const turn = this.#tail.then(change);
-    // Whoever comes next waits for the end of this one, not for its success.
+    // The next change runs whether or not this one succeeds.
     this.#tail = turn.then(
       () => undefined,
       () => undefined,
@@ -696,7 +705,7 @@ const GOVERNED =
   'the policy file is not the policy in force, and `governance` lets no file change it: propose it, or put the file back';
 const SHARED = `the policy file is not the policy of the cluster, which no file changes: hand it in by ${commandName('policy propose')}, or put back what ${commandName('policy show')} prints`;
 
-/** A policy with mistakes, as who handed it in is told. */
+/** Rethrows a PolicyError as REQUEST_INVALID for the caller who submitted the policy. */
 export function asRequest(cause: unknown): never {
   if (!(cause instanceof PolicyError)) throw cause;
   throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });

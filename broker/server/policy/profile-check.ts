@@ -1,4 +1,4 @@
-/** Finds what is wrong with the certificate profiles of a policy, and what will be, before it comes into force. */
+/** Checks a policy's certificate profiles for errors and upcoming problems before the policy is activated. */
 
 import { type LoadedPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { readPolicyText } from '../../../policy/load/policy-text.ts';
@@ -9,9 +9,9 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { SeveralKeys } from '../../keys/public-keys.ts';
 import { issuerKeyWarnings, issuerWarnings } from './issuer-terms.ts';
 
-/** What is wrong with certificate profiles, and what will be, each where it stands. */
+/** Errors and warnings about certificate profiles, with their source positions. */
 interface ProfileFindings {
-  /** Any of them, and the policy is not taken up, rather than failing at the first certificate. */
+  /** Any issue rejects the policy, which would otherwise fail at the first issuance. */
   readonly issues: readonly SourceIssue[];
   readonly warnings: readonly SourceIssue[];
 }
@@ -24,10 +24,9 @@ interface Finding {
 const NOTHING: ProfileFindings = { issues: [], warnings: [] };
 
 /**
- * What reads certificates is loaded by the first policy that has a profile.
- *
- * @param now milliseconds of the Unix epoch; undefined: nothing is said of what ends
- * @param several keys that are known to be another on each of their tokens
+ * Checks the profiles, loading the certificate parser only if there are any.
+ * @param now milliseconds since the epoch; if undefined, expiry is not checked
+ * @param several keys known to have different material on each of their tokens
  */
 export async function profileFindings(
   bytes: Uint8Array,
@@ -55,10 +54,11 @@ export async function profileFindings(
     const path = ['certificateProfiles', i];
     const before = issues.length;
     if (profile.issuer !== 'self') attempt([...path, 'issuer'], () => issuersOf(profile));
-    // It reads the issuer as well: what is wrong there is told once.
+    // `checkProfile` also parses the issuer, so skip it to avoid reporting the same error twice.
     if (issues.length === before) attempt(path, () => checkProfile(profile));
     if (issues.length > before) continue;
-    // Revocations are kept by that identifier: with another's, a tenant would write into that one's CRL.
+    // Revocations are stored by this identifier, so a tenant that copied another issuer's could write to that issuer's
+    // CRL.
     const isTenants = profile.keyPrefix !== undefined && profile.issuer !== 'self';
     if (isTenants && !issuersOf(profile).every(({ isIdentifierOwn }) => isIdentifierOwn))
       issues.push({
@@ -78,7 +78,7 @@ export async function profileFindings(
   return { issues: issues.map(placed), warnings: warnings.map(placed) };
 }
 
-/** The same of a file, for who has not read it yet; nothing when it is not a policy at all. */
+/** Like `profileFindings` for an unparsed file. Returns no findings if the file is not a valid policy. */
 export async function profileFindingsOf(
   bytes: Uint8Array,
   file: string,

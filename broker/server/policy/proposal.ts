@@ -1,18 +1,18 @@
-/** Shows approvers what another policy changes. */
+/** Builds the approval request for a policy change. */
 
 import { createHash } from 'node:crypto';
 import type { ActContent } from '../../approvals/request/act.ts';
 import type { Petition } from '../../approvals/request/petition.ts';
 
-/** As JSON; above it, approvers get the text beside the act. */
+/** Size limit as JSON. Longer text becomes an attachment to the approval request. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 const MAX_ATTACHED_BYTES = 1024 * 1024;
 export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
-/** What people are asked where `governance` wants them to agree. */
+/** Returns the approval requirement for a policy change under `governance`. */
 export function policyPetition(change: {
-  /** SPIFFE ID of who proposes it. */
+  /** SPIFFE ID of the proposer. */
   readonly by: string;
   readonly before: string;
   readonly after: string;
@@ -32,14 +32,14 @@ export function policyPetition(change: {
   };
 }
 
-/** The first lines of what they are shown. */
+/** Returns the first lines of the text that approvers sign. */
 export function changeHeading(before: string, after: string): string {
   return `in force: ${before}\nproposed: ${after}\n`;
 }
 
 /**
- * What approvers of another policy are shown: both hashes and everything that differs. Made again when it is activated,
- * so that an approval is for this change of this policy: once another one is in force, it serves for nothing.
+ * Renders both hashes and all differences for approvers. Activation renders them again, which ties the approval to this
+ * exact change and voids it once another policy is active.
  */
 function showPolicyChange(
   before: string,
@@ -51,7 +51,7 @@ function showPolicyChange(
   if (Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES) return { content };
   let attachment = Buffer.from(text);
   if (attachment.length > MAX_ATTACHED_BYTES) {
-    // The hash of the whole stands in the first lines.
+    // Truncating is safe because the heading contains the full policy's hash.
     attachment = Buffer.concat([
       attachment.subarray(0, MAX_ATTACHED_BYTES - Buffer.byteLength(CUT)),
       Buffer.from(CUT),

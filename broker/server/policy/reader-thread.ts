@@ -1,4 +1,4 @@
-/** The entry of a thread that reads one policy, answers and ends. */
+/** Entry point of a worker thread that parses one policy, posts the result and exits. */
 
 import { serialize } from 'node:v8';
 import { parentPort, workerData } from 'node:worker_threads';
@@ -12,10 +12,11 @@ import type { PackedReading, PolicyReading, PolicyToRead } from './reader.ts';
 const port = parentPort;
 if (port === null) throw new Error('policy-reader-thread.ts is the entry of a thread');
 const { bytes, options, before, several, asksForGain } = workerData as PolicyToRead;
-// An entry has room for some lines only: not all combinations of a large policy are worth waiting for.
+// An audit entry fits only a few lines of differences, so limit the pairs compared in a large policy.
 const MAX_PAIRS = 1000;
 const RULES_IN_PIECE = 16;
-// The YAML parser looks up a variable for each token. This thread has none, and a plain object says so much sooner.
+// The YAML parser reads an environment variable for every token. This thread has none, and a plain object is much
+// faster to query.
 process.env = {};
 const text = readPolicyText(bytes, options);
 const { loaded } = text;
@@ -33,7 +34,7 @@ const reading: PolicyReading = {
 const apart = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIECE) }, (_, piece) =>
   serialize(loaded.rules.slice(piece * RULES_IN_PIECE, (piece + 1) * RULES_IN_PIECE)),
 );
-// A buffer of its own: a small one of `Buffer.concat` is part of a pool, which cannot be handed over.
+// Copy into a dedicated buffer, because a small `Buffer.concat` result is pooled and cannot be transferred.
 const pieces = new Uint8Array(Buffer.concat(apart));
 const lengths = apart.map(({ length }) => length);
 port.postMessage({ reading, pieces, lengths } satisfies PackedReading, [pieces.buffer]);

@@ -1,4 +1,4 @@
-/** Takes up a policy while the broker serves: it is read in a thread of its own, and compiled in slices. */
+/** Loads a policy without blocking requests, by parsing it in a worker thread and compiling it in slices. */
 
 import { deserialize } from 'node:v8';
 import { Worker } from 'node:worker_threads';
@@ -15,57 +15,64 @@ import { inSlices } from './in-slices.ts';
 export interface PolicyToRead {
   readonly bytes: Uint8Array;
   readonly options: PolicyOptions;
-  /** The policy that it is to replace, for the differences. */
+  /** The policy being replaced, used to compute the differences. */
   readonly before: Uint8Array | undefined;
-  /** Keys that are another on each of their tokens. */
+  /** Keys that have different material on each of their tokens. */
   readonly several?: readonly SeveralKeys[] | undefined;
-  /** Whether to look for `possibleGain`. */
+  /** Whether to compute `possibleGain`. */
   readonly asksForGain?: boolean;
 }
 
 export interface PolicyReading {
   readonly loaded: LoadedPolicy;
-  /** The policy before could be read: `differences` are all there are. */
+  /** True if the previous policy could be parsed, so that `differences` is complete. */
   readonly isCompared: boolean;
-  /** Lines for people; empty without a policy before. */
+  /** Human-readable lines. Empty if there is no previous policy. */
   readonly differences: readonly string[];
-  /** Where it was asked for and `isCompared`: by what somebody may gain, in words; absent: it is proven that nobody does. */
+  /**
+   * Describes access that the change may grant. If it was requested and `isCompared` is true, its absence proves that
+   * the change grants none.
+   */
   readonly possibleGain?: string;
 }
 
-/** What the thread answers. A message is unpacked in one go, which of ten thousand rules takes a quarter of a second. */
+/**
+ * The thread's response. Rules are packed separately because a message is deserialised synchronously, which takes 250
+ * ms for 10,000 rules.
+ */
 export interface PackedReading {
-  /** Without rules. */
+  /** The result without its rules. */
   readonly reading: PolicyReading;
-  /** Lists of a few rules each, as `v8.serialize` writes them, in one buffer: hundreds take long to receive. */
+  /**
+   * Small batches of rules from `v8.serialize`, concatenated because hundreds of separate buffers are slow to receive.
+   */
   readonly pieces: Uint8Array;
-  /** Of each piece, in their order. */
+  /** The byte length of each batch, in order. */
   readonly lengths: readonly number[];
 }
 
-/** Started from source or from a build, with the extension that this very file has. */
+/** Uses this file's own extension, so that it works both from source and from a build. */
 const ENTRY = new URL(
   import.meta.url.endsWith('.ts') ? './reader-thread.ts' : './reader-thread.js',
   import.meta.url,
 );
 const MAX_HEAP_MIB = 2048;
-/** Parsing makes a tree of short-lived objects many times the size of the text. */
+/** Parsing allocates short-lived objects that total many times the size of the text. */
 const YOUNG_HEAP_MIB = 192;
 const LIMIT_MS = 60_000;
-/** So much is read in less time than a thread takes to start. */
+/** Up to this size, parsing inline is faster than starting a thread. */
 const MAX_BYTES_IN_ONE_GO = 8 * 1024;
 const BYTES_IN_COPY = 64 * 1024;
 
 /**
- * Reads a policy in a thread of its own: ten thousand rules take a second or two, in which the broker goes on signing. What
- * comes back is plain data; conditions are compiled from it by whoever decides.
- *
- * @throws Error when the thread ended without an answer, as for lack of memory
+ * Parses a policy in a worker thread, so that the broker keeps signing during the second or two that 10,000 rules take.
+ * The result is plain data, from which the caller compiles the conditions.
+ * @throws Error if the thread exits without a result, for example when it runs out of memory
  */
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
   const { reading, pieces, lengths } = await askThread(policy);
   const rules: LoadedRule[] = [];
-  // What rules had in common, each piece has a copy of.
+  // Serialisation gave each batch its own copy of shared values, so deduplicate them again.
   const compactor = new RuleCompactor();
   let end = 0;
   await inSlices(lengths, (length) => {
@@ -76,14 +83,20 @@ export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
   return { ...reading, loaded: { ...reading.loaded, rules } };
 }
 
-/** `compileLoadedPolicy`, while another policy goes on deciding. @throws PolicyError */
+/**
+ * Like `compileLoadedPolicy`, but yields so that the active policy keeps serving requests.
+ * @throws PolicyError
+ */
 export async function compileInSlices(loaded: LoadedPolicy, hash: string): Promise<PolicySet> {
   const table = new RuleTable(hash);
   await inSlices(loaded.rules, (rule) => table.add(rule));
   return policySetOf(loaded, table);
 }
 
-/** A policy that another broker has taken up, as soon as can be. @throws PolicyError */
+/**
+ * Compiles a policy that another broker has already accepted, as quickly as possible.
+ * @throws PolicyError
+ */
 export async function compileWhileServing(
   bytes: Uint8Array,
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
@@ -97,7 +110,7 @@ export async function compileWhileServing(
   return { loaded, policy: await compileInSlices(loaded, policyHash(bytes)) };
 }
 
-/** For the thread to keep. Left to `Worker`, megabytes are copied in one go. */
+/** Makes a transferable copy for the thread. `Worker` would copy megabytes in one blocking step. */
 async function copyInSlices(bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>> {
   const copy = new Uint8Array(bytes.length);
   const starts = Array.from({ length: Math.ceil(bytes.length / BYTES_IN_COPY) }, (_, i) => i * BYTES_IN_COPY);

@@ -1,18 +1,21 @@
-/** Puts the bindings of bearer tokens back into the state from the log: without its row, a stolen token binds to the thief's key. */
+/**
+ * Restores bearer token bindings from the audit log. Without its binding, a stolen token could be bound to the
+ * attacker's key.
+ */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { BearerRow, BearerRows } from '../../state/tables/bearer-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { type Place, placeOf } from './restrictions.ts';
 
-/** More than the skew that a token is allowed, less than the hour after which the state forgets it. */
+/** Longer than the allowed clock skew, and shorter than the hour after which the state deletes an expired binding. */
 const MARGIN_MS = 30 * 60_000;
 
 export class BearerReplay implements Replayer {
   readonly #rows: BearerRows;
   #found: (readonly [BearerRow, Place])[] = [];
   #sweepAt = 1024;
-  /** Of the last attestation. The log's own time: the machine's may be wrong at a start. */
+  /** Time of the last attestation entry. The system clock is not used because it may be wrong at startup. */
   #time = 0;
 
   constructor(rows: BearerRows) {
@@ -33,7 +36,7 @@ export class BearerReplay implements Replayer {
       if (this.#rows.put(row)) differences.add('bearer', row.digest, place);
   }
 
-  /** A state that was lost reads years of entries. */
+  /** Drops expired bindings to bound memory, since recovering a lost state may read years of entries. */
   #sweep(): void {
     this.#found = this.#found.filter(([{ expires }]) => expires + MARGIN_MS > this.#time);
     this.#sweepAt = 1024 + 2 * this.#found.length;

@@ -1,4 +1,7 @@
-/** Certificates: without its row a revoked one is on no CRL, and an issued one escapes a revocation of all that a workload got. */
+/**
+ * Restores issued and revoked certificates from the audit log. A missing row would omit a revoked certificate from the
+ * CRL, or let an issued one escape revocation by workload.
+ */
 
 import { digestsOf } from '../../audit/entry/digests.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -14,7 +17,7 @@ import { placeOf, stageOf } from './restrictions.ts';
 
 const BATCH = 4096;
 
-/** Writes as it reads, for a log may tell of millions. What it writes twice changes nothing. */
+/** Writes in idempotent batches while reading, because a log may contain millions of certificates. */
 export class CertificateReplay implements Replayer {
   readonly #certificates: CertificateRows;
   readonly #crls: CrlRows;
@@ -45,7 +48,7 @@ export class CertificateReplay implements Replayer {
       });
       if (this.#issued.length >= BATCH) this.#flush();
     } else if (operation === 'Admin.RevokeCertificates' && stageOf(entry) === 'begun') {
-      // Nothing refuses a revocation once it is begun: it holds however it ended.
+      // A revocation cannot be denied once it has begun, so apply it regardless of its outcome.
       this.#flush();
       const count = this.#certificates.revoke(revocation as Revocation);
       if (count > 0) this.#revoked.push(['revocation', `of entry ${entry.leaf}`, placeOf(entry), count]);
@@ -58,7 +61,7 @@ export class CertificateReplay implements Replayer {
     this.#flush();
     if (this.#added > 0) differences.add('certificate', 'of sign-certificate', undefined, this.#added);
     for (const found of this.#revoked) differences.add(...found);
-    // Verifiers may have seen a later one: none is served until the next is signed.
+    // Verifiers may have seen a newer CRL, so serve none until the next one is signed.
     for (const [path, number] of this.#numbers) this.#crls.removeBelow(path, number);
   }
 

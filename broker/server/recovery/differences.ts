@@ -1,11 +1,11 @@
-/** What the log has and the state had not, counted and told to operators. */
+/** Counts and reports the changes that were in the audit log but missing from the state. */
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { Place } from './restrictions.ts';
 
-/** What the log has and the state had not, by what it is; in the words of an operator, of one and of several. */
+/** Singular and plural labels for each kind of restored item. */
 const DIFFERENCES = {
   freeze: ['a freeze', 'freezes'],
   bearer: ['the key of a bearer token', 'keys of bearer tokens'],
@@ -29,7 +29,7 @@ const DIFFERENCES = {
 } as const satisfies Readonly<Record<string, readonly [string, string]>>;
 type DifferenceKind = keyof typeof DIFFERENCES;
 
-/** What cannot be put back, or is not, because it would allow something. */
+/** Labels for items that cannot be restored, or are not restored because that would be permissive. */
 const LEFT = {
   'unknown-key': ['a key that the log knows', 'keys that the log knows'],
   lifted: [
@@ -46,23 +46,23 @@ interface Group {
   readonly names: string[];
 }
 
-/** Named in the entry and the operator's log, of each kind; all are counted. */
+/** Number of items per kind that are listed in the audit entry and the operational log. All are counted. */
 const NAMED = 20;
 const MAX_NAME = 256;
 
-/** What was found to differ between state and log at the start, and what was done about it. */
+/** The differences found between the state and the audit log at startup, and how they were handled. */
 export class Differences {
   readonly #groups = new Map<DifferenceKind | LeftKind, Group>();
-  /** The state has seen more entries than there are. */
+  /** True if the state has seen more entries than the log contains. */
   isAheadOfLog = false;
-  /** The entries that the state has seen are not those of this log. */
+  /** True if the entries that the state has seen differ from this log's. */
   isOfOtherHistory = false;
-  /** Of this log, some before this leaf index were then in no archive. */
+  /** Some entries before this leaf index could not be replayed because the archive lacks them. */
   unreadBefore = 0;
-  /** Limits were counted again from the log, without entries that are pruned and in no archive. */
+  /** True if limits were recounted without pruned entries that the archive lacks. */
   lacksPrunedUsage = false;
 
-  /** @param place of the entry that has it, where one does */
+  /** @param place the position of the corresponding audit entry, if any */
   add(kind: DifferenceKind | LeftKind, name: string, place: Place | undefined, count: number = 1): void {
     let group = this.#groups.get(kind);
     if (group === undefined) {
@@ -81,7 +81,7 @@ export class Differences {
     return this.#groups.size === 0;
   }
 
-  /** For `status`; none where there was no difference. */
+  /** Returns the warnings for `status`, or none if the state and the log agreed. */
   warnings(): string[] {
     const found: string[] = [];
     if (this.isAheadOfLog)
@@ -123,7 +123,7 @@ export class Differences {
     return found;
   }
 
-  /** For an entry. */
+  /** Returns the `detail` of the `state.replay` audit entry. */
   detail(): { readonly [name: string]: EntryValue } {
     return Object.fromEntries(
       [...this.#groups].map(([kind, { count, first, last, names }]) => [
@@ -152,10 +152,10 @@ export class Differences {
   }
 }
 
-/** Puts one kind of rows of the state right from the log. */
+/** Restores one kind of state row from the audit log. */
 export interface Replayer {
-  /** Each entry that the state may not have seen, in their order. */
+  /** Receives, in order, each entry that the state may not have seen. */
   look(entry: Entry): void;
-  /** Writes what the state lacks, within the transaction that is open, and says it. */
+  /** Writes the missing rows in the caller's transaction and adds them to `differences`. */
   settle(differences: Differences): void;
 }

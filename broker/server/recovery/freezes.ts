@@ -1,4 +1,7 @@
-/** Restores freezes from the audit log: a missing row lets a frozen workload in, and a tenant can lift a row of its own. */
+/**
+ * Restores freezes from the audit log. A missing row would admit a frozen workload, and a row attributed to a tenant
+ * could be lifted by that tenant.
+ */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';

@@ -1,4 +1,4 @@
-/** Puts settings of keys, what was stopped or planned anew, and counts of encryptions right in the state from the log. */
+/** Restores key settings, stopped rotations, rescheduled destructions and encryption counts from the audit log. */
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -9,9 +9,12 @@ import type { RotationRows } from '../../state/tables/rotation-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { type Place, placeOf, Restrictions, stageOf } from './restrictions.ts';
 
-/** How strict each is, the most first. */
+/** Ordered from strictest to least strict. */
 const VERIFICATIONS: readonly string[] = ['always', 'sampled', 'never'];
-/** In which a key comes to them; from `suspended` it can come back, and then an operator brings it back again. */
+/**
+ * Key states in lifecycle order. Replay never moves back from `suspended`, so an operator has to resume the version
+ * again.
+ */
 const STATES: readonly string[] = [
   'pre-activation',
   'active',
@@ -23,20 +26,23 @@ const STATES: readonly string[] = [
   'destroying',
   'destroyed',
 ];
-/** From which operators bring a version back. */
+/** The states that an operator can reverse. */
 const PASSING: readonly string[] = ['suspended', 'destroy-scheduled'];
 
 /**
- * What a key may be used for: its state, `verify`, `decrypt_only`, `raw_signing`. Entries that make or change one have all of
- * it in `settings`.
+ * Restores a key version's state, `verify`, `decrypt_only` and `raw_signing`. Entries that create or change a version
+ * carry all of them in `settings`.
  */
 export class KeySettingsReplay implements Replayer {
   readonly #rows: KeyRows;
   readonly #last = new Map<string, Place & { readonly settings: KeySettingsRow }>();
-  /** Changes of state that were begun and have no end, by the leaf index of their beginning: a key that was to be given up is. */
+  /**
+   * Unfinished state changes, keyed by the leaf index of their first entry. An interrupted retirement is treated as
+   * complete.
+   */
   readonly #begun = new Map<unknown, Place & Pick<KeySettingsRow, 'name' | 'version' | 'state'>>();
 
-  /** Since when somebody else may have a version, whatever became of it then. */
+  /** When each version was marked compromised, regardless of its later states. */
   readonly #compromised: (readonly [name: string, version: number, at: string])[] = [];
 
   constructor(rows: KeyRows) {
@@ -51,8 +57,8 @@ export class KeySettingsReplay implements Replayer {
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
       const change = { name: entry.key, version, ...placeOf(entry) };
-      // The entry that begins `destroying` proves nothing: a freeze or `keys resume` can still come before the change. An entry
-      // about a token is written after the change alone, and holds however that step ended.
+      // The entry that begins `destroying` proves nothing, since a freeze or `keys resume` can still precede the
+      // change. A per-token entry is written only after the change, so it counts regardless of that step's outcome.
       if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
         this.#begun.set(`${entry.key}#${version}`, { ...change, state: 'destroying' });
       else if (typeof state === 'string' && state !== 'destroying')
@@ -72,7 +78,7 @@ export class KeySettingsReplay implements Replayer {
       const last = this.#last.get(id);
       const known = last?.settings ?? this.#rows.settings(name, version);
       if (known === undefined || STATES.indexOf(state) <= STATES.indexOf('active')) continue;
-      // It was brought back since.
+      // A later entry reversed this change.
       if (PASSING.includes(state) && last !== undefined && last.leafIndex > leafIndex) continue;
       if (state.startsWith('compromised')) this.#compromised.push([name, version, time]);
       this.#last.set(id, { settings: { ...known, state: later(known.state, state) }, leafIndex, time });
@@ -97,11 +103,11 @@ function later(one: string, other: string): string {
   return STATES.indexOf(one) > STATES.indexOf(other) ? one : other;
 }
 
-/** Of its states the later one, and of each other setting what allows less. */
+/** Combines the later of the two states with the stricter value of every other setting. */
 function strictest(row: KeySettingsRow, logged: KeySettingsRow): KeySettingsRow {
   return {
     ...row,
-    // One that was taken back is not destroyed by a state that does not know of it.
+    // Use the log's state here, so that a stale state cannot carry out a cancelled destruction.
     state: row.state === 'destroy-scheduled' ? logged.state : later(row.state, logged.state),
     verify:
       VERIFICATIONS.indexOf(logged.verify) < VERIFICATIONS.indexOf(row.verify) ? logged.verify : row.verify,
@@ -119,10 +125,12 @@ function readSettings(name: string, value: unknown): KeySettingsRow | undefined 
   return { name, version, state, verify, decryptOnly, rawSigning };
 }
 
-/** Rotations that operators stopped: what they kept from being used is not to be used by an older plan. */
+/**
+ * Restores rotation pauses and rollbacks, so that a stale state cannot activate a version that an operator held back.
+ */
 export class RotationReplay implements Replayer {
   readonly #rows: RotationRows;
-  /** By key. */
+  /** Keyed by key name. */
   readonly #stopped = new Restrictions<'paused' | 'rolled-back'>();
 
   constructor(rows: RotationRows) {
@@ -141,7 +149,7 @@ export class RotationReplay implements Replayer {
     const rows = new Map(this.#rows.all().map((row) => [row.key, row]));
     for (const { about, value, ...place } of this.#stopped.held()) {
       const row = rows.get(about);
-      // A later step is one of another rotation, or of this one after it went on.
+      // A later step belongs to another rotation, or to this one after it resumed.
       if (row === undefined || row.since >= Date.parse(place.time)) continue;
       if (value === 'rolled-back') this.#rows.end(about);
       else if (row.isPaused) continue;
@@ -152,13 +160,13 @@ export class RotationReplay implements Replayer {
 }
 
 /**
- * Plans to destroy versions: what was taken back and scheduled anew is not destroyed by an older one. Without a plan the broker makes
- * one, with the whole time to take it back.
+ * Drops stale destruction plans, so that a cancelled and rescheduled destruction does not run on its old schedule. The
+ * broker then creates a new plan with the full cancellation period.
  */
 export class DestructionReplay implements Replayer {
   readonly #keys: KeyRows;
   readonly #plans: DestructionRows;
-  /** By the leaf index of their beginning; the state was changed between that and the end. */
+  /** Keyed by the leaf index of the first entry. The state changed between that entry and `endedAt`. */
   readonly #scheduled = new Map<unknown, Place & { readonly id: string; endedAt?: string }>();
 
   constructor(keys: KeyRows, plans: DestructionRows) {
@@ -168,7 +176,7 @@ export class DestructionReplay implements Replayer {
 
   look(entry: Entry): void {
     const { kind, key, operation, subject, leaf, time, detail } = entry;
-    // What the broker itself has on record there is how a plan is carried out.
+    // The broker's own entries record the execution of a plan, not its scheduling.
     if (kind !== 'method' || operation !== 'Admin.DestroyKeyVersion' || subject === 'lastmile') return;
     const stage = stageOf(entry);
     if (stage === 'begun')
@@ -186,7 +194,7 @@ export class DestructionReplay implements Replayer {
       const id = `${name}#${version}`;
       const last = newest.get(id);
       if (last === undefined || state !== 'destroy-scheduled' || !planned.has(id)) continue;
-      // The state has seen it. A clock that was set back says so of none.
+      // The state already has this schedule. If the clock moved backwards the test fails, which safely drops the plan.
       if (last.time <= stateSince && stateSince <= (last.endedAt ?? stateSince)) continue;
       this.#plans.end(name, version);
       differences.add('destruction', id, last);
@@ -194,7 +202,10 @@ export class DestructionReplay implements Replayer {
   }
 }
 
-/** What may have been made without an entry between a reservation that was lost and the end of the log: a block. */
+/**
+ * One reservation block: the most encryptions that may have run unaudited between a lost reservation and the end of the
+ * log.
+ */
 const UNTOLD = 65_536;
 
 interface Made extends Place {
@@ -204,7 +215,7 @@ interface Made extends Place {
   readonly count: number;
 }
 
-/** How often each key has encrypted: what the log shows as made was made, whatever the state says was reserved. */
+/** Restores encryption counts. Every encryption in the audit log counts, even beyond the state's reservation. */
 export class EncryptionReplay implements Replayer {
   readonly #keys: KeyRows;
   readonly #rows: EncryptionRows;
@@ -220,7 +231,7 @@ export class EncryptionReplay implements Replayer {
     const isProof = kind === 'key-proof';
     if (!isProof && (kind !== 'key-use' || !ENCRYPTING.has(operation))) return;
     if (key === undefined || version === undefined) return;
-    // An attempt counts, whatever came of it.
+    // Count every attempt, regardless of its outcome.
     const more = isProof ? 1 : (entry.attempts?.length ?? 0);
     const id = `${key}#${version}`;
     const { count = 0, isSymmetric = false } = this.#made.get(id) ?? {};

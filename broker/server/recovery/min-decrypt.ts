@@ -1,4 +1,4 @@
-/** Raises `min_decrypt_version` in the state to what the log has. It never lowers it. */
+/** Raises `min_decrypt_version` in the state to the audit log's value, and never lowers it. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { MinDecryptRow, MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
@@ -7,7 +7,10 @@ import { type Place, placeOf, stageOf } from './restrictions.ts';
 
 export class MinDecryptReplay implements Replayer {
   readonly #rows: MinDecryptRows;
-  /** The last change that was made, by key; and raises whose outcome is unknown, by the leaf index of their beginning. */
+  /**
+   * The last completed change per key name, plus raises with an unknown outcome, keyed by the leaf index of their first
+   * entry.
+   */
   readonly #held = new Map<unknown, MinDecryptRow & Place & { readonly isRaise: boolean }>();
 
   constructor(rows: MinDecryptRows) {

@@ -1,4 +1,6 @@
-/** Puts holds and PIN changes back into the state from the log: an older state would send a token a PIN that it no longer has. */
+/**
+ * Restores PIN holds and PIN changes from the audit log, so that a stale state does not send a token an outdated PIN.
+ */
 
 import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';

@@ -1,4 +1,4 @@
-/** What a broker looks at and takes over because of backups and restores. */
+/** Runs the startup checks related to backups and restores, and carries totals over from a restored log. */
 
 import { existsSync } from 'node:fs';
 import { join } from 'node:path';
@@ -8,15 +8,21 @@ import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
-/** In the state's directory, from a restore's first write to its last. Where a log is being made, it holds its origin, a line break and its path. */
+/**
+ * Marker file in the state directory while a restore runs. If the restore creates a log, the file contains its origin,
+ * a newline and its path.
+ */
 export const RESTORING = 'restoring';
-/** In the log's directory of a backup. */
+/** Marker file in a backup's log directory. */
 export const OF_BACKUP = 'backup';
-/** The first entries of a log that a restore began have this one among them. */
+/** A log created by a restore has this entry near its start. */
 export const RESTORE_ENTRY = { kind: 'log', operation: 'log.restore' } as const;
 const NAMED_KEYS = 5;
 
-/** For whoever is about to append to the log. @throws StateError where that would sign a second history of its origin */
+/**
+ * Call this before appending to the log.
+ * @throws StateError if appending would fork the history of this origin
+ */
 export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state'>, store: StateStore): void {
   if (existsSync(join(config.state, RESTORING)))
     throw new StateError(
@@ -38,7 +44,10 @@ export function requireOwnLog(directory: string): void {
     );
 }
 
-/** Has the log count what earlier ones did. @throws StateError for a state from before the restore that began this log */
+/**
+ * Makes the log inherit the totals of its predecessors.
+ * @throws StateError if the state predates the restore that created this log
+ */
 export async function goOnFromRestore(store: StateStore, audit: Sequencer): Promise<void> {
   const last = new RestoreRows(store).last();
   if (last !== undefined) audit.reader.inherit(JSON.parse(last.sums));
@@ -49,7 +58,7 @@ export async function goOnFromRestore(store: StateStore, audit: Sequencer): Prom
     );
 }
 
-/** For `status`. */
+/** Returns the `status` warning about keys that need rotation after a restore. */
 export function restoreWarnings(store: StateStore): readonly string[] {
   const restores = new RestoreRows(store);
   const keys = restores.last() === undefined ? [] : restores.keysToRotate();

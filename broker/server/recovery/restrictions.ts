@@ -1,17 +1,17 @@
-/** Reads from entries what operators have forbidden and allowed again. */
+/** Tracks the restrictions that operators imposed and lifted, as recorded in audit entries. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 
-/** What an entry says of a change that an operator asked for. */
+/** The progress of an operator's change according to one audit entry. */
 type ChangeStage =
-  /** It is about to be made. */
+  /** The change is about to be applied. */
   | 'begun'
   | 'made'
-  /** It is not known whether it was made. */
+  /** The outcome is unknown. */
   | 'unknown'
   | 'not-made';
 
-/** Undefined: it was refused, and so never begun. */
+/** Returns undefined if the change was denied and so never began. */
 export function stageOf({ decision, performed, detail }: Entry): ChangeStage | undefined {
   if (decision !== 'allow') return undefined;
   if (detail?.['stage'] === 'begun') return 'begun';
@@ -36,18 +36,18 @@ interface Held<T> extends Place {
 interface Subject<T> {
   held: Held<T> | undefined;
   lifted?: Place | undefined;
-  /** A change that is begun and has no end yet, and what held before it. */
+  /** An unfinished change, with the restriction that applied before it. */
   tentative?: { readonly leafIndex: number; readonly before: Held<T> | undefined } | undefined;
 }
 
 /**
- * What is forbidden, by subject, after the entries that were looked at so far. What was begun holds unless its end says that
- * it was not made; what is allowed again is so only where its end says that it was: an outcome that nobody knows forbids.
+ * The current restriction per subject. It fails closed on unknown outcomes: a restriction applies once begun unless its
+ * final entry says that it failed, and is lifted only by an entry that confirms success.
  */
 export class Restrictions<T> {
   readonly #subjects = new Map<string, Subject<T>>();
 
-  /** An entry about a change that forbids. */
+  /** Applies an entry that imposes a restriction. */
   forbid(about: string, value: T, entry: Entry): void {
     const subject = this.#of(about);
     const place = placeOf(entry);
@@ -64,18 +64,18 @@ export class Restrictions<T> {
     subject.tentative = stage === 'begun' ? { leafIndex: place.leafIndex, before } : undefined;
   }
 
-  /** An entry about a change that allows again. */
+  /** Applies an entry that lifts a restriction. */
   allow(about: string, entry: Entry): void {
     if (stageOf(entry) !== 'made') return;
     this.#subjects.set(about, { held: undefined, lifted: placeOf(entry) });
   }
 
-  /** What is forbidden now. */
+  /** Yields the active restrictions. */
   *held(): Generator<Held<T> & { readonly about: string }> {
     for (const [about, { held }] of this.#subjects) if (held !== undefined) yield { about, ...held };
   }
 
-  /** What was forbidden, and is allowed again by the last word about it. */
+  /** Yields the subjects whose latest change lifted a restriction. */
   *lifted(): Generator<Place & { readonly about: string }> {
     for (const [about, { held, lifted }] of this.#subjects)
       if (held === undefined && lifted !== undefined) yield { about, ...lifted };

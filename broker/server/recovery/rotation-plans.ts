@@ -1,4 +1,4 @@
-/** Bulk plans that operators paused or cancelled: a state from before that does not go on with them. */
+/** Restores pauses and cancellations of bulk rotation plans, so that a stale state does not continue them. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { PlanRows } from '../../state/tables/plan-rows.ts';
@@ -7,7 +7,7 @@ import { Restrictions } from './restrictions.ts';
 
 export class PlanReplay implements Replayer {
   readonly #rows: PlanRows;
-  /** By the id of the plan. */
+  /** Keyed by plan ID. */
   readonly #paused = new Restrictions<undefined>();
   readonly #cancelled = new Restrictions<undefined>();
 

@@ -1,4 +1,6 @@
-/** The state as a backup holds it: one file that no broker opens. */
+/**
+ * Creates state snapshots for backups. A snapshot is a single file, marked so that no broker opens it as live state.
+ */
 
 import { createHash, randomBytes } from 'node:crypto';
 import { createReadStream } from 'node:fs';
@@ -11,7 +13,10 @@ import { Failure } from '../../common/errors/failure.ts';
 import { putApplicationId } from '../../common/fs/own-database.ts';
 import { removeStateCopy, STATE_IDS, type StateStore } from '../../state/sqlite/database.ts';
 
-/** Names of snapshots in the state's directory. Each has its own, so that nobody copies one that is being written. */
+/**
+ * Matches snapshot names in the state directory. Names are unique, so a backup never copies a file that is being
+ * written.
+ */
 export const SNAPSHOT_FILE: RegExp = /^snapshot-[0-9a-f]{16}$/;
 
 export async function writeSnapshot(store: StateStore, file: string): Promise<void> {
@@ -19,14 +24,14 @@ export async function writeSnapshot(store: StateStore, file: string): Promise<vo
   await putApplicationId(file, STATE_IDS.backup);
 }
 
-/** Hex. */
+/** Returns the digest in hex. */
 export async function sha256OfFile(file: string): Promise<string> {
   const hash = createHash('sha256');
   await pipeline(createReadStream(file), hash);
   return hash.digest('hex');
 }
 
-/** One at a time, and only the newest stays: callers who never fetch theirs cannot fill the disk. */
+/** Takes one snapshot at a time and keeps only the newest, so that uncollected snapshots cannot fill the disk. */
 export function stateSnapshots(directory: string, store: StateStore, audit: Sequencer): StateSnapshots {
   let isTaking = false;
   return {
@@ -37,7 +42,7 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
       const file = `snapshot-${randomBytes(8).toString('hex')}`;
       const path = join(directory, file);
       try {
-        // With what SQLite had beside one that a crash interrupted.
+        // Also remove the SQLite side files of a snapshot that a crash interrupted.
         for (const name of await readdir(directory))
           if (SNAPSHOT_FILE.test(name.replace(/-(wal|shm|journal)$/, '')))
             await rm(join(directory, name), { force: true });
@@ -54,7 +59,8 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
         isTaking = false;
       }
     },
-    // A log whose key is away is published all the same, and whoever copies it sees how far.
+    // Ignore failures: the log is published even if its key is unavailable, and the backup shows how much of it is
+    // signed.
     publish: () => Promise.allSettled([audit.publish()]),
   };
 }

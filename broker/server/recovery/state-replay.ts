@@ -1,10 +1,9 @@
 /**
- * The state against the log, at start: a `state.db` that was lost, or put back from an older copy, lets in what was shut out
- * since. Rows are written before their entries, so that what the log has and the rows have not is that.
- *
- * How many entries the state agrees with, and their root hash, is in the state itself, written at most a second after: an ordinary start reads what
- * came since, and a state that is older reads all that it has not seen. What is put right only takes away, but for which token
- * a label stands for and which versions of keys were activated; what else a state allows less than the log is left, and said.
+ * Replays the audit log into the state at startup. A lost or rolled-back `state.db` would otherwise admit callers that
+ * were blocked since. Rows are written before their entries, so an entry without its row shows that the state is stale.
+ * The state stores a progress mark: the size and root hash of the log that it reflects, at most a second behind.
+ * Startup replays the entries after that mark. Replay only restricts, except for label-to-token mappings and key
+ * version activations. Where the state is stricter than the log, it is left unchanged and reported.
  */
 
 import type { AuditError, EntryDraft } from '../../audit/entry/entry.ts';
@@ -43,19 +42,19 @@ import {
 import { UnsentFreezeReplay } from './unsent-freezes.ts';
 import { UnstoredRestrictionReplay } from './unstored-restrictions.ts';
 
-/** By which the state's own mark of the log is found. */
+/** The name of the state's progress mark. */
 const PROGRESS = 'state';
 
-/** The log, as far as the state is held against it. */
+/** The parts of the audit log that replay uses. */
 interface ReplayedLog {
-  /** Undefined while entries can be written; otherwise why not. */
+  /** Set if the log cannot be written. */
   readonly failure: AuditError | undefined;
   readonly reader: {
-    /** Durable entries. */
+    /** The number of durable entries. */
     readonly size: number;
-    /** Root hash, base64, of so many entries. */
+    /** Returns the base64 root hash of the first `size` entries. */
     rootAt(size: number): Promise<string>;
-    /** In their order, from this one on. */
+    /** Reads entries in order, starting at `fromLeaf`. */
     read(fromLeaf: number, onGap: (end: number) => void): AsyncIterable<{ readonly entry: Entry }>;
   };
 }
@@ -63,19 +62,21 @@ interface ReplayedLog {
 interface ReplayOptions {
   readonly store: StateStore;
   readonly audit: ReplayedLog;
-  /** Where what was found is said; others add to it what they find of theirs. */
+  /** Collects the findings. Other modules add theirs too. */
   readonly differences: Differences;
-  /** Labels of the tokens of lastmile.yaml, by name. */
+  /** The labels of the tokens in lastmile.yaml, keyed by token name. */
   readonly labels: ReadonlyMap<string, string>;
-  /** A cluster's shared tables are put right by its journal: this log has one broker's part of their history alone. */
+  /**
+   * True in a cluster. Shared tables are then restored from the journal, because this log has only one broker's part of
+   * their history.
+   */
   readonly isShared?: boolean;
 }
 
 /**
- * Puts the state right. To be called before anything is read from it, and before a token is logged into.
- *
- * @throws what reading the log throws; AuditError when the log is not one to go by: a broker that does not know what was shut
- *   out must let nothing in
+ * Brings the state up to date with the audit log. Call it before reading the state or logging in to a token.
+ * @throws errors from reading the log; AuditError if the log is inconsistent, because a broker that does not know its
+ * restrictions must not serve
  */
 export async function replayState(options: ReplayOptions): Promise<void> {
   const { store, audit, differences, labels, isShared = false } = options;
@@ -86,13 +87,13 @@ export async function replayState(options: ReplayOptions): Promise<void> {
   const root = await reader.rootAt(target);
   const progress = rows.progress(PROGRESS);
   if (progress > target) {
-    // An older log has nothing that the state has not seen.
+    // A log that is older than the state has nothing to replay.
     differences.isAheadOfLog = true;
     rows.putProgress(PROGRESS, target, root);
     return;
   }
   const seen = rows.progressRoot(PROGRESS);
-  // Nobody knows where two histories part: the count alone would pass over what this one has shut out.
+  // If the histories differ, the fork point is unknown. Replay from the start so that no restriction is missed.
   const isOther = seen !== '' && seen !== (await reader.rootAt(progress));
   differences.isOfOtherHistory = isOther;
   const onGap = (end: number): void => {
@@ -113,7 +114,7 @@ export async function replayState(options: ReplayOptions): Promise<void> {
   });
 }
 
-/** @param labels as in `ReplayOptions` */
+/** @param labels see `ReplayOptions` */
 export function replayersOf(store: StateStore, labels: ReadonlyMap<string, string>): readonly Replayer[] {
   const keys = new KeyRows(store);
   return [
@@ -121,10 +122,10 @@ export function replayersOf(store: StateStore, labels: ReadonlyMap<string, strin
     new BearerReplay(new BearerRows(store)),
     new TokenReplay(new TokenRows(store)),
     ...ownReplayersOf(store, labels),
-    // First: the last replica of a version is not taken off.
+    // Restore bound replicas before removals, because a version's last replica is never removed.
     new RestoredReplicaReplay(keys),
     new ReplicaReplay(keys),
-    // By since when the state has them as they are: before that is put right.
+    // Must precede `KeySettingsReplay`, which overwrites the `stateSince` that this reads.
     new DestructionReplay(keys, new DestructionRows(store)),
     new KeySettingsReplay(keys),
     new MinDecryptReplay(new MinDecryptRows(store)),
@@ -145,7 +146,7 @@ function ownReplayersOf(store: StateStore, labels: ReadonlyMap<string, string>):
   ];
 }
 
-/** What the log says of what was found; undefined: nothing was. */
+/** Returns the audit entry that reports the differences, or undefined if there were none. */
 export function replayEntry(differences: Differences): EntryDraft | undefined {
   if (differences.isEmpty) return undefined;
   return {
@@ -161,15 +162,20 @@ export function replayEntry(differences: Differences): EntryDraft | undefined {
 interface StateMarkOptions {
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
-  /** Durable entries of the log; undefined: one of them begins what is not done yet, and the mark stays before it. */
+  /**
+   * Returns the number of durable entries, or undefined while a change is unfinished, so that the mark stays before it.
+   */
   readonly logSize: () => number | undefined;
-  /** Root hash, base64, at what `logSize` has just said. */
+  /** Returns the base64 root hash at the size that `logSize` just returned. */
   readonly logRoot: (size: number) => string;
-  /** Writes what has to be durable together with the mark, and returns what is to be called then: see EncryptionCounter.mark. */
+  /**
+   * Writes data that must commit with the mark, and returns a callback to run after the commit. See
+   * `EncryptionCounter.mark`.
+   */
   readonly alongside: () => () => void;
 }
 
-/** Notes in the state how much of the log it agrees with, while the broker runs. */
+/** Records in the state how much of the audit log it reflects, while the broker runs. */
 export class StateMark {
   readonly #options: StateMarkOptions;
   readonly #rows: LogRows;
@@ -180,11 +186,11 @@ export class StateMark {
     this.#rows = new LogRows(options.store);
   }
 
-  /** @throws when the state cannot be written: the next start reads more of the log, and nothing is lost */
+  /** @throws if the state cannot be written. Nothing is lost: the next startup replays more of the log. */
   async mark(): Promise<void> {
     const { store, writes, logSize, logRoot, alongside } = this.#options;
-    // What the store may lack is not agreed on. Whoever forbids something asks for its write before its entry: in a turn in
-    // which none is open, whatever the log has is in the state, and from here to the mark there is no other turn.
+    // Never mark past a restriction that is not stored yet. Restrictions queue their write before their entry, so the
+    // state covers the whole log whenever no write is pending. Do not await between this loop and the mark.
     while (!writes.isSettled) await writes.settle();
     const size = logSize();
     if (size === undefined || size === this.#marked) return;

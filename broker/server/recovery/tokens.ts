@@ -1,4 +1,4 @@
-/** Puts what is known of tokens back into the state from the log: drains, findings, logins, serials and replicas. */
+/** Restores token data from the audit log: drains, quarantines, logins, serials and replicas. */
 
 import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
@@ -7,11 +7,11 @@ import type { DeviceRow, KnownTokenRows, TokenRows } from '../../state/tables/to
 import type { Differences, Replayer } from './differences.ts';
 import { type Place, placeOf, Restrictions, stageOf } from './restrictions.ts';
 
-/** Tokens that an operator took out of service, and those that returned wrong bytes. */
+/** Restores operator drains, and quarantines of tokens that returned wrong results. */
 export class TokenReplay implements Replayer {
   readonly #rows: TokenRows;
   readonly #drained = new Restrictions<undefined>();
-  /** By serial. */
+  /** Keyed by serial number. */
   readonly #findings = new Restrictions<string>();
 
   constructor(rows: TokenRows) {
@@ -30,7 +30,7 @@ export class TokenReplay implements Replayer {
         this.#drained.allow(token, entry);
         return;
       case 'quarantine':
-        // What the broker itself found: `deny` is what it says of the token.
+        // In a quarantine entry, `deny` is the verdict on the token. It does not mean that the change was denied.
         this.#findings.forbid(token, typeof finding === 'string' ? finding : '', {
           ...entry,
           decision: 'allow',
@@ -68,7 +68,7 @@ interface Attempt extends Place {
   readonly serial: string;
   readonly pin: string;
   readonly outcome: 'unfinished' | 'rejected' | 'clear';
-  /** 0: of a broker that did not number them. */
+  /** 0 for entries from versions that did not number attempts. */
   readonly number: number;
 }
 
@@ -78,7 +78,7 @@ const OUTCOMES: Readonly<Record<string, Attempt['outcome']>> = {
   'login-rejected': 'rejected',
 };
 
-/** Attempts to log in: a PIN that was refused is not to be tried again, nor one of which nobody knows what became. */
+/** Restores login attempts. A PIN must not be retried if it was rejected or its outcome is unknown. */
 export class LoginReplay implements Replayer {
   readonly #rows: TokenRows;
   readonly #last = new Map<string, Attempt>();
@@ -107,7 +107,7 @@ export class LoginReplay implements Replayer {
     for (const { serial, pin, outcome, number, ...place } of this.#last.values()) {
       if (outcome === 'clear') continue;
       const row = this.#rows.lastLogin(serial, pin);
-      // The ledger is written first: one that knows this attempt knows better what became of it, if anything did.
+      // The ledger is written before the log, so it is authoritative for any attempt that it contains.
       const isBehind = row === undefined || row.number < number;
       const lacksOutcome = row?.number === number && row.outcome === 'unfinished' && outcome === 'rejected';
       if (!isBehind && !lacksOutcome) continue;
@@ -117,14 +117,13 @@ export class LoginReplay implements Replayer {
   }
 }
 
-/** Which token a label stands for: the PIN of one that has taken its place by an operator's word is not for the old one. */
+/** Restores the mapping from labels to tokens, so that a replacement token's PIN is never sent to the old token. */
 export class KnownTokenReplay implements Replayer {
   readonly #rows: KnownTokenRows;
-  /** By name in lastmile.yaml. */
+  /** Keyed by the token's name in lastmile.yaml. */
   readonly #labels: ReadonlyMap<string, string>;
   readonly #last = new Map<string, Place & { readonly serial: string; readonly isKnown: boolean }>();
 
-  /** @param labels of the configured tokens, by name */
   constructor(rows: KnownTokenRows, labels: ReadonlyMap<string, string>) {
     this.#rows = rows;
     this.#labels = labels;
@@ -134,7 +133,7 @@ export class KnownTokenReplay implements Replayer {
     const { operation, detail: { name, token } = {} } = entry;
     if (entry.kind !== 'token' || (operation !== 'known' && operation !== 'login-accepted')) return;
     if (typeof name !== 'string' || typeof token !== 'string') return;
-    // Of a broker that does not say which it knows, the logins tell.
+    // Fall back to login entries for logs that have no `known` entries.
     const isKnown = operation === 'known';
     if (isKnown || this.#last.get(name)?.isKnown !== true)
       this.#last.set(name, { serial: token, isKnown, ...placeOf(entry) });
@@ -150,7 +149,10 @@ export class KnownTokenReplay implements Replayer {
   }
 }
 
-/** Firmware and mode as they were last let in: an older state would let a drained token come back with the firmware of before. */
+/**
+ * Restores each token's last accepted firmware and mode. A stale state would let a drained token return with its
+ * previous firmware.
+ */
 export class DeviceReplay implements Replayer {
   readonly #rows: KnownTokenRows;
   readonly #last = new Map<string, Place & { readonly name: string; readonly device: DeviceRow }>();
@@ -173,7 +175,10 @@ export class DeviceReplay implements Replayer {
   }
 }
 
-/** Replicas that `keys bind` added: a state without them would call a version destroyed while a token has it. */
+/**
+ * Restores replicas added by `keys bind`. Without them, a version could be reported as destroyed while a token still
+ * has it.
+ */
 export class RestoredReplicaReplay implements Replayer {
   readonly #rows: KeyRows;
   readonly #bound: Entry[] = [];
@@ -196,10 +201,10 @@ export class RestoredReplicaReplay implements Replayer {
   }
 }
 
-/** Replicas on tokens that are gone for good. */
+/** Replays the removal of replicas on decommissioned tokens. */
 export class ReplicaReplay implements Replayer {
   readonly #rows: KeyRows;
-  /** By serial: the keys, or all. */
+  /** The removed key versions, or `all`, keyed by serial number. */
   readonly #gone = new Map<string, Place & { readonly keys: ReadonlySet<string> | 'all' }>();
 
   constructor(rows: KeyRows) {
@@ -211,7 +216,7 @@ export class ReplicaReplay implements Replayer {
     const { token, takenOff, count } = entry.detail ?? {};
     if (typeof token !== 'string' || !Array.isArray(takenOff) || entry.performed === 'no') return;
     const before = this.#gone.get(token)?.keys;
-    // Named as far as there was room: then it was most of them, and all are not too many.
+    // A truncated list means that most of the token's replicas were removed, so remove them all.
     const isCut = typeof count === 'number' && count > takenOff.length;
     const keys = isCut || before === 'all' ? 'all' : new Set([...(before ?? []), ...takenOff.map(String)]);
     this.#gone.set(token, { keys, ...placeOf(entry) });

@@ -1,4 +1,4 @@
-/** In a cluster the journal keeps the freezes, but for those that never reached it: of these, this log may be all that is left. */
+/** In a cluster, requeues freezes that never reached the journal. This broker's audit log may be their only record. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { type CallOf, callOf, decodeCall, encodeCall } from '../../state/cluster/call.ts';
@@ -9,7 +9,10 @@ import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 
-/** Of the entry that says: the journal has every freeze of this log so far. What becomes of them is told in other logs too. */
+/**
+ * The operation of the entry confirming that all earlier freezes in this log are replicated. Later changes to them may
+ * appear in other brokers' logs.
+ */
 export const FREEZES_SENT = 'freezes.sent';
 
 export class UnsentFreezeReplay implements Replayer {

@@ -9,7 +9,7 @@ import { KeyRows } from '../../state/tables/key-rows.ts';
 import type { Differences, Replayer } from './differences.ts';
 import { type Place, placeOf, stageOf } from './restrictions.ts';
 
-/** Both calls are idempotent and only take away, so sending one that the journal has already is safe. */
+/** Both calls are idempotent and only restrict, so resending one that the journal already has is safe. */
 export class UnstoredRestrictionReplay implements Replayer {
   readonly #store: StateStore;
   #found: { kind: 'key-settings' | 'revocation'; about: string; call: Call; place: Place }[] = [];

@@ -1,4 +1,7 @@
-/** Where nobody knows what was used of late, everything that can be used up counts as used up: after a restore, and in a cluster. */
+/**
+ * Exhausts all approvals, budgets and guards when their recent use is unknown, as after a restore or the loss of a
+ * cluster member.
+ */
 
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
@@ -10,15 +13,15 @@ import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { BudgetRows } from '../../state/tables/budget-rows.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
 
-/** What rules use up for good. */
+/** The allowances that rules consume permanently. */
 export interface Counting {
-  /** Counters of limits for life. */
+  /** Counters of lifetime limits. */
   readonly budgets: Set<string>;
   /** Ids of rules with guards. */
   readonly guarded: Set<string>;
 }
 
-/** Why, as those are told who meet a void approval and a frozen rule. */
+/** The reasons shown to callers who encounter a voided approval or a frozen rule. */
 interface Occasion {
   readonly ofApprovals: string;
   readonly ofFreezes: string;
@@ -26,10 +29,10 @@ interface Occasion {
   readonly at: string;
 }
 
-/** Ids of limits and guards begin with that of their rule, and a slash. */
+/** Limit and guard IDs start with their rule's ID and a slash. */
 export const ruleOf = (id: string): string => id.split('/')[0] ?? '';
 
-/** @throws PolicyError: a policy with a mistake has no rules, and none of its budgets would be spent */
+/** @throws PolicyError if the policy is invalid, since it would yield no rules and so no budgets to exhaust */
 export function loaded(bytes: Uint8Array, file: string): LoadedPolicy {
   const policy = loadPolicy(bytes, { file, isInForce: true });
   if (policy.issues.length > 0) throw new PolicyError(policy.issues);
@@ -48,13 +51,16 @@ export function countingOf(rules: readonly LoadedRule[], used?: Counting): Count
   };
 }
 
-/** Changes nothing: the calls do, on this state alone or as a record of its cluster. */
+/**
+ * Returns the calls that exhaust the allowances, without running them. The caller applies them locally or through the
+ * cluster.
+ */
 export function usingUp(store: StateStore, { budgets: spent, guarded }: Counting, occasion: Occasion) {
   const { ofApprovals, ofFreezes, at } = occasion;
   const ending = { state: 'expired', reason: ofApprovals, by: 'lastmile', at: Date.parse(at) } as const;
   const open = new ApprovalRows(store).inStates(OPEN_STATES);
   const closings = open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }));
-  // Those of rules that are gone, too: they may come back.
+  // Include the counters of removed rules, which may be added again.
   const counters = new Set([...new BudgetRows(store).all().map(({ counter }) => counter), ...spent]);
   const frozen = new Set(
     new FreezeRows(store).all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])),
@@ -69,7 +75,7 @@ export function usingUp(store: StateStore, { budgets: spent, guarded }: Counting
   const usedUp = {
     voidApprovals: open.length,
     spentRules: [...new Set([...spent].map(ruleOf))],
-    // One that is frozen for another reason is named all the same: whoever thaws it has to know.
+    // Include rules that are already frozen for another reason, because the operator who unfreezes them needs to know.
     frozenRules: [...guarded],
   };
   return { calls, usedUp };

@@ -1,4 +1,4 @@
-/** Puts approvals together with what they have to know of the other rooms. */
+/** Builds the approval service from its dependencies. */
 
 import { ApprovalService } from '../../approvals/approval-service.ts';
 import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
@@ -29,7 +29,7 @@ interface ApprovalParts {
   readonly log: Log;
 }
 
-/** Not started yet. */
+/** The caller must start the returned service. */
 export function approvalService(parts: ApprovalParts): ApprovalService {
   const { store, cluster, audit, catalog, policy, freezes, clock, pagesAndCourier, log } = parts;
   return new ApprovalService({

@@ -1,4 +1,4 @@
-/** Puts together what turns evidence into credentials, and credentials into callers. */
+/** Builds the components that exchange evidence for credentials and verify those credentials. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { AttestationHandlers } from '../../api/wire/handler.ts';

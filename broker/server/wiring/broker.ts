@@ -1,6 +1,5 @@
 /**
- * Puts the broker together from its parts. With main.ts and what is beside this file the composition root: the only files
- * that know everybody; nobody imports them.
+ * Assembles the broker. This folder and main.ts form the composition root, the only code that depends on every module.
  */
 
 import { mkdir } from 'node:fs/promises';
@@ -67,26 +66,25 @@ import { StatusReport } from './status-report.ts';
 import { LogWitnesses } from './witnessing.ts';
 
 /**
- * Opens state and log, starts the token workers, and resolves when each token serves or is known not to. What was opened is
- * closed in the opposite order, also when the rest cannot be had.
- *
- * @throws when the state, the policy or the configured isolation cannot be had
+ * Opens the state and the audit log and starts the token workers. Resolves once each token is ready or known to be
+ * unavailable. Resources close in reverse order, including after a failed startup.
+ * @throws if the state, the policy or the configured isolation is unavailable
  */
 export async function openCore(
   config: LastmileConfig,
   log: Log,
   { control, prepared }: { readonly control?: Parts['control']; readonly prepared?: Prepared } = {},
 ): Promise<Core> {
-  // Before anything is opened: a certificate without its key is told of at once.
+  // Load TLS first, so that a certificate without its key fails immediately.
   const tls = prepared?.tls ?? (await TlsInForce.open({ config, log }));
   requireState(config);
-  // Tokens are opened after the log and closed after it: one of them signs its last checkpoint.
+  // Tokens open after the log but also close after it, because one of them signs the last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
   opened.defer(() => tls.close());
   const issuers = prepared?.issuers ?? (await IssuersInForce.open({ config, tls, log }));
   workers.defer(() => issuers.close());
-  // What is made from here on, by this process and its children, is for its owner alone.
+  // Make all files created by this process and its children owner-only.
   process.umask(0o077);
   await mkdir(config.state, { recursive: true, mode: 0o700 });
   await mkdir(config.audit.directory, { recursive: true, mode: 0o700 });
@@ -104,7 +102,7 @@ export async function openCore(
     open.close(),
   );
   const { audit } = signedLog;
-  // Before anything of the state is believed, and before a token is logged into: it may be older than the log.
+  // The state may be older than the log, so recover it before relying on it or logging in to a token.
   const writes = prepared?.writes ?? new RestrictionWrites();
   const state = opened.adopt(await StateInStep.open({ config, store, audit, log, writes }), (open) =>
     open.close(),
@@ -113,7 +111,7 @@ export async function openCore(
   noteViewInEntries(audit, cluster);
   catalog.retryWith(writes);
   await catalog.share(cluster);
-  // Policy and key use ask for approvals, and those go by the clock of key use: nobody is asked before all are there.
+  // Policy and key use depend on approvals, which depend on key use's clock. Late binding breaks the cycle.
   let approvals: ApprovalService | undefined;
   const people = (): ApprovalService => {
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up yet');
@@ -136,7 +134,7 @@ export async function openCore(
   const tokens =
     adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, log }));
   workers.defer(() => tokens.close());
-  // While the log is open: every login has to come into it.
+  // Close this before the audit log, because every login must be audited.
   opened.defer(() => tokens.closeJournal());
   const counts = portOf(EncryptionRows, store);
   const proven = adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log });
@@ -228,14 +226,15 @@ export async function openCore(
   });
   opened.defer(() => keyUse.close());
   policy.follow(() => keyUse.watch.changed());
-  // Nobody follows files while the rest is closed.
+  // Stop watching files before the rest shuts down.
   opened.defer(() => {
     tls.close();
     policy.close();
   });
 
   tokens.watch((token) => generation.tokenChanged(token));
-  // The program is hashed while workers start. In an upgrade requests are held, and a token that is away has had its chances.
+  // Hash the program while the workers start. Do not wait during an upgrade: requests are on hold, and unavailable
+  // tokens have already been retried.
   if (adopted === undefined || prepared?.handedOverSize === undefined)
     await Promise.all([tokens.settled(), describeProgram()]);
   opened.defer(() => tokens.workers.close());
@@ -352,7 +351,7 @@ export async function openCore(
   };
   await sinks.settled(SINKS_LIMIT_MS.start);
   const report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
-  // Their file is closed while it can still be told what was; that nothing is served stays in it.
+  // The metrics file closes while its sources are still open, so that its last write shows the broker as not serving.
   const metrics = await metricsOf(parts, report, opened);
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);

@@ -1,4 +1,4 @@
-/** What `openCore` of broker.ts hands to those who serve, upgrade and initialise. */
+/** Defines the `Core` that `openCore` returns for serving, upgrading and initialising a broker. */
 
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
@@ -17,11 +17,11 @@ import { routerOf } from './router-of.ts';
 import { SINKS_LIMIT_MS } from './sinks.ts';
 import type { StatusReport } from './status-report.ts';
 
-/** The broker without its listeners: what `init` needs to make keys, and what `serve` puts gateways in front of. */
+/** The broker without its listeners. `init` uses it to create keys, and `serve` puts gateways in front of it. */
 export interface Core
   extends Listenable,
     Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling' | 'notServing'> {
-  /** `config` is its `current`. */
+  /** `config` is the same as `configuration.current`. */
   readonly configuration: ConfigInForce;
   readonly administration: KeyAdministration;
   readonly catalog: KeyCatalog;
@@ -30,15 +30,21 @@ export interface Core
   readonly policy: PolicyHolder;
   readonly metrics: Pick<Metrics, 'text'>;
   readonly warnings: () => readonly string[];
-  /** Of files that count from the next start on alone. */
+  /** Warns about changed files that take effect only after a restart. */
   readonly files: Pick<FilesInForce, 'warnings'>;
-  /** What `lastmile config reload` does. @throws Failure, AuditError */
+  /**
+   * Implements `lastmile config reload`.
+   * @throws Failure, AuditError
+   */
   readonly reload: (by: string) => Promise<unknown>;
-  /** Writes the software generation; requests refer to it. */
+  /** Audits the runtime manifest, which request entries refer to. */
   readonly announce: () => Promise<void>;
   readonly store: Pick<StateStore, 'copyTo'>;
   readonly writer: Writer;
-  /** The first part of `close`: another broker can have state and log then, while the token workers are still there. */
+  /**
+   * Runs the first half of `close`: releases the state and the log to another process while the token workers keep
+   * running.
+   */
   release(): Promise<void>;
   close(): Promise<void>;
 }
@@ -47,9 +53,9 @@ interface Beside extends Pick<Core, 'store' | 'refusedPeer'> {
   readonly metrics: Metrics;
   readonly report: StatusReport;
   readonly counts: Core['writer']['encryptions'];
-  /** What writes to state and log. */
+  /** The components that write to the state or the log. */
   readonly writing: AsyncDisposableStack;
-  /** All of it, the token workers too. */
+  /** All components, including the token workers. */
   readonly closing: AsyncDisposableStack;
 }
 

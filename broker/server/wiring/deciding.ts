@@ -1,4 +1,4 @@
-/** Opens the policy in force, with what it has to know of the other rooms. */
+/** Opens the active policy and supplies its dependencies. */
 
 import { join } from 'node:path';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -27,14 +27,14 @@ interface PolicyParts {
   readonly audit: Sequencer;
   readonly catalog: KeyCatalog;
   readonly tls: TlsInForce;
-  /** By the new broker of an upgrade, ahead of time. */
+  /** The policy precompiled by the new process during an upgrade. */
   readonly compiled: CompiledPolicy | undefined;
-  /** Undefined until they are open. */
+  /** Returns undefined until the approval service has started. */
   readonly approvals: () => ApprovalService | undefined;
   readonly log: Log;
 }
 
-/** @returns `clusterPolicy`, which the caller closes, where there is a cluster */
+/** @returns the policy and, in a cluster, a `clusterPolicy` that the caller must close */
 export async function openPolicy(
   parts: PolicyParts,
 ): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {

@@ -1,4 +1,4 @@
-/** What lastmile.yaml lets vouch for identities: a new policy is refused when it asks for anything else. */
+/** Lists the evidence sources configured in lastmile.yaml. A new policy that requires any other source is rejected. */
 
 import { type EvidenceSource, SVID_STRENGTH } from '../../../policy/names/identity-facts.ts';
 import type { LastmileConfig } from '../config/config.ts';

@@ -1,4 +1,4 @@
-/** Joins traces and metrics to the courier that carries them to a collector, and to lastmile.yaml. */
+/** Exports traces and metrics to the collector configured in lastmile.yaml, through the egress process. */
 
 import { hostname } from 'node:os';
 import type { Signal } from '../../api/egress/otlp-protocol.ts';
@@ -13,19 +13,19 @@ import { within } from '../process/within.ts';
 import type { ConfigInForce } from '../reload/config-in-force.ts';
 import type { CourierInForce } from '../reload/courier-in-force.ts';
 
-/** A batch leaves when it is this large or this old. */
+/** A batch is sent when it reaches this size or age. */
 const BATCH_BYTES = 1 << 20;
 const BATCH_MS = 1_000;
 /** About 25,000 requests. */
 const QUEUE_BYTES = 16 << 20;
-/** Beyond the collector's own time: for a courier that is being replaced. */
+/** Added to the collector's timeout to allow for a restart of the egress process. */
 const COURIER_MS = 10_000;
-/** How long a broker that ends waits for its last spans to be taken. */
+/** How long shutdown waits for the last spans to be delivered. */
 const END_MS = 1_000;
 
 export class Exporting implements Tracer {
   readonly queues: Readonly<Record<Signal, OtlpQueue>>;
-  /** Whose telemetry it is, by OpenTelemetry's conventions, and as OTLP sinks of the log say it. */
+  /** OpenTelemetry resource attributes, matching those of the audit log's OTLP sinks. */
   readonly resource: Readonly<Record<string, string>>;
   readonly #batch: SpanBatch;
   #sampler: Sampler | undefined;
@@ -42,7 +42,7 @@ export class Exporting implements Tracer {
           return await inForce.courier?.call('otlp.post', { signal }, { timeoutMs, body });
         },
       });
-    // Metrics are cumulative: the newest say all that older ones would.
+    // Metrics are cumulative, so only the newest batch needs to be queued.
     this.queues = { traces: queueOf('traces', QUEUE_BYTES), metrics: queueOf('metrics', 0) };
     this.resource = {
       'service.name': 'lastmile',
@@ -73,7 +73,7 @@ export class Exporting implements Tracer {
     return Object.values(this.queues).flatMap((queue) => queue.warnings());
   }
 
-  /** Sends the spans that there are. Waits a second at most. */
+  /** Sends the pending spans, waiting at most a second. */
   async flush(): Promise<void> {
     this.#send();
     await within(END_MS, this.queues.traces.flush());

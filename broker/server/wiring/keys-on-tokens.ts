@@ -1,4 +1,4 @@
-/** Puts the keys of the catalog in front of the tokens that have them. */
+/** Connects the key catalog to the tokens that hold the keys. */
 
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
@@ -28,13 +28,13 @@ export interface KeysOnTokens {
   readonly pool: TokenPool;
   readonly administration: KeyAdministration;
   readonly lifecycle: KeyLifecycle;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly sharedKeys: SharedKeys | undefined;
 }
 
-/** Tokens with the keys that are proven on them: what a broker can have before it has the log. */
+/** Tokens and their self-tested keys, which a broker can prepare before it owns the audit log. */
 export interface ProvenKeys extends Pick<KeysOnTokens, 'tokens' | 'encryptions' | 'keys'> {
-  /** Called after every change of what is usable. */
+  /** Called whenever the set of usable keys changes. */
   onChange: () => void;
 }
 
@@ -70,7 +70,7 @@ export function keysOnTokens(options: {
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
   readonly freezes: Freezes;
-  /** Of a workload's place in the queue. */
+  /** Returns a workload's weight in the queue. */
   readonly weight: (workload: string) => number;
   readonly tenantOf: (key: string) => TenantShare | undefined;
   readonly residencyOf: Regions['residencyOf'];

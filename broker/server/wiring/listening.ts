@@ -1,4 +1,4 @@
-/** Starts the gateways and joins them to the router that answers their requests. */
+/** Starts the gateways and connects them to the router. */
 
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Gateway, startGateway } from '../../api/gateway/parent/gateway-supervisor.ts';
@@ -25,24 +25,27 @@ export interface ConnectionControl {
   attested(connection: number, spiffeId: string): void;
 }
 
-/** What gateways are put in front of. */
+/** The parts of the broker that the gateways use. */
 export interface Listenable {
   readonly config: LastmileConfig;
-  /** What is shown and who is believed: what is in force when each handshake, and each connection, begins. */
+  /**
+   * The server certificate and trust bundles. Each handshake and connection uses the ones that are current when it
+   * starts.
+   */
   readonly tls: TlsInForce;
   readonly router: (connections: ConnectionControl) => Router;
   readonly refused: (reason: Refusal, count: number) => void;
   readonly refusedPeer: (peer: RefusedPeer) => void;
-  /** For those that a gateway refuses by itself; the router counts all others. */
+  /** Counts requests that a gateway rejects itself. The router counts all others. */
   readonly requests: Pick<RequestCounter, 'count'>;
-  /** What people outside see of approvals. */
+  /** The approval pages and notifications. */
   readonly pagesAndCourier: PagesAndCourier;
   readonly pages: () => PagesWiring | undefined;
-  /** What verifiers outside are told of keys. */
+  /** Publishes keys to external verifiers. */
   readonly publication: PublicationService;
-  /** Nothing more leaves for a token. */
+  /** Stops dispatching requests to tokens. */
   readonly closePool: () => void;
-  /** Tells whose processes the status is to show. */
+  /** Registers the gateways whose processes `status` shows. */
   readonly listensThrough: (gateways: readonly Pick<Gateway, 'processes'>[]) => void;
 }
 
@@ -52,7 +55,7 @@ interface GatewaysOptions {
   readonly config: LastmileConfig;
   readonly tls: TlsInForce;
   readonly sockets: Sockets;
-  /** They accept no connection until `accept` is called. */
+  /** If true, the gateways accept no connections until `accept` is called. */
   readonly isWaiting: boolean;
   readonly log: Log;
 }
@@ -64,17 +67,20 @@ interface Group {
   stop(): Promise<void>;
 }
 
-/** For a gateway to confirm its GOAWAY, and for handshakes that are under way then. */
+/** Time for a gateway to confirm its GOAWAY and for handshakes in progress to finish. */
 const GO_AWAY_MS = 1_000;
-/** Beyond a token's own limit: for the entry and the answer. */
+/** Added to a token's time limit to cover the audit entry and the response. */
 const MARGIN_MS = 1_000;
 
-/** One group for workloads, one for operators, approvers and their pages. Each holds its requests until `answer` is called. */
+/**
+ * Runs one gateway group for workloads and one for operators, approvers and the approval pages. Each queues its
+ * requests until `answer` is called.
+ */
 export class Gateways {
   readonly #groups = new Map<Role, Group>();
   readonly #routers: Router[] = [];
 
-  /** @throws GatewayError when one of them cannot listen; then none does */
+  /** @throws GatewayError if either group cannot listen, after stopping the other */
   static async start(options: GatewaysOptions): Promise<Gateways> {
     const gateways = new Gateways();
     const started = await Promise.allSettled(
@@ -102,8 +108,8 @@ export class Gateways {
   }
 
   /**
-   * Sends GOAWAY, and resolves when every request has its answer. After `graceMs`, what has not left for a token is answered
-   * `performed: no`; what a token has not finished within its `hang_limit`, `performed: unknown`.
+   * Sends GOAWAY and resolves once every request has a response. After `graceMs`, requests not yet sent to a token get
+   * `performed: no`. Those that a token does not finish within its `hang_limit` get `performed: unknown`.
    */
   async finish(core: Listenable, graceMs: number): Promise<void> {
     const atTokenMs = tokenLimitMs(core.config) + MARGIN_MS;
@@ -115,18 +121,21 @@ export class Gateways {
     for (const router of this.#routers) router.abandon();
   }
 
-  /** After `finish`, waits for the processes to end; otherwise ends them. What is still held is answered `performed: no`. */
+  /**
+   * Waits for the gateway processes to exit after `finish`, or stops them otherwise. Queued requests get `performed:
+   * no`.
+   */
   async stop(): Promise<void> {
     await Promise.all([...this.#groups.values()].map((group) => group.stop()));
   }
 }
 
-/** The longest that any token may take for one call. */
+/** Returns the longest time that any token may take for one call. */
 export function tokenLimitMs({ tokens }: LastmileConfig): number {
   return Math.max(0, ...tokens.map(({ hangLimitMs }) => hangLimitMs));
 }
 
-/** What the gateways let in is checked again here. */
+/** Starts one listener's gateways. The broker revalidates every connection that they accept. */
 async function startGroup(
   role: Role,
   { config, tls, sockets, isWaiting, log }: GatewaysOptions,
@@ -168,11 +177,11 @@ async function startGroup(
     log,
     onOpen: (connection, seen) => {
       try {
-        // Again, by the broker itself: a gateway is not believed.
+        // Verify the chain again, because gateways are not trusted.
         router.opened(connection, connections.opened(connection, seen));
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
-        // The router serves it nothing while `attestation.self_signed` is off.
+        // The router rejects this peer's requests if `attestation.self_signed` is off.
         const stranger = role === 'workload' ? strangerOf(seen) : undefined;
         if (stranger !== undefined) return router.opened(connection, stranger);
         log('warn', 'a connection that a gateway let in is refused', {
@@ -199,7 +208,7 @@ async function startGroup(
     onPagesGone: () => void answering.promise.then(({ desk }) => desk?.onPagesGone()),
   });
   const renew = ({ isBundleNew }: TlsChange) => {
-    // In the broker first: from here on nothing of theirs is served, whatever the gateway does.
+    // Distrust connections in the broker first, so that they are denied even if the gateway misbehaves.
     const distrusted = isBundleNew ? connections.judgeAgain() : [];
     const shown = gateway.renewCertificates(tls.material(role));
     for (const connection of distrusted) gateway.reject(connection, 'SVID_UNTRUSTED');
@@ -208,7 +217,7 @@ async function startGroup(
     return shown;
   };
   const unfollow = tls.follow(renew);
-  // A bundle endpoint or the Workload API has spoken while the gateways started.
+  // A bundle endpoint or the Workload API sent an update while the gateways were starting.
   if (tls.followed() !== atStart) await renew({ isBundleNew: true });
   return {
     gateway,

@@ -1,4 +1,4 @@
-/** Joins each metric to the part of the broker that it is read from. */
+/** Connects each metric to its source in the broker. */
 
 import { statfs } from 'node:fs/promises';
 import { TOKEN_STATES } from '../../../hsm-adapters/adapter.ts';
@@ -20,7 +20,10 @@ import type { StatusReport } from './status-report.ts';
 
 const DISK_LIMIT_MS = 1_000;
 
-/** The broker's metrics, and their file for as long as lastmile.yaml names one. `opened` writes that a last time. */
+/**
+ * Creates the broker's metrics and maintains the metrics file while lastmile.yaml names one. Disposing of `opened`
+ * writes the file a final time.
+ */
 export async function metricsOf(
   parts: Parts,
   report: StatusReport,
@@ -56,7 +59,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
   const { clock } = parts.consumption;
   const disks = [spaceOf('log', config.audit.directory), spaceOf('state', config.state)];
   const moduleWarnings = ofDisk(() => parts.files.warnings());
-  // So that the shares of failures and of overload are 0 from the start, and not absent.
+  // Initialise these series so that the failure and overload ratios start at 0 instead of being absent.
   for (const outcome of ['OK', 'BUSY', 'INTERNAL']) requests.count('KeyUse.Sign', outcome, 0);
   return {
     cluster: report.cluster?.metrics.bind(report.cluster),
@@ -145,12 +148,12 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
   };
 }
 
-/** Without what was lost: that warning stays until a restart, and has a counter. */
+/** Excludes lost deliveries, whose warning lasts until a restart and which have their own counter. */
 function courierProblems(status: CourierStatus | undefined): number {
   return status === undefined ? 0 : Number(!status.isReady) + status.failing.length;
 }
 
-/** Of the certificates whose end `status` warns of, the one of each source that ends first. */
+/** Returns the first certificate to expire from each source that `status` monitors. */
 function firstToEnd({ tls, policy, consumption }: Parts): ReturnType<MetricSources['certificates']> {
   const all = [
     ...tls.endings().map(({ key, notBefore, notAfter }) => ({ source: key, notBefore, notAfter })),
@@ -161,7 +164,7 @@ function firstToEnd({ tls, policy, consumption }: Parts): ReturnType<MetricSourc
       })),
     ),
   ];
-  // The last of a source stays in the map.
+  // The map keeps the last item per source, which is the earliest expiry.
   return new Map(all.sort((a, b) => b.notAfter - a.notAfter).map((one) => [one.source, one])).values();
 }
 
@@ -173,8 +176,8 @@ function spaceOf(directory: string, path: string) {
 }
 
 /**
- * A question to a file system, whose answer is undefined when that fails or hangs: then its series are absent, and all others, which
- * are wanted most on such a day, are there. One that hangs is not asked again, because each question holds a thread.
+ * Wraps a file system query so that it yields undefined if it fails or hangs, which drops its own series but keeps all
+ * others available. A hung query is not repeated, because each call occupies a thread.
  */
 function ofDisk<Answer>(ask: () => Promise<Answer>): () => Promise<Answer | undefined> {
   let asking: Promise<Answer | undefined> | undefined;

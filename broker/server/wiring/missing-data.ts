@@ -1,4 +1,4 @@
-/** Tells a missing state or log directory, such as an unmounted volume, from a log that was tampered with. */
+/** Distinguishes a missing state or log directory, such as an unmounted volume, from a tampered log. */
 
 import { existsSync, statSync } from 'node:fs';
 import { join } from 'node:path';
@@ -30,8 +30,8 @@ export function requireState({ state, audit: { directory } }: Directories): void
 }
 
 /**
- * @param known what the open state has about the log
- * @throws StateError if the state is a new one beside a signed log, or remembers a log whose directory is empty
+ * @param known the open state's information about the log
+ * @throws StateError if the state is new but the log is signed, or the state records a log whose directory is empty
  */
 export function requireStateAndLog(
   { state, audit: { directory } }: Directories,

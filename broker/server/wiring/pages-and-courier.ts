@@ -1,4 +1,4 @@
-/** Puts together what people outside see of approvals: the pages in front of them, and the courier that tells of them. */
+/** Builds the approval pages and the egress process that sends notifications. */
 
 import { join } from 'node:path';
 import { type RoleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
@@ -19,7 +19,7 @@ import { sha256Text } from '../../keys/algorithms.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { CourierInForce } from '../reload/courier-in-force.ts';
 
-/** What the control gateway needs to serve the pages. */
+/** The handlers that the control gateway needs to serve the approval pages. */
 export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
 
 interface PagesNeeds {
@@ -31,16 +31,16 @@ interface PagesNeeds {
 }
 
 export interface PagesAndCourier {
-  /** Where passkeys are used; undefined: there are no pages, and no passkey counts. */
+  /** The WebAuthn relying party. Undefined if the pages are disabled, in which case passkeys are not accepted. */
   readonly party: RelyingParty | undefined;
-  /** Undefined: nobody is told at the moment. */
+  /** Undefined while no notification destination is configured. */
   readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
-  /** Never fails: `status` says it as well. */
+  /** Sends a notification on a best-effort basis. It never throws, since `status` reports the same condition. */
   tell(type: Notice['type'], data: Notice['data']): void;
   readonly courier: Courier | undefined;
   readonly inForce: CourierInForce;
   pages(needs: PagesNeeds): PagesWiring | undefined;
-  /** The pages listen on this port: their origin is known, and passkeys count from now on. */
+  /** Reports the pages' bound port. This fixes their origin, after which passkeys are accepted. */
   pagesListen(port: number): void;
   close(): Promise<void>;
 }
@@ -52,7 +52,7 @@ export function openPagesAndCourier(
 ): PagesAndCourier {
   const { pages } = config.listen;
   const origins: string[] = [];
-  // Port 0 is known only once it is bound: until then no origin is ours.
+  // With port 0, the origin is unknown until the socket is bound.
   const known = pages?.publicPort ?? pages?.address.port ?? 0;
   if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
   const party = pages && { id: pages.name, origins };
@@ -75,7 +75,7 @@ export function openPagesAndCourier(
     tell: (type, data) => {
       inForce.notices
         ?.tell({
-          // The same after a restart: receivers drop what they know.
+          // The ID is stable across restarts, so that receivers can deduplicate.
           id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
           type,
           timestamp: new Date().toISOString(),
@@ -129,7 +129,7 @@ const TYPES: Readonly<Record<ApprovalNotice['kind'], NoticeType>> = {
   'emergency-used': 'emergency.used',
 };
 
-/** What leaves the house: no content, and no reason that somebody wrote. */
+/** Builds the external notification, which omits the request's content and any free-text reason. */
 export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined): Notice {
   return {
     id: notice.id,
@@ -153,7 +153,7 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
   };
 }
 
-/** Who is not told, in words. */
+/** Returns the warnings about undelivered notifications. */
 export function courierWarnings(status: CourierStatus | undefined): readonly string[] {
   if (status === undefined) return [];
   const { isReady, untaken, lost, queued, failing } = status;

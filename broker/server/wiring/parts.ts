@@ -1,4 +1,4 @@
-/** What a running broker is put together from, for the files beside this one that join the parts to each other. */
+/** Lists the components of a running broker, for the other wiring files. */
 
 import type { BrokerControl } from '../../api/control/broker-service.ts';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
@@ -43,20 +43,25 @@ import type { SoftwareGeneration } from './software-generation.ts';
 import type { StateInStep } from './state-in-step.ts';
 import type { LogWitnesses } from './witnessing.ts';
 
-/** What the new broker of an upgrade has opened ahead of time. `store` has the lock. */
+/** The components that the new process opens in advance during an upgrade. `store` holds the lock. */
 export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
   readonly verifier: SignatureVerifier;
   readonly policy: CompiledPolicy;
-  /** Entries that the old broker has left; undefined: it died. */
+  /** The log size that the old process handed over, or undefined if it crashed. */
   readonly handedOverSize: number | undefined;
-  /** Once the state is in step with the log. Undefined: the workers went by a state that has changed since, and were ended. */
+  /**
+   * Call this once the state is consistent with the log. Returns undefined, and stops the workers, if the state has
+   * changed since they started.
+   */
   adoptTokens(audit: Sequencer, cluster: Cluster | undefined): Promise<ProvenKeys | undefined>;
 }
 
 export interface Parts extends KeysOnTokens {
-  /** As at the start: for keys that need a restart. The others are in `configuration.current`. */
+  /**
+   * The configuration at startup, for settings that require a restart. Read all others from `configuration.current`.
+   */
   readonly config: LastmileConfig;
   readonly configuration: ConfigInForce;
   readonly users: ProcessUsers;
@@ -67,14 +72,14 @@ export interface Parts extends KeysOnTokens {
   readonly signedLog: SignedLog;
   readonly witnessing: LogWitnesses;
   readonly state: StateInStep;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly catalog: KeyCatalog;
   readonly freezes: Freezes;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly freshness: Freshness | undefined;
   readonly policy: PolicyHolder;
-  /** Undefined: this broker is alone. Otherwise it alone changes `policy`. */
+  /** Undefined on a standalone broker. In a cluster, only this object changes `policy`. */
   readonly clusterPolicy: ClusterPolicy | undefined;
   readonly consumption: OpenConsumption;
   readonly approvals: ApprovalService;
@@ -93,11 +98,11 @@ export interface Parts extends KeysOnTokens {
   readonly publication: PublicationService;
   readonly certificates: Certificates;
   readonly generation: SoftwareGeneration;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly sameSoftware: SameSoftware | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;
   readonly control: BrokerControl | undefined;
-  /** Why no key is used, in words; empty while the broker serves. */
+  /** Returns the reasons why key use is stopped, or an empty list while serving. */
   readonly notServing: () => readonly string[];
 }

@@ -1,4 +1,7 @@
-/** Puts together what verifiers outside are told of keys: what is made of catalog and policy, and the gateway that serves it. */
+/**
+ * Builds the documents that external verifiers fetch, from the catalog and policy, and starts the gateway that serves
+ * them.
+ */
 
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { DrainOptions } from '../../api/gateway/parent/listener-process.ts';
@@ -28,7 +31,7 @@ import { within } from '../process/within.ts';
 import type { TlsInForce } from '../reload/tls-in-force.ts';
 import type { SignedLog } from './signed-log.ts';
 
-/** A token that hangs keeps no broker from publishing the rest. */
+/** Limits the wait for CRLs, so that a hung token does not block publishing the other documents. */
 const CRLS_MS = 2_000;
 
 interface PublicationServiceOptions {
@@ -51,7 +54,7 @@ export interface ServingPublication {
   stop(options?: DrainOptions): Promise<void>;
 }
 
-/** Issued certificates with their CRLs, and the service that publishes them and the keys. `opened` closes both. */
+/** Opens the certificate store with its CRLs, and the service that publishes CRLs and keys. `opened` closes both. */
 export function openPublishing(
   opened: AsyncDisposableStack,
   options: Omit<PublicationServiceOptions, 'certificates' | 'numberFloor'> & {
@@ -98,7 +101,7 @@ export class PublicationService {
       audit: signedLog.audit,
       numberFloor: options.numberFloor,
       isStale: () => options.freshness?.isBeyondGrace() === true,
-      // In microseconds, as `numberFloor` is: a broker that was restored may found a cluster.
+      // Use microseconds to match `numberFloor`, because a restored broker may later create a cluster.
       sharedNumber: options.cluster && (() => lastChangeOf(catalog.all()) * 1000),
       now: () => clock.now(),
       after: (milliseconds, body) => systemClock.after(milliseconds, body),
@@ -107,12 +110,12 @@ export class PublicationService {
     policy.follow(() => this.#publication.changed());
   }
 
-  /** How many requests were answered with each HTTP status, since the start. */
+  /** The number of responses per HTTP status since startup. */
   get answers(): ReadonlyMap<Answer, number> {
     return this.#answers;
   }
 
-  /** Makes and vouches for no more documents. The gateway serves those it has until they run out, or it is stopped. */
+  /** Stops generating and renewing documents. The gateway serves its current ones until they expire or it stops. */
   close(): void {
     this.#publication.close();
   }
@@ -122,9 +125,8 @@ export class PublicationService {
   }
 
   /**
-   * Starts the gateway, where one is configured. Resolves when it serves what holds now.
-   *
-   * @throws GatewayError when it cannot listen
+   * Starts the publication gateway, if configured. Resolves once it serves the current documents.
+   * @throws GatewayError if it cannot listen
    */
   async listen(
     tls: Pick<TlsInForce, 'material' | 'follow'>,
@@ -158,7 +160,7 @@ export class PublicationService {
       const origin = httpsOrigin(name, publicPort ?? port);
       await this.#publication.open(origin, gateway);
       await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
-      // Until the CRLs are there too, the old broker's gateway has better answers.
+      // During an upgrade, let the old gateway keep serving until the CRLs are ready.
       if (on.isWaiting) await within(CRLS_MS, this.#options.certificates.refresh(false));
       gateway.accept();
       this.#gateway = gateway;
@@ -176,7 +178,7 @@ export class PublicationService {
     }
   }
 
-  /** Where the log has witnesses, the public sees only what they have cosigned. */
+  /** If the log has witnesses, only the cosigned checkpoint is published. */
   async #readLogFile(path: string): Promise<Uint8Array | undefined> {
     const { configuration, signedLog } = this.#options;
     const { audit, witnesses } = configuration.current;
@@ -211,7 +213,7 @@ export class PublicationService {
     ];
   }
 
-  /** PublicationStatus of admin.proto; undefined: nothing is published. */
+  /** Returns PublicationStatus of admin.proto, or undefined if nothing is published. */
   status(): object | undefined {
     if (this.#gateway === undefined) return undefined;
     const { shown: keySets, leftOut } = this.#publication;

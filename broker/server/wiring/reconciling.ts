@@ -1,4 +1,4 @@
-/** Joins reconciliation to the tokens, the log, the configuration and the courier. */
+/** Connects reconciliation to the tokens, the audit log, the configuration and notifications. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Notice } from '../../api/egress/notice.ts';
@@ -12,7 +12,7 @@ import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { ConfigInForce } from '../reload/config-in-force.ts';
 
-/** Beyond a request's deadline: for the check of its result, and a stalled event loop. */
+/** Added to a request's deadline to allow for result verification and event loop stalls. */
 const ENTRY_MS = 60_000;
 
 export interface Reconciling extends AsyncDisposable {
@@ -20,7 +20,9 @@ export interface Reconciling extends AsyncDisposable {
   warnings(): readonly string[];
 }
 
-/** Before the first key use. The caller schedules the reconciler once the keys are proven. */
+/**
+ * Call this before the first key use. The caller schedules the reconciler once the keys have passed their self-tests.
+ */
 export function openReconciling(parts: {
   readonly configuration: ConfigInForce;
   readonly audit: Sequencer;
@@ -34,7 +36,8 @@ export function openReconciling(parts: {
   readonly log: Log;
 }): Reconciling {
   const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
-  // A count that has the uses of other brokers cannot tell them from strangers: there is no moment at which all tallies are known.
+  // A counter shared with other brokers cannot distinguish their uses from a bypass, because all tallies are never
+  // known at the same instant.
   const isCompared = ({ isWithoutOthers }: OwnCount): boolean =>
     configuration.current.cluster === undefined || isWithoutOthers === true;
   const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);
@@ -58,7 +61,7 @@ export function openReconciling(parts: {
       entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_MS,
     }),
     onFindings: (findings) => {
-      // One notice for a token and kind, however many keys it is about.
+      // Send one notification per token and kind of finding, however many keys it covers.
       for (const alike of Map.groupBy(findings, ({ serial, kind }) => `${serial} ${kind}`).values()) {
         const { token, kind: finding } = alike[0]!;
         const count = alike.reduce((sum, one) => sum + one.count, 0);

@@ -1,4 +1,7 @@
-/** Joins each key of lastmile.yaml that changes live to the part of the broker that goes by it. Gateways join in server/serving.ts. */
+/**
+ * Connects each reloadable setting in lastmile.yaml to the component that uses it. The gateways subscribe in
+ * serving.ts.
+ */
 
 import { isDeepStrictEqual } from 'node:util';
 import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
@@ -33,7 +36,7 @@ interface Parts extends TokenSources {
 
 export function followConfiguration(parts: Parts): void {
   const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
-  // Tokens after what is cheap to refuse, and the policy last: it does not change while it is prepared.
+  // Run the cheap checks before the tokens. The policy comes last, because preparing it blocks policy changes.
   configuration.join(
     governedSettings(
       () => configuration.current,
@@ -74,11 +77,10 @@ function administratorChanges({ configuration, policy }: Parts): ConfigPart {
 }
 
 /**
- * Reads lastmile.yaml, certificates, trust bundle, issuers' keys and the courier's files. Each stands for itself: a mistake in
- * lastmile.yaml keeps no root in force that was taken out of the bundle.
- *
+ * Reloads lastmile.yaml, certificates, trust bundles, issuer keys and the egress process's files. Each reloads
+ * independently, so an error in lastmile.yaml cannot keep a removed root trusted.
  * @returns ReloadConfigurationResponse of admin.proto
- * @throws as `ConfigInForce.reload` does
+ * @throws the errors of `ConfigInForce.reload`
  */
 export async function reloadAll(parts: Parts, by: string): Promise<object> {
   const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;

@@ -1,4 +1,4 @@
-/** Retention in a broker: its settings, and who may hold old entries back. */
+/** Configures audit log retention and registers the components that can delay pruning. */
 
 import { OPEN_STATES } from '../../approvals/open-approvals.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -17,14 +17,14 @@ interface Parts {
   readonly approvals: { neededFrom(): number | undefined };
 }
 
-/** Before the state is replayed, which may need the archive. */
+/** Call this before replaying the state, which may need the archive. */
 export function configureRetention(audit: Sequencer, settings: LastmileConfig['audit']['retention']): void {
   audit.retention.configure(
     settings && { keepMs: settings.keepMs, archive: new FileStorage(settings.archive) },
   );
 }
 
-/** Nothing is pruned that the next start or a sink would read. */
+/** Starts pruning, but keeps every entry that the next startup or a sink still needs. */
 export function startRetention(
   { signedLog: { audit }, configuration, sinks, approvals }: Parts,
   store: StateStore,

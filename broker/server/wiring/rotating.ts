@@ -1,4 +1,4 @@
-/** Joins rotations and bulk plans, which know of each other, to the state, the policy and the courier. */
+/** Connects rotations and bulk plans to each other and to the state, the policy and notifications. */
 
 import type { Notice } from '../../api/egress/notice.ts';
 import { isInService } from '../../keys/key-state.ts';
@@ -35,7 +35,7 @@ type Needs = Pick<
   Pick<RotationPlansOptions, 'keys' | 'freezes' | 'reader' | 'generation'> & {
     readonly store: StateStore;
     readonly policy: Pick<PolicyHolder, 'current' | 'follow'>;
-    /** Never fails. */
+    /** Sends a notification. Never throws. */
     readonly tell: (type: Notice['type'], data: Notice['data']) => void;
   };
 
@@ -44,7 +44,7 @@ export interface Rotating extends AsyncDisposable {
   readonly plans: RotationPlans;
 }
 
-/** Both go on with what is under way. */
+/** Opens rotations and plans, and resumes any that are in progress. */
 export async function openRotating({ store, policy, tell, signers, ...needs }: Needs): Promise<Rotating> {
   const keySetAges = portOf(KeySetAgeRows, store);
   const noteAges = (): void => {
@@ -63,7 +63,7 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
     ...common,
     store: portOf(PlanRows, store),
     rotations: () => rotations,
-    // What a successor without any certificate would be refused for.
+    // A version is an issuer if a successor without a certificate would be rejected.
     isIssuer: (version) =>
       issuerObjection(
         policy.current.certificateProfiles,
@@ -94,11 +94,12 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
       plans.wake();
     },
   });
-  // After a crash in the middle of a roll-back, the replay of the log has ended the rotation and left its next version.
+  // After a crash during a rollback, log replay ends the rotation but leaves its new version in service.
   const isLeft = (key: string): boolean =>
     rotations.of(key) === undefined &&
     needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
-  // A cluster's state is not replayed so, and what looks left there may be another broker's work.
+  // Skip this in a cluster, where the state is not replayed that way and the extra version may belong to another
+  // broker's work.
   if (logKey !== undefined && needs.cluster === undefined && isLeft(logKey.key))
     await logKey
       .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })

@@ -1,4 +1,4 @@
-/** Joins each method of the API to the part of the broker that answers it. */
+/** Connects each API method to the component that handles it. */
 
 import { approvalsHandlers } from '../../api/control/approvals-service.ts';
 import { operatorHandlers } from '../../api/operator-service.ts';
@@ -13,7 +13,7 @@ import type { Parts } from './parts.ts';
 import { reloadAll } from './reloading.ts';
 import type { StatusReport } from './status-report.ts';
 
-/** @param connections of the gateways whose requests it answers */
+/** @param connections controls the connections of the gateways that this router serves */
 export function routerOf(
   parts: Parts,
   {

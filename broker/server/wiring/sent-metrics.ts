@@ -1,4 +1,4 @@
-/** Hands the broker's metrics to the collector's queue, at the interval that lastmile.yaml names. */
+/** Queues the broker's metrics for the collector at the interval set in lastmile.yaml. */
 
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
@@ -12,7 +12,7 @@ interface Parts {
   readonly log: Log;
 }
 
-/** The first are sent at once: the histogram of durations counts from the first collection on. */
+/** Sends the first batch immediately, because the duration histogram starts counting at the first collection. */
 export function sendMetrics(
   { configuration, exporting, log }: Parts,
   metrics: Pick<Metrics, 'collect'>,

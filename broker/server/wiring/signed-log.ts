@@ -1,4 +1,6 @@
-/** The log, with the key on a token that signs its checkpoints, and what the broker remembers of what that key signed. */
+/**
+ * Opens the audit log, connects the HSM key that signs its checkpoints, and records the last signed tree in the state.
+ */
 
 import { join } from 'node:path';
 import { openAuditLog, type Sequencer } from '../../audit/sequencer.ts';
@@ -22,17 +24,17 @@ export interface SignedLog {
   readonly audit: Sequencer;
   readonly signers: LogSigners;
   /**
-   * Takes the log's key from a token, if there is one in the catalog. To be called again after one was made: from then on
-   * the log is signed with that. Never rejects: the broker serves while the log is not signed.
+   * Connects the log's signing key if the catalog has one. Call it again after creating the key. Never rejects, because
+   * the broker keeps serving while the log is unsigned.
    */
   connectSigner(keys: TokenKeys): Promise<void>;
   /** `listener` is called whenever a new checkpoint is durable. */
   onSigned(listener: () => void): void;
-  /** To be awaited before the tokens are closed: the last checkpoint is signed by one of them. */
+  /** Await this before closing the tokens, because one of them signs the last checkpoint. */
   close(): Promise<void>;
 }
 
-/** Of every key that the log ever had: what any of them signed last is the log's. */
+/** Returns verifier keys for every version of the log key, since any of them may have signed the latest checkpoint. */
 export function verifierKeysIn(
   catalog: Pick<KeyCatalog, 'versions'>,
   { audit: { origin, key } }: Pick<LastmileConfig, 'audit'>,
@@ -42,7 +44,7 @@ export function verifierKeysIn(
     .flatMap((version) => everyObject(version).map((object) => verifierKeyOf(origin, object)));
 }
 
-/** Opens the log where it ended. One that cannot be gone on with is open all the same, and says so in `failure`. */
+/** Opens the log for appending. A log that cannot be continued still opens, with `failure` set. */
 export async function openSignedLog(options: {
   readonly config: Pick<LastmileConfig, 'audit' | 'state'>;
   readonly store: StateStore;
@@ -57,7 +59,7 @@ export async function openSignedLog(options: {
     try {
       write();
     } catch (error) {
-      // The checkpoint itself is on disk: what is lost is that a log without it would be found out.
+      // The checkpoint itself is on disk. Only the ability to detect its removal is lost.
       log('warn', 'the newest signed tree cannot be remembered', { error: String(error) });
     }
   };
@@ -75,7 +77,7 @@ export async function openSignedLog(options: {
   const audit = await openAuditLog({
     storage: new FileStorage(config.audit.directory),
     origin,
-    // The catalog comes before the log: a history that none of these keys signed is not to be signed by one of them.
+    // The catalog is authoritative: these keys must never sign a history that none of them signed before.
     verifierKeys,
     signedTree: signedTrees.last,
     handedOverSize: options.handedOverSize,
@@ -98,7 +100,7 @@ export async function openSignedLog(options: {
     },
   });
   audit.heads.commitEvery(config.audit.headsIntervalMs);
-  // They are in a segment of the log again.
+  // The rescued entries are now back in a log segment.
   if (rescued !== undefined && audit.failure === undefined) await stateFiles.remove(RESCUED);
   configureRetention(audit, config.audit.retention);
   const lock = opening.move();
@@ -107,7 +109,7 @@ export async function openSignedLog(options: {
     audit,
     signers,
     onSigned: (listener) => void listeners.push(listener),
-    // The log tries checkpoints again by itself, and a rotation its key list.
+    // The log retries checkpoints by itself, and a rotation retries its key list.
     connectSigner: (keys) =>
       signers
         .sync(keys)

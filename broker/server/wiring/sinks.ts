@@ -1,4 +1,4 @@
-/** Joins the log's sinks to the log, the courier and lastmile.yaml. */
+/** Connects the audit sinks to the log, the egress process and lastmile.yaml. */
 
 import type { SinkLog } from '../../api/egress/parent/sinks/sink-log.ts';
 import { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
@@ -7,9 +7,9 @@ import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigPart } from '../config/config-part.ts';
 import type { CourierInForce } from '../reload/courier-in-force.ts';
 
-/** The courier answers when a batch is on its disk: no receiver is waited for. */
+/** The egress process responds once a batch is on its disk, without waiting for the receiver. */
 const CALL_LIMIT_MS = 20_000;
-/** How long the start waits for mandatory sinks, and the end for all. */
+/** How long startup waits for mandatory sinks, and how long shutdown waits for all sinks. */
 export const SINKS_LIMIT_MS = { start: 5_000, end: 1_000 } as const;
 
 export function openSinks(config: LastmileConfig, reader: SinkLog, inForce: CourierInForce, log: Log): Sinks {

@@ -1,4 +1,4 @@
-/** Records digests of everything that decides: build, Node, configuration, policy, trust bundle, tokens and modules. */
+/** Audits the runtime manifest, which identifies the software and configuration behind each decision. */
 
 import { createHash } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync } from 'node:fs';
@@ -19,13 +19,16 @@ interface GenerationOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly configSha256: () => string;
   readonly policyHash: () => string;
-  /** SHA-256, hex, of the trust bundle in force. */
+  /** Returns the hex SHA-256 of the active trust bundle. */
   readonly trustBundle: () => string;
   readonly tokens: readonly TokenAdapter[];
   readonly log: Log;
 }
 
-/** The configuration in force, and the generations that it and the trust bundle begin when they change. */
+/**
+ * Creates the reloadable configuration and the runtime manifest, which is audited again when the configuration or trust
+ * bundle changes.
+ */
 export function followGenerations(
   sources: Pick<GenerationOptions, 'audit' | 'log'> & {
     readonly config: LastmileConfig;
@@ -51,17 +54,17 @@ export function followGenerations(
 }
 
 /**
- * What decides: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules, and what each token
- * says it is. One entry at every start, and again when a token comes back as another, other authorities are trusted or
- * lastmile.yaml changes; all other entries refer to it.
+ * Writes the runtime manifest: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules,
+ * plus each token's self-reported identity. It is written at every start and whenever a token's identity, the trust
+ * bundle or lastmile.yaml changes. All other entries refer to it.
  */
 export class SoftwareGeneration {
   readonly #options: GenerationOptions;
   readonly #announced = new Map<TokenAdapter, string>();
   #current = 0;
   /**
-   * Read once: what runs does not change with its files. And a later entry gets its place at once, before any key is made on the
-   * token that it tells of: `FirmwareHistory` goes by that order.
+   * Cached, because the running code does not change with its files. Caching also lets a later manifest be appended
+   * synchronously, before any key is created on the token it describes. `FirmwareHistory` relies on that order.
    */
   #program: Record<string, string> | undefined;
 
@@ -69,12 +72,15 @@ export class SoftwareGeneration {
     this.#options = options;
   }
 
-  /** Leaf index of the newest entry; 0 before the first. */
+  /** Leaf index of the latest manifest, or 0 before the first. */
   get current(): number {
     return this.#current;
   }
 
-  /** Writes an entry. @throws AuditError */
+  /**
+   * Appends a manifest entry.
+   * @throws AuditError
+   */
   async announce(): Promise<void> {
     const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
     this.#announced.clear();
@@ -87,20 +93,20 @@ export class SoftwareGeneration {
       trustBundle: trustBundle(),
       tokens,
     });
-    // One that was begun earlier may be written later.
+    // Concurrent calls may finish out of order.
     this.#current = Math.max(this.#current, (await audit.append(draft)).leafIndex);
   }
 
-  /** Writes another entry when the token is not what it was in the last one. Nothing waits for it. */
+  /** Appends a new manifest in the background if the token differs from the last manifest. */
   tokenChanged(token: TokenAdapter): void {
     const before = this.#announced.get(token);
     if (token.state === 'ready' && before !== undefined && before !== tokenFingerprint(token))
       this.#announceAgain();
   }
 
-  /** Writes another entry: from now on other authorities are trusted. Nothing waits for it, least of all what is ended by it. */
+  /** Appends a new manifest in the background. Enforcing the new bundle never waits for it. */
   trustBundleChanged(): void {
-    // Before the first entry there is nothing that it would not say.
+    // The first manifest will include the change anyway.
     if (this.#announced.size > 0) this.#announceAgain();
   }
 
@@ -113,7 +119,7 @@ export class SoftwareGeneration {
 
 let thisProgram: Record<string, string> | undefined;
 
-/** Reads every file of the build and Node itself, the first time. */
+/** Describes the running program. The first call hashes every build file and the Node binary. */
 export async function describeProgram(): Promise<Record<string, string>> {
   const root = treeRoot();
   thisProgram ??= {
@@ -149,7 +155,7 @@ function softwareGeneration(options: {
   };
 }
 
-/** Changes when a token was replaced, upgraded, or has another module. */
+/** Changes when a token is replaced or upgraded, or its module changes. */
 function tokenFingerprint(token: TokenAdapter): string {
   return JSON.stringify(describeToken(token));
 }
@@ -199,7 +205,10 @@ function digestIfPresent(file: string): string {
   }
 }
 
-/** Through one buffer: Node itself is a hundred megabytes, which would stay in the heap for as long as nothing needs room. */
+/**
+ * Hashes through one reusable buffer. Reading the 100 MB Node binary at once would hold that memory until the next
+ * garbage collection.
+ */
 async function fileDigest(file: string): Promise<string> {
   const digest = createHash('sha256');
   const buffer = Buffer.allocUnsafe(1 << 20);

@@ -1,4 +1,4 @@
-/** The state, held against the log when the broker starts, and marked as agreeing with it while it runs. */
+/** Recovers the state from the audit log at startup, then keeps its progress mark current while the broker runs. */
 
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -20,7 +20,7 @@ import { stateSnapshots } from '../recovery/snapshots.ts';
 import { replayEntry, replayState, StateMark } from '../recovery/state-replay.ts';
 
 const MARK_MS = 1000;
-/** Those that a start or a command writes while no cluster is open say nothing of one. */
+/** How far back to look for a cluster version. Entries written by startup or an offline command do not carry one. */
 const LAST_ENTRIES = 256;
 
 interface StateInStepOptions {
@@ -28,16 +28,16 @@ interface StateInStepOptions {
   readonly store: StateStore;
   readonly audit: Sequencer;
   readonly log: Log;
-  /** Of what forbids something, by whoever does. */
+  /** The shared queue of restrictive state writes. */
   readonly writes: RestrictionWrites;
 }
 
-/** Of the tokens that are configured by label, by name. */
+/** Maps token names to labels, for the tokens that are configured by label. */
 export function labelsOf({ tokens }: Pick<LastmileConfig, 'tokens'>): ReadonlyMap<string, string> {
   return new Map(tokens.flatMap(({ name, label }) => (label === undefined ? [] : [[name, label] as const])));
 }
 
-/** Of what a cluster shares, by the last entry that says so. Undefined: the log is that of a broker that was alone. */
+/** Returns the last cluster state version in the audit log, or undefined if the broker was standalone. */
 async function versionSeenBy({ reader, size }: Sequencer): Promise<number | undefined> {
   let version: number | undefined;
   for await (const { entry } of reader.read(Math.max(0, size - LAST_ENTRIES), () => undefined)) {
@@ -48,10 +48,10 @@ async function versionSeenBy({ reader, size }: Sequencer): Promise<number | unde
 }
 
 export class StateInStep {
-  /** What differed; others that hold rows of theirs against the log add to it. */
+  /** The differences found. Other modules that compare their rows with the log add theirs. */
   readonly differences = new Differences();
   readonly snapshots: StateSnapshots;
-  /** Restrictions were waiting to be sent when the cluster was opened, which sends them at once if it can. */
+  /** True if restrictions were pending replication at startup. Opening the cluster sends them immediately if it can. */
   hadUnsent = false;
   readonly #options: StateInStepOptions;
   #membership: Membership | undefined;
@@ -65,9 +65,8 @@ export class StateInStep {
   }
 
   /**
-   * Puts right what is older than the log. To be called before anything of the state is believed.
-   *
-   * @throws what reading the log throws; StateError
+   * Replays the log into a stale state. Call it before relying on the state.
+   * @throws errors from reading the log; StateError
    */
   static async open(options: StateInStepOptions): Promise<StateInStep> {
     const { config, store, audit, log } = options;
@@ -79,7 +78,7 @@ export class StateInStep {
         `this state is of a cluster, and alone it would spend again what the other brokers spend: put \`cluster\` back into lastmile.yaml, or run ${lastmile`cluster leave --reason '…'`}`,
       );
     const seenVersion = cluster && (await versionSeenBy(audit));
-    // The state that a cluster is founded with is held against the whole log once more.
+    // A state that is about to found a cluster is not shared yet, so it gets one last full replay.
     const isShared = isOfCluster(store) || seenVersion !== undefined;
     await replayState({ store, audit, differences: state.differences, labels: labelsOf(config), isShared });
     if (cluster !== undefined) {
@@ -96,27 +95,30 @@ export class StateInStep {
     return state;
   }
 
-  /** The mark retries the writes that are queued here, once a second. */
+  /** The queued writes, which are retried with each progress mark, once a second. */
   get writes(): RestrictionWrites {
     return this.#options.writes;
   }
 
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   get cluster(): (Cluster & ClusterRepair) | undefined {
     return this.#membership?.member;
   }
 
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   get repairs(): Membership['repairs'] | undefined {
     return this.#membership?.repairs;
   }
 
-  /** What goes by `cluster` of lastmile.yaml. */
+  /** The components that apply reloads of `cluster` in lastmile.yaml. */
   get configParts(): readonly ConfigPart[] {
     return this.#membership === undefined ? [] : [this.#membership];
   }
 
-  /** Everything has been held against the log: says what was found, and keeps the mark from here on. */
+  /**
+   * Reports the differences and starts updating the progress mark. Call it after all modules have compared their rows
+   * with the log.
+   */
   async settle(encryptions: EncryptionCounter): Promise<void> {
     const { store, audit, log, writes } = this.#options;
     const counts = new EncryptionRows(store);
@@ -125,7 +127,7 @@ export class StateInStep {
       writes,
       logSize: () => audit.settledSize,
       logRoot: (size) => audit.reader.unpublishedRoot(size),
-      // Shared counts are not this mark's to write.
+      // In a cluster the counts are replicated, so the mark does not write them.
       alongside: () => (this.cluster === undefined ? encryptions.mark(counts) : () => undefined),
     });
     this.#timer = setInterval(() => this.#keepMark(), MARK_MS).unref();
@@ -143,7 +145,7 @@ export class StateInStep {
     return [...this.differences.warnings(), ...restoreWarnings(this.#options.store)];
   }
 
-  /** Before the log is closed. */
+  /** Call this before closing the audit log. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
     await this.#keepMark();

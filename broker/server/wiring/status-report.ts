@@ -1,4 +1,4 @@
-/** Puts together what `status` and the start-up banner say of the broker. */
+/** Builds the broker's report for `status` and the startup banner. */
 
 import { readFileSync } from 'node:fs';
 import type { Custody } from '../../../hsm-adapters/adapter.ts';
@@ -20,14 +20,14 @@ import { wrongHolderWarnings } from '../status/wrong-holders.ts';
 import { courierWarnings } from './pages-and-courier.ts';
 import type { Parts } from './parts.ts';
 
-/** What uses no key and leaves no entry when it is served: counted instead. */
+/** Methods that use no private key and are counted instead of audited when they succeed. */
 const READS: readonly KeyUseMethod[] = ['Verify', 'GetPublicKey', 'ListKeys', 'WatchKeys', 'GetReceipt'];
 
 const SHOWN_RULES = 8;
 
-/** What the broker says of itself to operators. It asks its parts anew each time, and decides nothing. */
+/** Reports the broker's status to operators. It queries the components on every call and makes no decisions. */
 export class StatusReport {
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly cluster: ClusterStatus | undefined;
   readonly #parts: Parts;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
@@ -37,7 +37,7 @@ export class StatusReport {
     this.#parts = parts;
   }
 
-  /** These listen: their processes are shown from now on. */
+  /** Registers the gateways whose processes the report shows. */
   gatewaysAre(gateways: readonly Pick<Gateway, 'processes'>[]): void {
     this.#gateways = gateways;
   }
@@ -46,7 +46,7 @@ export class StatusReport {
     return this.#gateways.flatMap((gateway) => gateway.processes());
   }
 
-  /** What an operator should know and may have to change, in words; also what protects less than it may seem to. */
+  /** Returns the warnings for operators, including settings that give less protection than they appear to. */
   warnings(): readonly string[] {
     const { config, tls, users, catalog, keys, policy, consumption, approvals, pagesAndCourier } =
       this.#parts;
@@ -131,12 +131,12 @@ export class StatusReport {
     return [`policy: ${shown}; ${lastmile`policy check --online ${config.policy}`} says where`];
   }
 
-  /** GetStatusResponse of admin.proto, but for what the API knows itself. */
+  /** Returns GetStatusResponse of admin.proto, except for the fields that the API layer adds. */
   async status(): Promise<object> {
     const { policy, pagesAndCourier, refusedHandshakes, requests, generation } = this.#parts;
     const { audit } = this.#parts.signedLog;
     const tokens = this.#parts.tokens.all;
-    // Before all else is looked at: what is told together was so together.
+    // Do the asynchronous work first, so that the remaining fields form a consistent snapshot.
     const ofPolicy = await this.#policyWarnings();
     const ofFiles = await this.#parts.files.warnings();
     const { config } = this.#parts;
@@ -222,7 +222,7 @@ function residentBytes(pid: number | undefined): number {
   try {
     return Number(/^VmRSS:\s+(\d+) kB/m.exec(readFileSync(`/proc/${pid}/status`, 'utf8'))?.[1] ?? 0) * 1024;
   } catch (error) {
-    // It has just ended, or this system has no /proc.
+    // The process has just exited, or this system has no /proc.
     if (
       (error as NodeJS.ErrnoException).code === 'ENOENT' ||
       (error as NodeJS.ErrnoException).code === 'ESRCH'

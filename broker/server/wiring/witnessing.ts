@@ -1,4 +1,4 @@
-/** Joins the log to its witnesses through the courier, as `audit.witnesses` of lastmile.yaml says. */
+/** Connects the audit log to the witnesses in `audit.witnesses`, through the egress process. */
 
 import type { Courier } from '../../api/egress/parent/courier-supervisor.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
@@ -13,7 +13,7 @@ import type { LastmileConfig } from '../config/config.ts';
 import type { ConfigPart, Prepared } from '../config/config-part.ts';
 import { within } from '../process/within.ts';
 
-/** Beyond the witness's own time: the courier may be starting. */
+/** Added to the witness timeout, because the egress process may still be starting. */
 const COURIER_MS = 10_000;
 const FLUSH_MS = 2_000;
 
@@ -46,10 +46,9 @@ export class LogWitnesses implements ConfigPart {
   }
 
   /**
-   * Asks the witnesses before anything is served, and if the checkpoint on disk is enough for them to tell, before the log's key
-   * can sign a fork. Witnesses that are away keep no broker from starting.
-   *
-   * @param isHandedOver the log comes from a running broker, and requests are waiting
+   * Consults the witnesses before serving. If the checkpoint on disk lets them detect a fork, this happens before the
+   * log's key can sign one. Unreachable witnesses do not block startup.
+   * @param isHandedOver true during an upgrade, when the log comes from a running broker and requests are waiting
    * @throws AuditError AUDIT_INCONSISTENT
    */
   async start(connectSigner: () => Promise<void>, isHandedOver: boolean): Promise<void> {
@@ -87,7 +86,7 @@ export class LogWitnesses implements ConfigPart {
     }
   }
 
-  /** Members of GetStatusResponse of admin.proto. */
+  /** Returns the witness fields of GetStatusResponse in admin.proto. */
   status(): { readonly witnessedSize: number; readonly witnesses: readonly WitnessStatus[] } {
     return { witnessedSize: this.#rounds?.witnessed?.treeSize ?? 0, witnesses: this.#rounds?.status() ?? [] };
   }
@@ -104,7 +103,7 @@ export class LogWitnesses implements ConfigPart {
     return found;
   }
 
-  /** Before an orderly stop: has the last uses cosigned, if that is quick. Never rejects. */
+  /** Tries briefly to get the last entries cosigned before a graceful shutdown. Never rejects. */
   async flush(): Promise<void> {
     if (this.#rounds === undefined || this.#audit.failure !== undefined) return;
     await within(FLUSH_MS, this.#audit.reader.witnessedCheckpoint()).catch((error: unknown) =>

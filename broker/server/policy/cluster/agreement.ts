@@ -1,6 +1,6 @@
 /**
- * Whether the approvers that one policy asks for have signed its replacement by another: by their signatures, and not by
- * the word of the broker that counted them. Who was frozen then, and what time it was, only that broker knows.
+ * Verifies the approvers' signatures on a policy change instead of trusting the broker that counted them. Freezes and
+ * the time of approval cannot be rechecked, because only that broker knows them.
  */
 
 import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
@@ -23,7 +23,9 @@ import {
 import type { Activation, Agreement } from '../../../state/tables/activated-rows.ts';
 import { changeHeading, POLICY_ACTIVATE } from '../proposal.ts';
 
-/** @returns what is wrong, in words that follow `the activation`; undefined: they have, or nobody has to */
+/**
+ * @returns the problem, phrased to follow "the activation", or undefined if the change is approved or needs no approval
+ */
 export async function lackOfAgreement(
   inForce: ApprovalPolicy,
   { hash, by, agreement }: Pick<Activation, 'hash' | 'by' | 'agreement'>,
@@ -65,7 +67,7 @@ async function verifiedVotes({ act, votes }: Agreement): Promise<ReadonlyMap<Cas
   for (const row of votes) {
     const key = JSON.parse(row.key) as ApproverKey;
     const signature = JSON.parse(row.signature) as VoteSignature;
-    // The pages of another broker may have another name.
+    // Take the relying party from the signature, since another broker's approval pages may have a different host name.
     const page = pageOf(signature);
     try {
       const party = page && { id: page.hostname, origins: [page.origin] };

@@ -1,4 +1,7 @@
-/** Which activations of its cluster a broker believes: each that the policy before it allows, from where the broker was. */
+/**
+ * Verifies the cluster's policy activations as a chain. Starting from this broker's last accepted activation, each must
+ * be authorised by the policy before it.
+ */
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
@@ -11,7 +14,7 @@ import { activatedText } from './texts.ts';
 
 export interface Believed {
   readonly latest: Activated;
-  /** That of `latest`, unless there is an objection: then the last to which there is none. */
+  /** The last accepted activation. It is the one in `latest` unless `objection` is set. */
   readonly inForce: Activation;
   readonly objection: string | undefined;
 }
@@ -20,7 +23,7 @@ export class Chain {
   readonly #store: ActivatedStore;
   readonly #followed: FollowedRows;
   #number: number;
-  /** Saves reading a policy that this broker has in force. */
+  /** Returns this broker's active policy, to avoid compiling it again. */
   atHand: () => ApprovalPolicy | undefined = () => undefined;
 
   private constructor(store: ActivatedStore, followed: FollowedRows, number: number) {
@@ -30,10 +33,9 @@ export class Chain {
   }
 
   /**
-   * A broker that is new takes the cluster as it finds it, unless it has a governed policy of its own.
-   *
-   * @param store has a policy
-   * @param own what this broker's log has in force
+   * Opens the chain. A new broker trusts the cluster's current policy, unless it has a governed policy of its own.
+   * @param store must already contain a policy
+   * @param own the active policy according to this broker's log
    * @throws StateError
    */
   static async open(
@@ -57,13 +59,13 @@ export class Chain {
     return new Chain(store, followed, number);
   }
 
-  /** @throws when a policy on the way cannot be read */
+  /** @throws if a policy in the chain cannot be read */
   async read(): Promise<Believed> {
     const rows = await this.#store.from(this.#number);
     let { inForce } = rows[0]!;
     let objection: string | undefined;
     for (const { number, inForce: next } of rows) {
-      // One that is refused is passed over: an operator can lead the cluster back from it.
+      // Skip a rejected activation instead of stopping, so that an operator can recover with a later one.
       objection = await this.objection(inForce, next, number);
       if (objection !== undefined) continue;
       inForce = next;
@@ -75,9 +77,9 @@ export class Chain {
   }
 
   /**
-   * Why `next` may not replace `inForce`, in words; undefined: it may. Ids prove nothing: whoever sends a change chooses them.
-   *
-   * @param number of the change that names `next`
+   * Returns why `next` may not replace `inForce`, or undefined if it may. Activation IDs prove nothing, because the
+   * sender chooses them.
+   * @param number the number of the change that contains `next`
    */
   async objection(inForce: Activation, next: Activation, number: number): Promise<string | undefined> {
     if (next.hash === inForce.hash) return undefined;

@@ -1,4 +1,7 @@
-/** What operators ask of the policy of a cluster: that another be kept and agreed to, and come into force in one of three ways. */
+/**
+ * Proposes and activates a cluster's policy. A change rolls out in one of three ways: as a restrictive change, all at
+ * once, or in stages.
+ */
 
 import { randomUUID } from 'node:crypto';
 import { governedChange } from '../../../../policy/decide/governance.ts';
@@ -18,32 +21,38 @@ import { after } from './staging.ts';
 import { activatedText, pack } from './texts.ts';
 
 export interface ChangingOptions extends FollowingOptions {
-  /** Undefined until they are open. */
+  /** Returns undefined until the approval service has started. */
   readonly approvals: () => AskedApprovals | undefined;
   readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
 }
 
-/** Undefined: at once if it only takes away, and otherwise not at all. */
+/** If undefined, a restrictive change applies at once and any other change is rejected. */
 export type Rollout = StagePlan | 'at-once' | undefined;
 
-/** Among the differences that approvers sign: an approval of a change in stages is none of the same change at once. */
+/**
+ * Added to the differences that approvers sign, so that approving a staged rollout does not also approve an immediate
+ * one.
+ */
 const AT_ONCE = 'may come into force at all brokers at once, without stages';
-/** A stage that is shorter, or asks for no traffic, needs the approval of a change at once. */
+/** A stage that is shorter than this, or requires no traffic, needs the same approval as an immediate rollout. */
 const LEAST_HOLD_MS = 60_000;
-/** A tenant's file reaches its own keys alone, which may see no traffic at all; and nobody else's change gets by meanwhile. */
+/**
+ * The rollout for a tenant's change. It needs no traffic, because the tenant's keys may have none, and is short because
+ * it blocks other changes.
+ */
 const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
 
 interface Wish {
   readonly by: string;
   readonly why: string;
   readonly rollout: Rollout;
-  /** Of a tenant, who does not end the stage of another. */
+  /** True for a tenant's change, which may not cancel another rollout. */
   readonly isAmendment: boolean;
 }
 
 interface Change {
   readonly differences: readonly string[];
-  /** Why it is not proven to be narrower; undefined: it is. */
+  /** Why the change may be permissive, or undefined if it is provably restrictive. */
   readonly gain: string | undefined;
   readonly governed: { readonly petition: Petition; readonly approvals: AskedApprovals } | undefined;
 }
@@ -57,7 +66,7 @@ export class Changing {
     this.#following = following;
   }
 
-  /** @throws Failure REQUEST_INVALID with every mistake in it; STATE_UNAVAILABLE */
+  /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
   async propose(bytes: Uint8Array, by: string, why: string, isAtOnce: boolean): Promise<PolicyProposal> {
     const { inForce } = await this.#believed();
     const hash = policyHash(bytes);
@@ -69,19 +78,21 @@ export class Changing {
   }
 
   /**
-   * Resolves when it is in force here, or its stage has begun.
-   *
+   * Resolves once the policy is active on this broker or its staged rollout has started.
    * @throws Failure CONFLICT, REQUEST_INVALID, APPROVAL_REQUIRED, STATE_UNAVAILABLE
    */
   async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
     return this.#activate(await this.#believed(), bytes, { by, why, rollout, isAmendment: false });
   }
 
-  /** The same of what `edit` makes of the policy in force: at once if it only takes away, otherwise in a short stage. */
+  /**
+   * Activates the result of applying `edit` to the active policy: at once if restrictive, otherwise through a short
+   * staged rollout.
+   */
   async amend(edit: (inForce: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
     const believed = await this.#believed();
     refuseDuringStage(believed.latest);
-    // Whether they may is decided by the policy in force here.
+    // The caller was authorised by this broker's policy, so that must match the cluster's.
     if (this.#options.holder.current.hash !== believed.inForce.hash)
       throw new Failure('CONFLICT', 'another policy is coming into force');
     const bytes = edit(await activatedText(this.#options.store, believed.inForce.hash));
@@ -124,7 +135,7 @@ export class Changing {
     try {
       const agreement = approval && (await this.#agreement(approval.id, governed!.petition));
       activation = { ...asked, ...firstDifferences(differences), agreement };
-      // What the others would refuse is not sent to them.
+      // Do not publish an activation that the other brokers would reject.
       const lack = await this.#options.chain.objection(inForce, activation, latest.number + 1);
       if (lack !== undefined) throw new Failure('CONFLICT', lack);
       if (approval !== undefined) this.#following.approvals.set(activation.id, approval);
@@ -172,11 +183,11 @@ export class Changing {
       key,
       signature,
     }));
-    // It may be cut within a character.
+    // Use base64, because truncation may have split a character.
     return { id, act, votes, attached: attachment && Buffer.from(attachment).toString('base64') };
   }
 
-  /** Again for as long as nothing but a stage has moved meanwhile. */
+  /** Commits with compare-and-swap, retrying as long as only the rollout's progress has changed. */
   async #commit(
     seen: Activation,
     activation: Activation,

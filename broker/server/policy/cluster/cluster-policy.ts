@@ -1,6 +1,7 @@
 /**
- * The policy of a broker in a cluster. One is activated for all, with its text; each broker checks it, keeps it, records it and only
- * then goes by it. No broker's file changes it, but that of the first when the cluster is founded.
+ * Manages the policy of a broker in a cluster. An activation carries the policy text to all brokers, and each verifies,
+ * stores and audits it before enforcing it. Policy files have no effect, except the first broker's when the cluster is
+ * created.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -21,13 +22,13 @@ import { activatedText, pack, sharedText } from './texts.ts';
 interface ClusterPolicyOptions extends Omit<ChangingOptions, 'chain' | 'holder'> {
   readonly followed: FollowedRows;
   readonly known: PolicyStore;
-  /** Whether the policy of this broker becomes the cluster's where that has none. */
+  /** True if this broker's policy initialises a cluster that has none. */
   readonly isFounder: boolean;
-  /** @param shared undefined: as a broker that is alone */
+  /** @param shared if undefined, the holder opens as on a standalone broker */
   readonly openHolder: (shared: SharedStart | undefined) => Promise<PolicyHolder>;
 }
 
-/** They try no rule, and would pass for traffic. */
+/** Excluded from rollout traffic, because these methods exercise no rule. */
 const READS: ReadonlySet<string> = new Set([
   'GetPublicKey',
   'ListKeys',
@@ -37,7 +38,7 @@ const READS: ReadonlySet<string> = new Set([
 ]);
 const NOT_NOW =
   'another change of the policy is under way, or too few brokers run for a stage: try again later; freezes work meanwhile';
-/** For a founder that was started at the same time. */
+/** How long to wait for a founding broker that started at the same time. */
 const FOUNDING_MS = 60_000;
 
 export class ClusterPolicy implements AsyncDisposable {
@@ -55,7 +56,10 @@ export class ClusterPolicy implements AsyncDisposable {
     this.#staging = new Staging(options, following);
   }
 
-  /** Needs no database, unless the cluster has no policy yet. @throws StateError, PolicyError, AuditError */
+  /**
+   * Works without the database unless the cluster has no policy yet.
+   * @throws StateError, PolicyError, AuditError
+   */
   static async open(options: ClusterPolicyOptions): Promise<ClusterPolicy> {
     const { store, followed, known, openHolder } = options;
     let holder = (await store.number()) === 0 ? await found(options) : undefined;
@@ -74,18 +78,21 @@ export class ClusterPolicy implements AsyncDisposable {
     return new ClusterPolicy(parts, following);
   }
 
-  /** How a request of `KeyUse` has ended. */
+  /** Counts the outcome of a `KeyUse` request towards the current staged rollout. */
   count(method: string, reason: Reason | undefined, milliseconds: number): void {
     const { trial } = this.#following;
     if (trial !== undefined && !READS.has(method)) trial.count(reason, milliseconds);
   }
 
-  /** Of one that any broker had in force or was proposed; of the one in force here for an empty hash. */
+  /**
+   * Returns the text of a policy activated or proposed on any broker. An empty hash selects this broker's active
+   * policy.
+   */
   async read(hash: string): Promise<Uint8Array | undefined> {
     return (await this.holder.read(hash)) ?? (await sharedText(this.#options.store, hash));
   }
 
-  /** @param content undefined: of this broker's policy file */
+  /** @param content defaults to this broker's policy file */
   async propose(
     content: Uint8Array | undefined,
     by: string,
@@ -95,7 +102,7 @@ export class ClusterPolicy implements AsyncDisposable {
     return this.#changing.propose(content ?? (await this.holder.readFile()), by, why, isAtOnce);
   }
 
-  /** @returns with `stage` where one has begun */
+  /** @returns the hash, and `stage` if a staged rollout has started */
   async activate(
     hash: string,
     by: string,
@@ -115,9 +122,8 @@ export class ClusterPolicy implements AsyncDisposable {
   }
 
   /**
-   * For tenants, who learn nothing here of who else changes what.
-   *
-   * @throws PolicyError with what is wrong in the edited policy; Failure
+   * Applies a tenant's edit. Conflict errors are generic, so that tenants learn nothing about other changes.
+   * @throws PolicyError if the edited policy is invalid; Failure
    */
   async amend(
     edit: (inForce: Uint8Array) => Uint8Array,
@@ -160,7 +166,10 @@ export class ClusterPolicy implements AsyncDisposable {
   }
 }
 
-/** @returns undefined: another broker has */
+/**
+ * Initialises the cluster's policy, or waits for the founding broker to do so.
+ * @returns undefined if another broker initialised it
+ */
 async function found(options: ClusterPolicyOptions): Promise<PolicyHolder | undefined> {
   const { cluster, store, isFounder, openHolder } = options;
   if (!isFounder) {

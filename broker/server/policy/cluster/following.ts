@@ -1,4 +1,4 @@
-/** Keeps the policy in force at one broker what its cluster has activated, or has staged there. */
+/** Keeps this broker's active policy in sync with the policy that the cluster has activated or staged on it. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Log } from '../../../common/telemetry/log.ts';
@@ -30,11 +30,14 @@ export interface FollowingOptions {
 
 /** The name of a broker's `StageReport` in its heartbeat. */
 export const STAGE_REPORT = 'policyStage';
-/** A staged broker that is out of touch for so long goes back by itself, and the others take the stage back without it. */
+/**
+ * After losing contact for this long, a canary broker rolls back by itself, and the other brokers roll back the stage
+ * without it.
+ */
 export const SILENT_MS = 10_000;
 /** `Cluster.catchUp` waits no longer than this for a large policy to load. */
 const LOAD_MS = 500;
-/** One that could not be loaded is not read again at every look. */
+/** Delay before retrying a policy that failed to load. */
 const RETRY_MS = 2000;
 const LOADING = 'the policy that was activated is still being read';
 const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
@@ -43,7 +46,7 @@ export function underWay({ stage }: Activated): Stage | undefined {
   return stage?.outcome === undefined ? stage : undefined;
 }
 
-/** @param own hash of what this broker has in force */
+/** @param own hash of this broker's active policy */
 export function noteOf(
   activation: Activation,
   { stage }: Activated,
@@ -55,7 +58,7 @@ export function noteOf(
   if (isBack) return { by: 'lastmile', differences: [], cluster: { way: 'went-back', origin } };
   return {
     by,
-    // They are those from the policy before it, which a broker that was away may never have had.
+    // The differences are relative to the previous policy, which a broker that was offline may have skipped.
     ...(activation.before === own ? { differences, furtherDifferences } : { differences: [] }),
     cluster: { way, origin, why, ...(agreement === undefined ? {} : { approvalId: agreement.id }) },
   };
@@ -66,17 +69,17 @@ export class Following {
   readonly #ended = new AbortController();
   believed: Believed;
   trial: Trial | undefined;
-  /** Why this broker does not go by what the cluster has activated; undefined: it does. */
+  /** Why this broker is not enforcing the cluster's policy, or undefined if it is. */
   trouble: string | undefined;
-  /** What the entry of an activation that was asked for here cites of its approval, once. */
+  /** Approvals for activations requested on this broker, by activation ID. Each is cited in one audit entry. */
   readonly approvals = new Map<string, NonNullable<ActivationNote['approval']>>();
   #tail: Promise<unknown> = Promise.resolve();
   #preparing: Promise<unknown> = Promise.resolve();
-  /** Turns that wait or run. */
+  /** Number of queued or running sync operations. */
   #open = 0;
   #restsUntil = 0;
   #listening: Disposable | undefined;
-  /** Number of the last change that the log tells of, as far as it is of a stage. */
+  /** Number of the last change whose rollout progress has been audited. */
   #recorded: number;
   #recordedStage: string;
 
@@ -87,22 +90,22 @@ export class Following {
     this.#recordedStage = placeOf(believed.latest.stage);
   }
 
-  /** @throws when this broker cannot go by the policy of its cluster */
+  /** @throws if this broker cannot enforce the cluster's policy */
   async start(): Promise<void> {
     const stage = underWay(this.believed.latest);
-    // It may have died of the staged policy, and has lost what it had counted.
+    // The staged policy may have caused a crash, and the traffic counters are lost.
     if (stage?.brokers.includes(this.#options.cluster.origin) === true)
       this.#trialOf(stage).fault = 'was restarted during the stage';
     await this.#inTurn();
     this.#listen();
   }
 
-  /** After a change that this broker has made itself, of which nobody tells it. */
+  /** Syncs after a local change, for which the cluster sends no notification. */
   async catchUp(): Promise<void> {
     try {
       await this.#inTurn();
     } catch (error) {
-      // Told anew, so that it is tried again, and the view ages meanwhile.
+      // Resubscribe to trigger retries. The replica's staleness grows until one succeeds.
       this.#listen();
       throw error;
     } finally {
@@ -110,12 +113,12 @@ export class Following {
     }
   }
 
-  /** This broker goes back, and says why until the stage has ended. */
+  /** Rolls this broker back to the previous policy and reports `fault` until the rollout ends. */
   giveUp(trial: Trial, fault: string): void {
     if (trial.fault !== undefined || this.#ended.signal.aborted) return;
     trial.fault = fault;
     this.#options.log('warn', 'a staged policy is given up here', { why: fault });
-    // What fails is in `trouble`.
+    // Failures are reported through `trouble`.
     void Promise.allSettled([this.catchUp()]);
   }
 
@@ -181,7 +184,7 @@ export class Following {
       }
       if (stage !== undefined) trial?.enter(stage.step);
     } finally {
-      // A steward that cannot load a policy still has to take stages back.
+      // Update even on failure, because a leader that cannot load a policy must still roll back stages.
       this.believed = believed;
     }
     await holder.goWithCluster(inForce.hash);
@@ -208,7 +211,7 @@ export class Following {
     return trial;
   }
 
-  /** Reads it as a policy that is new here, with this broker's own issuers and administrators. */
+  /** Validates the staged policy as a new one, against this broker's issuers and administrators, and simulates it. */
   async #prepare(trial: Trial, stage: Stage, { inForce: before, latest }: Believed): Promise<void> {
     const { cluster, store, holder, audit } = this.#options;
     if (trial !== this.trial || trial.fault !== undefined) return;
@@ -225,7 +228,9 @@ export class Following {
     cluster.announce();
   }
 
-  /** Every broker tells of every step: whichever has decided it may be dead a moment later. */
+  /**
+   * Audits each rollout step. Every broker does this, because the one that decided the step may crash right afterwards.
+   */
   async #recordStages(): Promise<void> {
     const { store, audit, log } = this.#options;
     for (const { number, stage } of await store.from(this.#recorded + 1)) {

@@ -1,4 +1,7 @@
-/** Takes a stage on or back. Any broker does while it is steward: nothing of it depends on the one that was asked. */
+/**
+ * Advances or rolls back a staged rollout. The current leader decides, so the rollout does not depend on the broker
+ * that started it.
+ */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Activated, Stage } from '../../../state/tables/activated-rows.ts';
@@ -35,7 +38,7 @@ export class Staging {
     this.#open.use(options.cluster.watch(() => this.#look()));
   }
 
-  /** The last stage; undefined: there was none. */
+  /** Returns the latest rollout, or undefined if there has never been one. */
   view(): StageView | undefined {
     const { stage } = this.#following.believed.latest;
     if (stage === undefined) return undefined;
@@ -68,7 +71,7 @@ export class Staging {
     };
   }
 
-  /** @throws Failure CONFLICT when none is under way; STATE_UNAVAILABLE */
+  /** @throws Failure CONFLICT if no rollout is in progress; STATE_UNAVAILABLE */
   async abort(by: string, why: string): Promise<void> {
     const { store } = this.#options;
     for (let isDone = false; !isDone; ) {
@@ -92,7 +95,7 @@ export class Staging {
     const { trial, believed } = this.#following;
     const stage = underWay(believed.latest);
     if (stage === undefined || trial?.id !== stage.activation.id) return;
-    // It would not hear that the stage was taken back.
+    // A disconnected canary would not learn of a rollback.
     if (stage.brokers.includes(cluster.origin) && cluster.viewAgeMs() > SILENT_MS)
       this.#following.giveUp(trial, 'was out of touch during the stage');
     if (!cluster.isSteward) return;
@@ -113,7 +116,7 @@ export class Staging {
         : verdict.is === 'all'
           ? { ...after(latest, { ...judged, outcome: 'completed' }), inForce: stage.activation }
           : after(latest, { ...judged, outcome: 'went-back' });
-    // Refused when an operator or another steward was faster.
+    // The conditional write fails if an operator or another leader changed the rollout first.
     if (await this.#options.store.change(next)) await this.#following.catchUp();
   }
 
@@ -134,7 +137,7 @@ export class Staging {
   }
 }
 
-/** The change that follows `latest`, with its stage as given and from now on. */
+/** Builds the change that follows `latest`, with the given stage starting now. */
 export function after(latest: Activated, stage: Omit<Stage, 'since'>): Activated {
   return { ...latest, number: latest.number + 1, stage: { ...stage, since: new Date().toISOString() } };
 }

@@ -1,4 +1,4 @@
-/** Policies as they travel between brokers: compressed, and believed only when they are what their hash says. */
+/** Compresses policy texts for replication and verifies their hashes when reading them back. */
 
 import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
@@ -11,7 +11,7 @@ export async function pack(bytes: Uint8Array): Promise<PackedPolicy> {
   return { hash: policyHash(bytes), packed: await promisify(gzip)(bytes) };
 }
 
-/** Undefined: the cluster has none of this hash. */
+/** Returns undefined if the cluster has no text that matches the hash. */
 export async function sharedText(
   store: Pick<ActivatedStore, 'text'>,
   hash: string,

@@ -1,4 +1,4 @@
-/** One broker's part in a stage: what it foresees, and what it counts. */
+/** Collects one broker's data for a staged rollout: simulation results and live traffic counts. */
 
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { Simulation } from '../../../../policy/replay/replay.ts';
@@ -8,16 +8,16 @@ import { inSlices } from '../in-slices.ts';
 import type { Foreseen, StageReport, Traffic } from './verdict.ts';
 
 const DENIALS: ReadonlySet<Reason> = new Set(['POLICY_DENIED', 'RATE_LIMITED', 'APPROVAL_REQUIRED']);
-/** The caller's own doing, whatever the policy. */
+/** Outcomes that the caller causes regardless of the policy. */
 const NO_FAILURES: ReadonlySet<Reason> = new Set(['CANCELLED', 'CIPHERTEXT_REJECTED']);
 const RECENT = { entries: 10_000, ms: 86_400_000, slice: 256 } as const;
 
 const nothing = (): Traffic => ({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 });
 
 export class Trial {
-  /** Of the activation. */
+  /** The activation's ID. */
   readonly id: string;
-  /** Once it is set, this broker does not go by the staged policy any more. */
+  /** Once set, this broker stops enforcing the staged policy. */
   fault: string | undefined;
   foreseen: Foreseen | undefined;
   readonly #now: () => number;
@@ -32,7 +32,7 @@ export class Trial {
     this.#since = now();
   }
 
-  /** Once the policy of this step is in force here. */
+  /** Resets the counters for a new step. Call it once that step's policy is active on this broker. */
   enter(step: number): void {
     if (step === this.#step) return;
     this.#step = step;
@@ -40,7 +40,7 @@ export class Trial {
     this.#traffic = nothing();
   }
 
-  /** @param reason undefined: it was served */
+  /** @param reason undefined if the request succeeded */
   count(reason: Reason | undefined, milliseconds: number): void {
     const traffic = this.#traffic;
     if (reason !== undefined && NO_FAILURES.has(reason)) return;
@@ -59,13 +59,13 @@ export class Trial {
   }
 }
 
-/** Puts the recent requests of this broker's log to both policies. */
+/** Simulates the recent requests in this broker's audit log under both policies. */
 export async function foresee(
   audit: { readonly size: number; readonly reader: Pick<ActivationReader, 'read'> },
   policies: { readonly inForce: PolicySet; readonly staged: PolicySet },
   signal: AbortSignal,
 ): Promise<Foreseen> {
-  // No flips are told apart: explaining one looks at every rule.
+  // Do not explain changed decisions, because each explanation scans every rule.
   const inForce = new Simulation(policies.inForce, { maxFlips: 0 });
   const staged = new Simulation(policies.staged, { maxFlips: 0 });
   const since = Date.now() - RECENT.ms;
@@ -86,7 +86,7 @@ export async function foresee(
   }
   await play();
   const { requests, stillDenied, nowDenied } = staged.report();
-  // What an earlier policy allowed and the one in force does not is not the staged one's doing.
+  // Discount requests that an earlier policy allowed and the active one already denies.
   return {
     requests,
     denied: stillDenied + nowDenied,

@@ -1,4 +1,7 @@
-/** What becomes of a stage, by what the brokers say of it. Pure. */
+/**
+ * Decides from the brokers' reports whether a staged rollout waits, advances, completes or rolls back. It has no side
+ * effects.
+ */
 
 import { z } from 'zod';
 import { formatDuration } from '../../../../policy/names/duration.ts';
@@ -6,31 +9,33 @@ import type { Stage } from '../../../state/tables/activated-rows.ts';
 
 const amount = z.number().min(0);
 
-/** Of the uses of keys that ended at a broker during one step. */
+/** Counts of the key uses that finished on one broker during one step. */
 const traffic = z.object({
   requests: amount,
   denied: amount,
   failed: amount,
   served: amount,
-  /** Sum over those served of ln(1 + milliseconds): a few that wait for people do not move its mean. */
+  /**
+   * Sum of ln(1 + milliseconds) over served requests. The logarithm keeps a few approval waits from skewing the mean.
+   */
   logMs: amount,
 });
 
-/** What a simulation makes of a broker's recent requests under the staged policy. */
+/** The result of simulating a broker's recent requests under the staged policy. */
 const foreseen = z.object({
   requests: amount,
   denied: amount,
-  /** Of `denied`: what the policy in force allows. */
+  /** The subset of `denied` that the active policy allows. */
   nowDenied: amount,
 });
 
 const report = z.object({
-  /** Of the activation. */
+  /** The activation's ID. */
   id: z.string(),
   step: amount,
-  /** By this broker's monotonic clock. */
+  /** Time spent in this step, by the reporting broker's monotonic clock. */
   heldMs: amount,
-  /** Why it does not go by the staged policy, in words that follow its origin. */
+  /** Why the broker is not enforcing the staged policy, phrased to follow its origin. */
   fault: z.string().optional(),
   foreseen: foreseen.optional(),
   traffic,
@@ -42,7 +47,7 @@ export type StageReport = z.infer<typeof report>;
 
 export interface Witness {
   readonly origin: string;
-  /** It has ended, or has been silent for too long to be waited for. */
+  /** True if the broker has stopped or has been silent for too long. */
   readonly isGone: boolean;
   readonly report: StageReport | undefined;
 }
@@ -51,27 +56,33 @@ export type Verdict =
   | { readonly is: 'wait' | 'back' | 'all'; readonly why: string }
   | { readonly is: 'next'; readonly why: string; readonly brokers: readonly string[] };
 
-/** For brokers that run and do not say what they have to. */
+/** How long to wait for a running broker that does not send the expected report. */
 const PATIENCE_MS = 120_000;
-/** A share is higher when it is by this, by three standard deviations and by three requests. */
+/**
+ * A rate counts as higher only if it exceeds the expected one by this margin plus three standard deviations, and by at
+ * least three requests.
+ */
 const SLACK = 0.01;
-/** Latency is compared from so many served on each side, and is higher when it is twice the others' and this. */
+/**
+ * Latency is compared once each side has served `served` requests. It counts as higher above twice the baseline plus
+ * `slackMs`.
+ */
 const LATENCY = { served: 100, slackMs: 10 } as const;
 
-/** Undefined: it is of another stage, or of a version that says it otherwise. */
+/** Returns undefined if the report is for another rollout or in another version's format. */
 export function reportOf(said: unknown, { activation }: Stage): StageReport | undefined {
   const { data } = report.safeParse(said);
   return data?.id === activation.id ? data : undefined;
 }
 
-/** The geometric mean of those served. */
+/** Returns the geometric mean latency of served requests. */
 export function typicalMs({ served, logMs }: Traffic): number {
   return served === 0 ? 0 : Math.expm1(logMs / served);
 }
 
 /**
- * @param brokers all that are listed
- * @param waitedMs since whoever judges has seen this step
+ * @param brokers every cluster member
+ * @param waitedMs time since the deciding broker first saw this step
  */
 export function judge(stage: Stage, brokers: readonly Witness[], waitedMs: number): Verdict {
   const there = brokers.filter(({ isGone }) => !isGone);
@@ -115,7 +126,8 @@ function held(stage: Stage, there: readonly Witness[]): Verdict {
   const at = stage.brokers.join(', ');
   const compared = (what: 'denied' | 'failed'): string =>
     `${ours[what]} of ${ours.requests} requests ${what} at ${at}, ${theirs[what]} of ${theirs.requests} at the others`;
-  // Behind a balancer a client that is always refused stays with one broker: what that has seen before counts too.
+  // Include the canaries' own history in the baseline, because a load balancer may pin an always-denied client to one
+  // broker.
   const denials = Math.max(
     share(theirs.denied, theirs.requests) + share(simulated.nowDenied, simulated.requests),
     share(simulated.denied, simulated.requests),
@@ -150,7 +162,7 @@ function onward({ activation, plan, step, brokers }: Stage, there: readonly Witn
   if (count === undefined) return { is: 'all', why };
   const ready = there.filter(({ report }) => report?.foreseen !== undefined).map(({ origin }) => origin);
   const first = ready.filter((origin) => origin === activation.origin);
-  // One stays behind to compare with.
+  // Keep one broker on the old policy as the baseline.
   const length = Math.max(brokers.length, Math.min(count, there.length - 1));
   return { is: 'next', why, brokers: [...new Set([...brokers, ...first, ...ready])].slice(0, length) };
 }
