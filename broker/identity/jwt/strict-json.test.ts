@@ -55,14 +55,14 @@ describe('strict JSON', () => {
   });
 
   test.each([
-    ['a member twice', '{"sub":"a","sub":"b"}', 'a member stands twice'],
-    ['a member twice under an escape', '{"sub":"a","\\u0073ub":"b"}', 'a member stands twice'],
-    ['a member twice, further in', '[{"x":{"y":1,"y":1}}]', 'a member stands twice'],
+    ['a member twice', '{"sub":"a","sub":"b"}', 'duplicate member name'],
+    ['a member twice under an escape', '{"sub":"a","\\u0073ub":"b"}', 'duplicate member name'],
+    ['a member twice, further in', '[{"x":{"y":1,"y":1}}]', 'duplicate member name'],
     ['`__proto__`', '{"__proto__":{"admin":true}}', '`__proto__` cannot be'],
-    ['two values', '{} {}', 'something after the value'],
+    ['two values', '{} {}', 'unexpected data after the value'],
     ['a comma too many', '{"a":1,}', 'not a string'],
     ['a comment', '{/* */}', 'not a string'],
-    ['half of a surrogate pair', '["\\ud800"]', 'half of a surrogate pair'],
+    ['a lone surrogate', '["\\ud800"]', 'a lone surrogate'],
     ['a raw control character', '["\u0000"]', 'not a string'],
     ['too much depth', '[[[[[[[[[0]]]]]]]]]', 'nested too deeply'],
     ['a fraction', '[1.5]', 'not an integer'],

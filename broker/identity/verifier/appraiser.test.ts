@@ -125,7 +125,7 @@ test.each([
   ['an unknown iss', gitlab, { iss: 'https://gitlab.com/' }, 'UNTRUSTED: JWTs with this `iss`'],
   ['a missing id', gitlab, { project_id: undefined }, 'INVALID: the JWT needs'],
   ['a rounded id', gitlab, { project_id: 2 ** 53 }, 'INVALID: the JWT needs'],
-  ['a dot segment', gitlab, { project_id: '..' }, 'INVALID: what the claims map to'],
+  ['a dot segment', gitlab, { project_id: '..' }, 'INVALID: the ID mapped from the claims'],
   ['an escape sequence', gitlab, { ref: '\u001b[2J' }, 'INVALID: the claims to be recorded'],
   ['a long claim', gitlab, { ref: 'x'.repeat(2304) }, 'INVALID: the claims to be recorded'],
   [
@@ -191,7 +191,7 @@ test.each([
   [spire, { spiffeId: 'spiffe://other.org/a' }, 'cannot vouch for'],
   [github, { claims: { other: 'x' } }, 'cannot vouch for'],
   [github, { expiresAt: 2 ** 50 }, 'cannot vouch for'],
-  [github, { signer: 'x' }, 'trusted no more'],
+  [github, { signer: 'x' }, 'no longer trusted'],
   [github, { sub: 1 }, 'malformed'],
   [github, { signer: undefined, reason: 'POLICY_DENIED', message: 'x' }, 'malformed'],
 ])('a verifier that was taken over says no more than $name could (%#)', async (issuer, lie, expected) => {

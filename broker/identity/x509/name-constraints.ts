@@ -23,12 +23,16 @@ export function checkNameConstraints(
     for (const name of namesOf(certificate)) {
       if (!constrained.has(name.kind)) continue;
       if (name.kind !== 'uri' && name.kind !== 'dns') {
-        throw constraintError(`an authority constrains names of a kind that is not enforced here (${name.kind})`);
+        throw constraintError(
+          `an authority constrains names of a kind that is not enforced here (${name.kind})`,
+        );
       }
       const sameKind = (base: GeneralName) => kind(base) === name.kind;
       const allowing = permitted.filter(sameKind);
       if (allowing.length > 0 && !allowing.some((base) => isWithin(name, text(base), 'every'))) {
-        throw constraintError(`a ${name.kind.toUpperCase()} name is outside the names that its authority may issue`);
+        throw constraintError(
+          `a ${name.kind.toUpperCase()} name is outside the names that its authority may issue`,
+        );
       }
       if (excluded.filter(sameKind).some((base) => isWithin(name, text(base), 'any'))) {
         throw constraintError(`a ${name.kind.toUpperCase()} name is excluded by its authority`);
@@ -57,7 +61,8 @@ function text(name: GeneralName): string {
 function bases(subtrees: Iterable<{ base: GeneralName; minimum: number; maximum?: number }>): GeneralName[] {
   return [...subtrees].map(({ base, minimum, maximum }) => {
     // RFC 5280: minimum MUST be zero and maximum MUST be absent.
-    if (minimum !== 0 || maximum !== undefined) throw constraintError('name constraints have a minimum or a maximum');
+    if (minimum !== 0 || maximum !== undefined)
+      throw constraintError('name constraints have a minimum or a maximum');
     return base;
   });
 }

@@ -37,7 +37,9 @@ describe('F4: certificate and key of a listener', () => {
     for (const part of [0, 1, 30, 200, certificatePem.length - 30])
       expect(refusal(certificatePem.slice(0, part), keyPem), `${part}`).not.toBe('');
     for (const part of [0, 1, 30, 100, keyPem.length - 30])
-      expect(refusal(certificatePem, keyPem.slice(0, part)), `${part}`).toContain('no PEM private key');
+      expect(refusal(certificatePem, keyPem.slice(0, part)), `${part}`).toContain(
+        'not a readable PEM private key',
+      );
     expect(refusal(certificatePem + certificatePem.slice(0, 100), keyPem)).toContain(
       'in the middle of a certificate',
     );

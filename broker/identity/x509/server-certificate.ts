@@ -51,9 +51,7 @@ export function readServerCertificate(certificate: string, key: string): ServerC
   const chain = certificatesOf(certificate);
   const [leaf] = chain;
   if (!leaf.checkPrivateKey(privateKey(key)))
-    throw new ServerCertificateError(
-      'the certificate does not match the private key',
-    );
+    throw new ServerCertificateError('the certificate does not match the private key');
   try {
     createSecureContext({ cert: certificate, key, minVersion: 'TLSv1.3' });
   } catch (cause) {

@@ -57,7 +57,7 @@ export function verifyX509Svid(
       refusal ??= error;
     }
   }
-  throw refusal ?? noPath(leaf, chain.slice(1), bundle);
+  throw refusal ?? noPathError(leaf, chain.slice(1), bundle);
 }
 
 const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
@@ -72,7 +72,11 @@ function parsedRoot(root: X509Certificate): ParsedCertificate {
 }
 
 /** Diagnoses why no path was found: a missing certificate, the wrong order, or an authority with a different key. */
-function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: TrustBundle): IdentityError {
+function noPathError(
+  leaf: ParsedCertificate,
+  above: readonly Uint8Array[],
+  bundle: TrustBundle,
+): IdentityError {
   const left = above.map((der) => parseCertificate(der));
   let at = leaf.x509;
   let isInOrder = true;
@@ -80,7 +84,7 @@ function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: T
     const next = left.findIndex(({ x509 }) => at.checkIssued(x509));
     if (next < 0) {
       const named = left.find(({ x509 }) => x509.subject === at.issuer);
-      if (named?.keyUsage?.bits.has('keyCertSign') === false) throw mayNotSign();
+      if (named?.keyUsage?.bits.has('keyCertSign') === false) throw keyCertSignError();
       return untrusted(
         'chain does not lead to an authority of its trust domain: ' +
           `neither the chain nor the trust bundle has the certificate of ${nameOf(at.issuer)}`,
@@ -92,7 +96,7 @@ function noPath(leaf: ParsedCertificate, above: readonly Uint8Array[], bundle: T
   return isInOrder
     ? untrusted(
         'chain does not lead to an authority of its trust domain: ' +
-          `the key of ${nameOf(at.issuer)} in the trust bundle is another`,
+          `the key of ${nameOf(at.issuer)} in the trust bundle does not match`,
       )
     : untrusted('chain is not in order: the leaf first, then the issuer of each, nothing between', {
         rule: 'chain-order',
@@ -228,7 +232,7 @@ function checkAuthorities(path: readonly ParsedCertificate[]): void {
     if (!authority.isCa) throw untrusted('a certificate of the chain is not an authority');
     // A trust anchor may lack key usage (RFC 5280, section 6.1.1 d); an intermediate may not (X509-SVID.md, 4.3).
     if (authority.keyUsage === undefined ? !isRoot : !authority.keyUsage.bits.has('keyCertSign')) {
-      throw mayNotSign();
+      throw keyCertSignError();
     }
     if (!isRoot) checkSigningSvid(authority);
     const usages = authority.extendedKeyUsage;
@@ -256,7 +260,7 @@ function checkSigningSvid({ alternativeNames, keyUsage }: ParsedCertificate): vo
 
 type Details = ConstructorParameters<typeof IdentityError>[2];
 
-function mayNotSign(): IdentityError {
+function keyCertSignError(): IdentityError {
   return untrusted('an authority of the chain may not sign certificates', { rule: 'key-usage' });
 }
 

@@ -39,7 +39,7 @@ interface Accepted {
 }
 
 /** The files besides state.db in which the state directory tracks the log. */
-const REMEMBERING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index.db-shm', RESCUED];
+const LOG_TRACKING_FILES = ['audit-index.db', 'audit-index.db-wal', 'audit-index.db-shm', RESCUED];
 const MAX_REASON_BYTES = 256;
 
 /**
@@ -53,7 +53,7 @@ const MAX_REASON_BYTES = 256;
  */
 export async function acceptLog(configPath: string, why: string, now: Date = new Date()): Promise<Accepted> {
   if (why.trim() === '' || Buffer.byteLength(why) > MAX_REASON_BYTES)
-    throw new AcceptError(`say why, in at most ${MAX_REASON_BYTES} bytes`);
+    throw new AcceptError(`give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   requireState(config);
   const { origin, directory } = config.audit;
@@ -74,12 +74,12 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
         rescued: await readIfPresent(new FileStorage(config.state), RESCUED),
         indexPath: join(config.state, 'audit-index.db'),
       });
-    const finding = await findingOf(await open(remembered), rows);
+    const finding = await findInconsistency(await open(remembered), rows);
     if (finding === undefined)
       throw new AcceptError(
         config.witnesses === undefined
-          ? 'the log is as it should be: there is nothing to accept'
-          : 'the log agrees with the state: there is nothing to accept here. A witness that contradicts it will never cosign it again: restore a whole copy, or take that witness out of the witness policy, which goes on record',
+          ? 'the log is consistent: there is nothing to accept'
+          : 'the log agrees with the state: there is nothing to accept here. A witness that contradicts it will never cosign it again: restore a complete copy, or remove that witness from the witness policy, which is audited',
       );
 
     const kept = `${directory}.before-${now.toISOString().replaceAll(/[:.]/g, '-')}`;
@@ -89,22 +89,22 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
       force: false,
       filter: (path) => path !== join(directory, LOCK),
     });
-    await writeFile(join(kept, 'remembered.json'), `${JSON.stringify(inWords(remembered), null, 2)}\n`, {
+    await writeFile(join(kept, 'remembered.json'), `${JSON.stringify(treeToJson(remembered), null, 2)}\n`, {
       mode: 0o600,
     });
-    for (const name of REMEMBERING_FILES) await moveIfPresent(join(config.state, name), join(kept, name));
+    for (const name of LOG_TRACKING_FILES) await moveIfPresent(join(config.state, name), join(kept, name));
 
     const log = await open(undefined);
     const still = log.failure;
     if (still !== undefined) {
       await log.close();
-      for (const name of REMEMBERING_FILES) {
+      for (const name of LOG_TRACKING_FILES) {
         await rm(join(config.state, name), { force: true });
         await moveIfPresent(join(kept, name), join(config.state, name));
       }
       await rm(kept, { recursive: true });
       throw new AcceptError(
-        `${still.message}: its files do not agree among themselves, so nothing can follow them. Restore a whole copy of the directory, or begin another log: a new audit.origin and audit.directory`,
+        `${still.message}: its files are inconsistent with each other, so the log cannot be continued. Restore a complete copy of the directory, or start a new log with a new audit.origin and audit.directory`,
       );
     }
     const logged = await lastInLog(log.reader);
@@ -114,7 +114,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
       subject: 'lastmile',
       operation: 'log.accept',
       decision: 'allow',
-      detail: { why, finding, remembered: inWords(remembered), policy },
+      detail: { why, finding, remembered: treeToJson(remembered), policy },
     });
     await log.close();
     if (policy !== undefined) rows.settle(logged);
@@ -129,7 +129,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
 }
 
 /** Closes the log and returns its inconsistency, if any. Throws any other failure, which accepting cannot fix. */
-async function findingOf(log: Sequencer, rows: PolicyRows): Promise<string | undefined> {
+async function findInconsistency(log: Sequencer, rows: PolicyRows): Promise<string | undefined> {
   const { failure } = log;
   const dispute =
     failure === undefined ? policyDispute(await lastInLog(log.reader), rows.known()) : undefined;
@@ -139,7 +139,7 @@ async function findingOf(log: Sequencer, rows: PolicyRows): Promise<string | und
   return failure?.message ?? dispute;
 }
 
-function inWords(tree: SignedTreeMemory['last']): { treeSize: number; rootHash: string } {
+function treeToJson(tree: SignedTreeMemory['last']): { treeSize: number; rootHash: string } {
   if (tree === undefined) return { treeSize: 0, rootHash: '' };
   return { treeSize: tree.treeSize, rootHash: Buffer.from(tree.rootHash).toString('base64') };
 }

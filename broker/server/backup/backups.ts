@@ -7,20 +7,20 @@ import { restore } from './restore.ts';
 import { verifyBackup } from './verify.ts';
 
 export const BACKUPS: Backups = {
-  create: (options) => withFiles(() => createBackup(options)),
-  verify: (directory, keys) => withFiles(async () => (await verifyBackup(directory, keys)).report),
-  restore: (options) => withFiles(() => restore(options)),
+  create: (options) => withFileErrors(() => createBackup(options)),
+  verify: (directory, keys) => withFileErrors(async () => (await verifyBackup(directory, keys)).report),
+  restore: (options) => withFileErrors(() => restore(options)),
 };
 
 /** Reports file system errors, such as a full disk or denied access, without a stack trace. */
-async function withFiles<T>(work: () => Promise<T>): Promise<T> {
+async function withFileErrors<T>(work: () => Promise<T>): Promise<T> {
   try {
     return await work();
   } catch (cause) {
     if (!(cause instanceof Error && ('syscall' in cause || cause.name === 'StorageError'))) throw cause;
     throw new CliError(EXIT.failed, cause.message, {
       advice:
-        "look at the path, its owner and the room there, and run the same command again as the broker's user",
+        "check the path, its owner and the free space, then run the same command again as the broker's user",
       cause,
     });
   }

@@ -48,14 +48,14 @@ export async function createBackup({
       });
   await mkdir(directory, { mode: 0o700 }).catch((cause: unknown) => {
     if ((cause as NodeJS.ErrnoException).code !== 'EEXIST') throw cause;
-    throw new CliError(EXIT.usage, `${directory} exists, and no backup is written over`, {
+    throw new CliError(EXIT.usage, `${directory} exists, and a backup never overwrites anything`, {
       advice: 'name a new directory',
       cause,
     });
   });
   try {
     const createdAt = new Date().toISOString();
-    const copy = new Copy(directory);
+    const copy = new BackupWriter(directory);
     const snapshotEntry = await (snapshot === undefined
       ? copyStopped(config, copy)
       : copyServing(config, copy, snapshot));
@@ -74,12 +74,13 @@ export async function createBackup({
 
 async function copyServing(
   config: LastmileConfig,
-  copy: Copy,
+  copy: BackupWriter,
   snapshot: NonNullable<CreateOptions['snapshot']>,
 ): Promise<number> {
   const { file, leafIndex } = await snapshot();
   // Validate the name: it came through a gateway, and the file is deleted afterwards.
-  if (!SNAPSHOT_FILE.test(file)) throw new CliError(EXIT.failed, 'the answer names no snapshot of the state');
+  if (!SNAPSHOT_FILE.test(file))
+    throw new CliError(EXIT.failed, "the broker's response does not name a state snapshot");
   const source = join(config.state, file);
   await copy
     .state((target) => copyFile(source, target))
@@ -87,7 +88,7 @@ async function copyServing(
       if (!isFileMissing(cause)) throw cause;
       throw new CliError(
         EXIT.failed,
-        `the broker's snapshot is not in ${config.state}: it has another state, or another backup began meanwhile`,
+        `the broker's snapshot is not in ${config.state}: the broker uses a different state directory, or another backup has started`,
         {
           advice: "run this on the broker's machine with its lastmile.yaml, one backup at a time",
           cause,
@@ -95,11 +96,11 @@ async function copyServing(
       );
     })
     .finally(() => rm(source, { force: true }));
-  await copyRest(config, copy, []);
+  await copyLogAndFiles(config, copy, []);
   return leafIndex;
 }
 
-async function copyStopped(config: LastmileConfig, copy: Copy): Promise<undefined> {
+async function copyStopped(config: LastmileConfig, copy: BackupWriter): Promise<undefined> {
   const file = join(config.state, 'state.db');
   // Check first, because opening would create the database.
   await stat(file);
@@ -108,12 +109,16 @@ async function copyStopped(config: LastmileConfig, copy: Copy): Promise<undefine
   const store = opened.adopt(new StateStore(file, 'as it is'), (open) => open.close());
   await copy.state((target) => writeSnapshot(store, target));
   // Include the segments, since entries left unpublished by a crash were already acknowledged.
-  await copyRest(config, copy, await pathsIn(new FileStorage(config.audit.directory), SEGMENTS));
+  await copyLogAndFiles(config, copy, await pathsIn(new FileStorage(config.audit.directory), SEGMENTS));
   return undefined;
 }
 
 /** @param more additional paths in the log's directory */
-async function copyRest(config: LastmileConfig, copy: Copy, more: readonly string[]): Promise<void> {
+async function copyLogAndFiles(
+  config: LastmileConfig,
+  copy: BackupWriter,
+  more: readonly string[],
+): Promise<void> {
   const log = new FileStorage(config.audit.directory);
   // In this order, each file is covered by the next even while the log grows.
   const pruned = await copy.ifPresent('log', log, PRUNED);
@@ -158,7 +163,7 @@ function* tilesOf(treeSize: number, prunedBefore: number): Generator<TileName> {
 }
 
 /** Writes the backup directory and collects the manifest's file list. */
-class Copy {
+class BackupWriter {
   readonly #directory: string;
   readonly #files: Manifest['files'] = {};
   readonly #directories = new Set<string>();

@@ -34,14 +34,15 @@ const MAX_REASON_BYTES = 256;
 export async function leaveCluster(options: LeaveOptions): Promise<UsedUp & { readonly leafIndex: number }> {
   const { configPath, reason, isNothingLost } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
-    throw new CliError(EXIT.usage, `--reason says why, in at most ${MAX_REASON_BYTES} bytes`);
+    throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(configPath);
   const file = join(config.state, 'state.db');
   // Check first, because opening would create the database.
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
   await using opened = new AsyncDisposableStack();
   const store = opened.adopt(await openState(config.state), (open) => open.close());
-  if (!isOfCluster(store)) throw new CliError(EXIT.failed, `the state in ${config.state} is of no cluster`);
+  if (!isOfCluster(store))
+    throw new CliError(EXIT.failed, `the state in ${config.state} does not belong to a cluster`);
   const counting = isNothingLost ? undefined : countingOf(await rulesOf(config, store));
   await checkLogFormat(config.audit.directory);
   const catalog = await KeyCatalog.open(portOf(KeyRows, store));
@@ -88,5 +89,5 @@ async function rulesOf(config: LastmileConfig, store: StateStore) {
   const kept =
     inForce && (await (await PolicyHistory.open(join(config.state, 'policies'))).read(inForce.hash));
   const { rules } = loaded(await readPolicyFile(config.policy), config.policy);
-  return kept === undefined ? rules : [...rules, ...loaded(kept, 'the policy in force').rules];
+  return kept === undefined ? rules : [...rules, ...loaded(kept, 'the active policy').rules];
 }

@@ -13,7 +13,7 @@ import { readBytes } from '../../common/text/read-file.ts';
 export const MANIFEST = 'manifest.json';
 export const FORMAT = 'lastmile-backup-v1';
 export const STATE_FILE = 'state/state.db';
-export const ANOTHER_COPY = 'take another copy of this backup, or the backup before it';
+export const ANOTHER_COPY = 'use another copy of this backup, or the previous backup';
 /** Large because the manifest lists every log tile. This is just below V8's maximum string length. */
 const MAX_MANIFEST_BYTES = 500 << 20;
 
@@ -44,7 +44,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
     if (isFileMissing(cause))
       throw new CliError(
         EXIT.incomplete,
-        `${directory} has no ${MANIFEST}: it is no backup, or was not made or copied to its end`,
+        `${directory} has no ${MANIFEST}: it is not a backup, or its creation or copying did not finish`,
         { advice: ANOTHER_COPY, cause },
       );
     if (!(cause instanceof SyntaxError)) throw cause;
@@ -62,7 +62,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
 export function ofNewerVersion(version: string, what: string): CliError {
   return new CliError(
     EXIT.failed,
-    `the backup was made by Lastmile ${version}: ${what}, which ${VERSION} does not know`,
+    `the backup was created by Lastmile ${version}: ${what}, which ${VERSION} does not support`,
     {
       advice: `use ${version} or a later version`,
     },

@@ -76,7 +76,7 @@ const MAX_LINE_LENGTH = 16 << 20;
 async function* entriesInLines(file: string, origin: string, after: Uint8Array): AsyncGenerator<OldEntry> {
   const refused = (what: string): CliError =>
     new CliError(EXIT.usage, `${file} ${what}`, {
-      advice: `give the JSON lines that a sink got of ${origin}, oldest first, or leave --entries out`,
+      advice: `pass the JSON lines that a sink received from ${origin}, oldest first, or omit --entries`,
     });
   const end = parseEntry(after).leaf;
   const skipped: [number, number][] = [];
@@ -85,14 +85,14 @@ async function* entriesInLines(file: string, origin: string, after: Uint8Array):
   let isOfLog = false;
   for await (const line of readLines(file, MAX_LINE_LENGTH)) {
     number++;
-    const sent = sentIn(line);
+    const sent = parseSinkLine(line);
     if (sent?.origin !== origin) continue;
     isOfLog = true;
     const found = entryOf(sent);
     if (found === undefined) throw refused(`has no entry with its leaf hash in line ${number}`);
     const { leafIndex, bytes } = found;
     if (leafIndex === end && Buffer.compare(bytes, after) !== 0)
-      throw refused(`is of another history: its entry ${end} is not the backup's`);
+      throw refused(`is from a different history: its entry ${end} differs from the backup's`);
     if (skipped.some(([from, to]) => from <= leafIndex && leafIndex < to))
       throw refused(`has entry ${leafIndex} after later ones, in line ${number}`);
     if (leafIndex < next) continue;
@@ -103,13 +103,13 @@ async function* entriesInLines(file: string, origin: string, after: Uint8Array):
   if (!isOfLog) throw refused(`has no entry of ${origin}`);
 }
 
-interface Sent {
+interface SinkLine {
   readonly origin?: unknown;
   readonly leafHash?: unknown;
   readonly entry?: Parameters<typeof canonicalize>[0];
 }
 
-function sentIn(line: string): Sent | null | undefined {
+function parseSinkLine(line: string): SinkLine | null | undefined {
   try {
     return JSON.parse(line);
   } catch (error) {
@@ -118,7 +118,7 @@ function sentIn(line: string): Sent | null | undefined {
   }
 }
 
-function entryOf(sent: Sent): OldEntry | undefined {
+function entryOf(sent: SinkLine): OldEntry | undefined {
   try {
     const bytes = Buffer.from(canonicalize(sent.entry ?? {}));
     if (leafHash(bytes).toString('base64url') !== sent.leafHash) return undefined;

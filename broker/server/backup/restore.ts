@@ -47,9 +47,9 @@ const MAX_REASON_BYTES = 256;
 /** Maximum length kept from the old origin, so that the suffix fits within the 255 characters of `audit.origin`. */
 const MAX_STEM = 220;
 /** Number of gaps listed in the audit entry. All gaps are counted. */
-const NAMED_GAPS = 100;
+const MAX_LISTED_GAPS = 100;
 
-interface Restoring {
+interface RestoreContext {
   readonly options: RestoreOptions;
   readonly config: LastmileConfig;
   readonly manifest: Manifest;
@@ -67,22 +67,18 @@ interface Restoring {
 export async function restore(options: RestoreOptions): Promise<RestoreReport> {
   const { backup, reason, keepLog } = options;
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
-    throw new CliError(EXIT.usage, `--reason says why, in at most ${MAX_REASON_BYTES} bytes`);
+    throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
   const config = loadConfig(options.configPath);
   const { manifest, report } = await verifyBackup(backup, options.verifierKeys);
   if (report.signed === 'log' && options.state === undefined)
-    throw new CliError(
-      EXIT.unverified,
-      'the given key has signed the log of this backup, and not its state',
-      {
-        advice:
-          'so it is when no broker ran, or the key was away: if you trust where it was kept, leave --verifier-key out',
-      },
-    );
+    throw new CliError(EXIT.unverified, 'the given key signed the log of this backup, but not its state', {
+      advice:
+        'this happens if the broker was stopped or the key was unavailable during the backup: if you trust where the backup was stored, omit --verifier-key',
+    });
   const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
   const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
   return await intoTarget(config, keepLog ? 'kept' : { origin }, async () => {
-    await placeState(options, config, manifest);
+    await copyState(options, config, manifest);
     using opened = new DisposableStack();
     const store = opened.adopt(new StateStore(join(config.state, 'state.db')), (open) => open.close());
     const verifierKeys = verifierKeysIn(await catalogOf(store), {
@@ -96,11 +92,11 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
       store,
       verifierKeys,
     };
-    return await (keepLog ? goOnWithLog(restoring) : beginLog(restoring, origin));
+    return await (keepLog ? continueLog(restoring) : beginLog(restoring, origin));
   });
 }
 
-async function placeState(
+async function copyState(
   { backup, state }: RestoreOptions,
   config: LastmileConfig,
   { files }: Manifest,
@@ -127,16 +123,16 @@ async function placeState(
   }
 }
 
-async function beginLog(restoring: Restoring, origin: string): Promise<RestoreReport> {
+async function beginLog(restoring: RestoreContext, origin: string): Promise<RestoreReport> {
   const { options, config, store } = restoring;
   if (isOfCluster(store)) {
     if (config.cluster !== undefined)
       throw new CliError(
         EXIT.usage,
-        'this backup is of a broker of a cluster, whose other brokers may know more',
+        'this backup is from a cluster member, and the other brokers may have newer state',
         {
           advice:
-            'while one of them has its state, let a new broker join (deploy/runbooks/broker-lost.md); when none has, take `cluster` out of lastmile.yaml, and restore one broker that is alone',
+            'if one of them still has its state, join a new broker (docs/runbooks/broker-lost.md); if none does, remove `cluster` from lastmile.yaml and restore one standalone broker',
         },
       );
     new Replica(store).leave();
@@ -150,7 +146,7 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
   const log = await openLog(config, origin);
   const { edge, checkpoint } = old.recovered.published;
   const detail = {
-    ...aboutBackup(restoring),
+    ...backupDetail(restoring),
     predecessor: {
       origin: old.origin,
       treeSize: edge.size,
@@ -158,13 +154,13 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
       checkpoint: checkpoint?.note ?? '',
     },
     knownUntil,
-    gaps: { count: gaps.length, first: gaps.slice(0, NAMED_GAPS) },
+    gaps: { count: gaps.length, first: gaps.slice(0, MAX_LISTED_GAPS) },
     from: (['state', 'log', 'entries'] as const).filter((source) => options[source] !== undefined),
     voidApprovals: restricted.voidApprovals,
   };
   const drafts = [
     { ...RESTORE_ENTRY, subject: LOG_SUBJECT, decision: 'allow', detail } as const,
-    ...inForce(store, succession),
+    ...initialEntries(store, succession),
   ];
   const [first] = await Promise.all(drafts.map((draft) => log.append(draft))).finally(() => log.close());
   // Record the new tree. Otherwise an empty log directory would make the broker start this origin a second time.
@@ -180,7 +176,7 @@ async function beginLog(restoring: Restoring, origin: string): Promise<RestoreRe
 }
 
 /** Returns entries for the active policy, freezes and trust bundles, so that the new log is self-contained. */
-function inForce(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
+function initialEntries(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
   const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
   const freezes = new FreezeRows(store).all().map(
     ({ kind, subject, reason, by, since }): EntryDraft => ({
@@ -212,9 +208,9 @@ async function openOldLog({
   tree,
   store,
   verifierKeys,
-}: Restoring): Promise<OldLog> {
+}: RestoreContext): Promise<OldLog> {
   const directory = options.log ?? join(options.backup, 'log');
-  const advice = 'name a whole copy of the same log that is newer than the backup, or leave --log out';
+  const advice = 'name a complete copy of the same log that is newer than the backup, or omit --log';
   if (options.log !== undefined) {
     await checkLogFormat(directory);
     await requireSoundLog(directory, advice, { verifierKeys: options.verifierKeys });
@@ -224,8 +220,8 @@ async function openOldLog({
     options.state !== undefined &&
     (new LogRows(store).signedTree(origin) === undefined || new RestoreRows(store).hasEnded(origin))
   )
-    throw new CliError(EXIT.usage, `the state in ${options.state} is not that of the log ${origin}`, {
-      advice: 'leave --state out',
+    throw new CliError(EXIT.usage, `the state in ${options.state} does not belong to the log ${origin}`, {
+      advice: 'omit --state',
     });
   const isSignedAlone = options.verifierKeys !== undefined && options.log === undefined;
   const storage = isSignedAlone ? new SignedPart(directory) : new FileStorage(directory);
@@ -237,9 +233,9 @@ async function openOldLog({
     if (!(cause instanceof TlogError)) throw cause;
     throw new CliError(
       EXIT.unverified,
-      `the log in ${directory} does not go with the state: ${cause.message}`,
+      `the log in ${directory} does not match the state: ${cause.message}`,
       {
-        advice: options.log === undefined ? 'look whether audit.key in lastmile.yaml is what it was' : advice,
+        advice: options.log === undefined ? 'check that audit.key in lastmile.yaml has not changed' : advice,
         cause,
       },
     );
@@ -250,20 +246,20 @@ async function openOldLog({
  * Handles `--keep-log`, where only the state was lost. At startup the broker replays the log into the restored state,
  * as for any stale state.
  */
-async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
+async function continueLog(restoring: RestoreContext): Promise<RestoreReport> {
   const { config, manifest, tree, store, verifierKeys } = restoring;
   const { origin, directory } = config.audit;
   const refused = (what: string): CliError =>
-    new CliError(EXIT.failed, `the log in ${directory} cannot go on: ${what}`, {
+    new CliError(EXIT.failed, `the log in ${directory} cannot be continued: ${what}`, {
       advice:
-        'take a later backup of it; or begin a new log: move the directory aside, and give --log with its new name in place of --keep-log',
+        'use a later backup of it, or start a new log: move the directory aside and pass its new path to --log instead of using --keep-log',
     });
   if (manifest.origin !== origin)
-    throw refused(`audit.origin is ${origin}, and the backup is of ${manifest.origin}`);
+    throw refused(`audit.origin is ${origin}, but the backup is from ${manifest.origin}`);
   // Check first, because opening would create a new log.
   if (!existsSync(join(directory, TREE_HEAD)))
-    throw new CliError(EXIT.usage, `${directory} holds no log that could be kept`, {
-      advice: 'leave --keep-log out',
+    throw new CliError(EXIT.usage, `${directory} contains no log to keep`, {
+      advice: 'omit --keep-log',
     });
   requireOwnLog(directory);
   await checkLogFormat(directory);
@@ -279,7 +275,7 @@ async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
     };
     for await (const { leafIndex } of log.reader.read(progress, onGap))
       if (leafIndex >= log.reader.prunedBefore) break;
-    const detail = aboutBackup(restoring);
+    const detail = backupDetail(restoring);
     const { leafIndex } = await log.append({
       kind: 'log',
       subject: LOG_SUBJECT,
@@ -293,7 +289,7 @@ async function goOnWithLog(restoring: Restoring): Promise<RestoreReport> {
   }
 }
 
-function aboutBackup({ options, manifest, tree }: Restoring) {
+function backupDetail({ options, manifest, tree }: RestoreContext) {
   const stateSha256 = manifest.files[STATE_FILE]?.sha256 ?? '';
   return {
     why: options.reason,

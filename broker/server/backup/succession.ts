@@ -59,7 +59,12 @@ interface Activation extends KnownPolicy {
 const NO_GENERATION = Number.MAX_SAFE_INTEGER;
 
 /** The states other than `destroying` that can follow `destroy-scheduled`, directly or later. */
-const TAKEN_OUT: readonly string[] = ['deactivated', 'compromised', 'compromised-decrypts', 'destroyed'];
+const OUT_OF_USE_STATES: readonly string[] = [
+  'deactivated',
+  'compromised',
+  'compromised-decrypts',
+  'destroyed',
+];
 
 /**
  * @param next the new log's origin and start time (RFC 3339)
@@ -79,7 +84,10 @@ export async function succeed(
   const restores = new RestoreRows(store);
   const before = restores.last();
   const restricted = store.transaction(() => {
-    const taken = { ...closeWhatCounts(store, countingOf(rules, used), next.at), ...holdWhatGoesOn(store) };
+    const taken = {
+      ...exhaustAllowances(store, countingOf(rules, used), next.at),
+      ...pauseAutomaticWork(store),
+    };
     new PolicyRows(store).settle(policy);
     restores.stopEncrypting();
     restores.leaveLog();
@@ -152,7 +160,7 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
   store.transaction(() =>
     new RestoreRows(store).keepingNumbersFree(() => {
       const differences = new Differences();
-      keepingDestructionsBack(keys, () => {
+      withDeferredDestructions(keys, () => {
         for (const replayer of replayers) replayer.settle(differences);
       });
     }),
@@ -173,13 +181,16 @@ async function replayOldLog(config: LastmileConfig, store: StateStore, old: OldL
  * `destroying` would be deleted at the first start, so it becomes `destroy-scheduled` instead. A version that was
  * already scheduled never returns to use.
  */
-function keepingDestructionsBack(keys: KeyRows, replay: () => void): void {
+function withDeferredDestructions(keys: KeyRows, replay: () => void): void {
   const before = keys.all();
   replay();
   for (const { name, version, state, stateSince } of before) {
     const now = keys.settings(name, version);
     if (now === undefined || now.state === state) continue;
-    if (now.state === 'destroying' || (state === 'destroy-scheduled' && !TAKEN_OUT.includes(now.state)))
+    if (
+      now.state === 'destroying' ||
+      (state === 'destroy-scheduled' && !OUT_OF_USE_STATES.includes(now.state))
+    )
       keys.putSettings({ ...now, state: 'destroy-scheduled' }, stateSince);
   }
 }
@@ -231,7 +242,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   if (last?.isGoverned === true && policy?.isGoverned !== true)
     throw new CliError(
       EXIT.usage,
-      `the policy ${last.hash} came into force with \`governance\`, and its text is not in the backup`,
+      `the policy ${last.hash} was activated with \`governance\`, and its text is not in the backup`,
       {
         advice: `put that text into ${config.policy}, and run this again`,
       },
@@ -239,7 +250,7 @@ async function policiesOf(config: LastmileConfig, store: StateStore, activations
   return { policy, rules, lostPolicy: last?.hash ?? '' };
 }
 
-function closeWhatCounts(store: StateStore, counting: Counting, at: string) {
+function exhaustAllowances(store: StateStore, counting: Counting, at: string) {
   const { calls, usedUp } = usingUp(store, counting, {
     ofApprovals: 'the state was restored from a backup',
     ofFreezes: 'restored from a backup: its guards do not know what was signed since',
@@ -251,7 +262,7 @@ function closeWhatCounts(store: StateStore, counting: Counting, at: string) {
 }
 
 /** Pauses automatic work that an operator may have stopped after the backup. */
-function holdWhatGoesOn(store: StateStore) {
+function pauseAutomaticWork(store: StateStore) {
   const rotations = new RotationRows(store);
   // Leave the rest running: the last step only deactivates a version, and a queued key waits for its plan.
   const running = rotations.all().filter(({ step }) => step === 'prepare' || step === 'activate');

@@ -28,7 +28,7 @@ export async function intoTarget<T>(
 ): Promise<T> {
   const { state, audit } = config;
   const marker = join(state, RESTORING);
-  for (const directory of [state, audit.directory]) await requireOwn(directory);
+  for (const directory of [state, audit.directory]) await requireOwnedDirectory(directory);
   using _lock = lockDirectory(audit.directory);
   const undo = async (): Promise<void> => {
     const [origin = '', ...path] = (await readFile(marker, 'utf8')).split('\n');
@@ -38,12 +38,16 @@ export async function intoTarget<T>(
     await rm(marker);
   };
   if ((await readdir(state)).includes(RESTORING)) await undo();
-  await requireEmpty(state, config, 'move it aside; if it is the newer one, name it then by --state');
+  await requireEmpty(
+    state,
+    config,
+    'move it aside; if it is newer than the backup, pass its new path to --state',
+  );
   if (log !== 'kept') {
     await requireEmpty(
       audit.directory,
       config,
-      "if it is the broker's own log and whole, add --keep-log; otherwise move it aside, and name it by --log",
+      "if it is the broker's own log and is complete, add --keep-log; otherwise move it aside and pass its new path to --log",
     );
     await requireNewArchive(config);
   }
@@ -71,7 +75,7 @@ async function holdsAnotherLog(directory: string, origin: string): Promise<boole
 /**
  * Requires that the current user owns the directory. Files are owner-only, so the broker could not read another user's.
  */
-async function requireOwn(directory: string): Promise<void> {
+async function requireOwnedDirectory(directory: string): Promise<void> {
   await mkdir(directory, { recursive: true, mode: 0o700 });
   const { uid } = await stat(directory);
   if (uid !== (process.geteuid?.() ?? uid))
@@ -102,7 +106,7 @@ async function requireEmpty(directory: string, config: LastmileConfig, advice: s
   if (first !== undefined)
     throw new CliError(
       EXIT.usage,
-      `${directory} is not empty (it has ${first}), and a restore writes over nothing`,
+      `${directory} is not empty (it has ${first}), and a restore never overwrites anything`,
       { advice },
     );
 }

@@ -18,7 +18,7 @@ import { checkLogFormat } from '../upgrade/log-format.ts';
 import { ANOTHER_COPY, type Manifest, ofNewerVersion, readManifest, STATE_FILE } from './manifest.ts';
 import type { BackupReport } from './reports.ts';
 
-const NAMED = 5;
+const MAX_LISTED_FILES = 5;
 
 /**
  * Ignores files that the manifest does not list.
@@ -92,14 +92,14 @@ async function requireFiles(directory: string, { files }: Manifest): Promise<voi
       if (!stats.isFile()) damaged.push(`${path} is not a regular file`);
       else if (stats.size < bytes) missing.push(`${path} has ${stats.size} of ${bytes} bytes`);
       else if (stats.size > bytes || (await sha256OfFile(file)) !== sha256)
-        damaged.push(`${path} has another digest than the manifest says`);
+        damaged.push(`${path} does not match its digest in the manifest`);
     } catch (error) {
       if (!isFileMissing(error)) throw error;
       missing.push(`${path} is missing`);
     }
   }
   const all = [...damaged, ...missing];
-  const said = `${all.slice(0, NAMED).join('; ')}${all.length > NAMED ? `; and ${all.length - NAMED} more` : ''}`;
+  const said = `${all.slice(0, MAX_LISTED_FILES).join('; ')}${all.length > MAX_LISTED_FILES ? `; and ${all.length - MAX_LISTED_FILES} more` : ''}`;
   if (damaged.length > 0) throw changed(said);
   if (missing.length > 0)
     throw new CliError(EXIT.incomplete, `the backup is incomplete: ${said}`, { advice: ANOTHER_COPY });

@@ -10,7 +10,7 @@ import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { PolicyHolder } from '../policy/policy-in-force.ts';
 
 /** Retry interval for a log key handover that a token failure interrupted. No local rotation would retry it. */
-const SIGN_AGAIN_MS = 15_000;
+const SIGNER_RETRY_MS = 15_000;
 
 /** @returns undefined for a standalone broker; otherwise the shared keys, which `opened` disposes of */
 export function shareKeys(
@@ -29,7 +29,7 @@ export function shareKeys(
   const { signers } = signedLog;
   signers.isShared = true;
   const signAgain = () => signers.outcome === 'failed' && void signedLog.connectSigner(keys);
-  opened.adopt(setInterval(signAgain, SIGN_AGAIN_MS).unref(), clearInterval);
+  opened.adopt(setInterval(signAgain, SIGNER_RETRY_MS).unref(), clearInterval);
   return opened.use(
     new SharedKeys({
       ...parts,

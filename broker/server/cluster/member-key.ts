@@ -29,9 +29,12 @@ export async function readMemberKey(file: string): Promise<KeyObject> {
       throw new Error(`its key is of the type ${key.asymmetricKeyType}`);
     return key;
   } catch (cause) {
-    throw new StateError(`${file} holds no Ed25519 private key in PEM: ${(cause as Error).message}`, {
-      cause,
-    });
+    throw new StateError(
+      `${file} does not contain an Ed25519 private key in PEM: ${(cause as Error).message}`,
+      {
+        cause,
+      },
+    );
   }
 }
 

@@ -13,7 +13,7 @@ test('a key is made once, for its owner alone, and never in the place of another
   expect(await memberKey(file)).toBe(await memberKey(file));
   expect(statSync(file).mode & 0o077).toBe(0);
   writeFileSync(file, 'a PIN');
-  await expect(memberKey(file)).rejects.toThrow('holds no Ed25519 private key');
+  await expect(memberKey(file)).rejects.toThrow('does not contain an Ed25519 private key');
   await expect(memberKey(join(directory, 'no/such.key'))).rejects.toThrow('cannot be written');
 });
 

@@ -34,10 +34,10 @@ export interface Membership extends ConfigPart {
 
 type Keys = Pick<ClusterConfig, 'key' | 'members'>;
 
-function otherKeys({ members }: Keys, origin: string, privateKey: KeyObject): readonly string[] {
+function keyMismatchErrors({ members }: Keys, origin: string, privateKey: KeyObject): readonly string[] {
   const own = publicKeyText(privateKey);
   return members.some((one) => one.origin === origin && one.publicKey !== own)
-    ? [`cluster.members has another key for ${origin} than this broker's, whose public_key is ${own}`]
+    ? [`cluster.members lists a different key for ${origin} than this broker's, whose public_key is ${own}`]
     : [];
 }
 
@@ -47,7 +47,7 @@ function otherKeys({ members }: Keys, origin: string, privateKey: KeyObject): re
  */
 export async function requireOwnKey(cluster: Keys, origin: string): Promise<KeyObject> {
   const privateKey = await readMemberKey(cluster.key);
-  const [objection] = otherKeys(cluster, origin, privateKey);
+  const [objection] = keyMismatchErrors(cluster, origin, privateKey);
   if (objection !== undefined) throw new StateError(objection);
   return privateKey;
 }
@@ -78,14 +78,14 @@ export async function openMembership(options: MembershipOptions): Promise<Member
     repairs: (policyText) => repairsOf({ cluster: member, store, policyText }),
     // Adding or removing `cluster` requires a restart.
     objections: async ({ cluster: next = cluster }) => [
-      ...otherKeys(next, origin, privateKey),
+      ...keyMismatchErrors(next, origin, privateKey),
       // Removing an awaited broker would end the wait as if it had confirmed that no records are lost.
       ...member
         .awaited()
         .filter((awaited) => !next.members.some((one) => one.origin === awaited))
         .map(
           (awaited) =>
-            `${awaited} is waited for, and stays in cluster.members until it has answered, or until ${lastmile`cluster go-on --without ${awaited} --reason '…'`}`,
+            `${awaited} is still awaited, so it must stay in cluster.members until it responds or you run ${lastmile`cluster go-on --without ${awaited} --reason '…'`}`,
         ),
     ],
     prepare: async ({ cluster: next = cluster }) => {

@@ -14,25 +14,25 @@ interface RepairParts {
 }
 
 export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs {
-  async function closing() {
+  async function activeAllowances() {
     const text = await policyText();
     if (text === undefined)
       throw new Failure(
         'CONFLICT',
-        'the text of the policy in force is not kept here, so its budgets and guards are not known: ask another broker',
+        'this broker does not have the text of the active policy, so its budgets and guards are unknown: use another broker',
       );
-    return countingOf(loaded(text, 'the policy in force').rules);
+    return countingOf(loaded(text, 'the active policy').rules);
   }
 
   return {
     async goOnWithout(origins, isNothingLost) {
-      const counting = isNothingLost ? undefined : await closing();
+      const counting = isNothingLost ? undefined : await activeAllowances();
       const listed = cluster.peers().map(({ origin }) => origin);
-      const stranger = origins.find((origin) => !listed.includes(origin));
-      if (stranger !== undefined)
+      const unknownOrigin = origins.find((origin) => !listed.includes(origin));
+      if (unknownOrigin !== undefined)
         throw new Failure(
           'REQUEST_INVALID',
-          `${stranger.slice(0, 255)} is none of the other brokers: ${listed.join(', ')}`,
+          `${unknownOrigin.slice(0, 255)} is not one of the other brokers: ${listed.join(', ')}`,
         );
       // Check this now as well as at commit, so that the state read below includes all records of the remaining
       // brokers.
@@ -40,15 +40,15 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
       if (others.length > 0)
         throw new Failure(
           'CONFLICT',
-          `${others.join(', ')} is waited for too: start it, or name it with --without`,
+          `the cluster is also waiting for ${others.join(', ')}: start it, or name it with --without`,
         );
       const { calls, usedUp } =
         counting === undefined
           ? { calls: [], usedUp: { voidApprovals: 0, spentRules: [], frozenRules: [] } }
           : usingUp(store, counting, {
-              ofApprovals: 'the cluster has gone on without a broker that may have used it',
+              ofApprovals: 'the cluster continued without a broker that may have used it',
               ofFreezes:
-                'the cluster has gone on without a broker: its guards do not know what that one signed last',
+                "the cluster continued without a broker: this rule's guards do not know what that broker signed last",
               at: new Date().toISOString(),
             });
       await cluster.goOnWithout(origins, calls);

@@ -40,7 +40,7 @@ export class SameSoftware implements Disposable {
       if (!isLive || other.length === 0) return [];
       const names = other.map(([name]) => name).join(', ');
       return [
-        `${origin} differs from this broker in ${names}: finish the change at all brokers, or take it back`,
+        `${origin} differs from this broker in ${names}: finish the change on all brokers, or revert it`,
       ];
     });
   }

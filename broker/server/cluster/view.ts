@@ -49,7 +49,7 @@ export async function openFreezes(
     void audit
       .append({ kind: 'log', subject: 'lastmile', operation: FREEZES_SENT, decision: 'allow' })
       .catch((error: unknown) =>
-        log('warn', 'that freezes were sent is not on record', { error: String(error) }),
+        log('warn', 'cannot audit that freezes were replicated', { error: String(error) }),
       );
   return opened.use(new SharedFreezes(store, cluster, writes, { wasHeldUp, onSent }));
 }

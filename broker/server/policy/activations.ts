@@ -102,7 +102,7 @@ export function activationEntry(
   };
   // An oversized `detail` is dropped entirely, which would lose `governed`.
   const room = BOUNDS.detail - Buffer.byteLength(canonicalize(detail)) - FURTHER_BYTES;
-  if (room < 0) throw new Error('the entry has no room for the approval of this policy');
+  if (room < 0) throw new Error('the approval of this policy does not fit in the audit entry');
   const first = firstDifferences(differences, Math.min(room, MAX_DIFFERENCES_BYTES));
   const left = first.furtherDifferences + furtherDifferences;
   return {
@@ -148,7 +148,7 @@ export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise
   for await (const { entry } of reader.read(0, () => undefined)) {
     const { kind, operation, decision, detail = {} } = entry;
     if (kind === ACTIVATION.kind && operation === ACTIVATION.operation && decision === ACTIVATION.decision)
-      last = knownIn(detail);
+      last = policyFromDetail(detail);
   }
   return last;
 }
@@ -165,7 +165,7 @@ export async function policyInForce(
   known: KnownPolicies,
 ): Promise<KnownPolicy | undefined> {
   const [newest] = await audit.reader.query({ ...ACTIVATION, limit: 1 });
-  const indexed = newest && knownIn(newest.entry.detail ?? {});
+  const indexed = newest && policyFromDetail(newest.entry.detail ?? {});
   const isAgreed = (logged: KnownPolicy | undefined): boolean => policyDispute(logged, known) === undefined;
   const isRemembered = known.inForce !== undefined;
   if (isAgreed(indexed) && (isRemembered || indexed?.isGoverned === true)) return indexed;
@@ -175,7 +175,7 @@ export async function policyInForce(
   throw (
     audit.failure ??
     new StateError(
-      `${dispute}. Bring the log or the state back from a copy, or decide: ${lastmile`audit accept --reason '…'`} goes on with what the log says, on record`,
+      `${dispute}. Restore the log or the state from a copy, or run ${lastmile`audit accept --reason '…'`} to continue with the log's policy, which is audited`,
     )
   );
 }
@@ -188,19 +188,19 @@ export function policyDispute(
   // States from older versions do not record the policy.
   if (inForce === undefined && next === undefined) return undefined;
   if (isSame(logged, inForce) || (next !== undefined && isSame(logged, next))) return undefined;
-  return `the log and the state disagree about the policy in force: by the log it is ${policyInWords(logged)}, by the state ${policyInWords(inForce)}`;
+  return `the log and the state disagree about the active policy: the log has ${describePolicy(logged)}, the state has ${describePolicy(inForce)}`;
 }
 
-function policyInWords(policy: KnownPolicy | undefined): string {
+function describePolicy(policy: KnownPolicy | undefined): string {
   if (policy === undefined) return 'none';
   return `${policy.hash} ${policy.isGoverned ? 'with' : 'without'} \`governance\``;
 }
 
 /** @throws StateError if the entry's detail was dropped, which must not be read as "no governance" */
-function knownIn(detail: { readonly [name: string]: EntryValue | undefined }): KnownPolicy {
+function policyFromDetail(detail: { readonly [name: string]: EntryValue | undefined }): KnownPolicy {
   if (detail['omittedBytes'] !== undefined || text(detail['after']) === '')
     throw new StateError(
-      'the entry of the newest activation does not say which policy came into force: bring the log back from a copy',
+      'the entry of the latest activation does not name the activated policy: restore the log from a copy',
     );
   return { hash: text(detail['after']), isGoverned: detail['governed'] === true };
 }
@@ -222,7 +222,7 @@ export async function governedPolicy(
   const bytes = await history.read(last.hash);
   if (bytes !== undefined) return bytes;
   throw new StateError(
-    `the policy in force, ${last.hash}, has \`governance\` and is no longer among the kept policies: bring the directory of policies back from a copy`,
+    `the active policy, ${last.hash}, has \`governance\` and is no longer among the stored policies: restore the policies directory from a copy`,
   );
 }
 

@@ -23,7 +23,7 @@ interface DormantRulesOptions {
   readonly log: Log;
 }
 
-const LOOK_EVERY_MS = 60_000;
+const CHECK_INTERVAL_MS = 60_000;
 /** The heartbeat field that lists dormant rule IDs, and its maximum length. */
 const REPORT = 'dormantRules';
 const MAX_REPORTED = 256;
@@ -38,13 +38,13 @@ const IDLE = { kind: 'policy', operation: 'rule.idle' } as const;
 export class DormantRules implements AsyncDisposable {
   readonly #options: DormantRulesOptions;
   readonly #ended = new AbortController();
-  readonly #timer = setInterval(() => void this.look(), LOOK_EVERY_MS).unref();
+  readonly #timer = setInterval(() => void this.look(), CHECK_INTERVAL_MS).unref();
   /** The next time each rule needs checking. Keyed by rule object, so a new policy's rules are checked afresh. */
-  readonly #restsUntil = new WeakMap<object, number>();
+  readonly #nextCheckAt = new WeakMap<object, number>();
   /** IDs of the rules that this broker's log shows as dormant. */
   readonly #dormant = new Set<string>();
   readonly #inCluster = new DisposableStack();
-  #looking: Promise<void> | undefined;
+  #checking: Promise<void> | undefined;
 
   constructor(options: DormantRulesOptions) {
     this.#options = options;
@@ -61,29 +61,29 @@ export class DormantRules implements AsyncDisposable {
 
   /** Checks all rules. Never rejects: failures go to the operational log and are retried. */
   look(): Promise<void> {
-    this.#looking ??= this.#lookAtAll().finally(() => {
-      this.#looking = undefined;
+    this.#checking ??= this.#checkAll().finally(() => {
+      this.#checking = undefined;
     });
-    return this.#looking;
+    return this.#checking;
   }
 
   async [Symbol.asyncDispose](): Promise<void> {
     clearInterval(this.#timer);
     this.#ended.abort();
     this.#inCluster.dispose();
-    await this.#looking;
+    await this.#checking;
   }
 
-  async #lookAtAll(): Promise<void> {
+  async #checkAll(): Promise<void> {
     const { policy, clock, log } = this.#options;
     for (const [id, rule] of policy.current.allowRules) {
       const { dormantAfterMs, notBefore = 0 } = rule;
-      if (dormantAfterMs === undefined || clock.now() < (this.#restsUntil.get(rule) ?? notBefore)) continue;
+      if (dormantAfterMs === undefined || clock.now() < (this.#nextCheckAt.get(rule) ?? notBefore)) continue;
       try {
-        if (this.#mayAct(id, rule)) await this.#lookAt(id, rule, dormantAfterMs, notBefore);
+        if (this.#mayAct(id, rule)) await this.#checkRule(id, rule, dormantAfterMs, notBefore);
       } catch (error) {
         if (this.#ended.signal.aborted) return;
-        log('warn', 'whether a rule is dormant cannot be settled', { rule: id, error: String(error) });
+        log('warn', 'cannot check whether a rule is dormant', { rule: id, error: String(error) });
       }
     }
   }
@@ -100,9 +100,9 @@ export class DormantRules implements AsyncDisposable {
     );
   }
 
-  async #lookAt(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
+  async #checkRule(id: string, rule: object, dormantAfterMs: number, notBefore: number): Promise<void> {
     const { audit, clock, freezes, log } = this.#options;
-    const signs = await this.#signs(id);
+    const signs = await this.#lastActivity(id);
     if (!this.#mayAct(id, rule)) return;
     const now = clock.now();
     const idleSince = Math.max(signs.idleSince || now, notBefore);
@@ -127,7 +127,7 @@ export class DormantRules implements AsyncDisposable {
     } else if (now - signs.notedAt >= DAY_MS) {
       await audit.append({ ...OWN, ...IDLE, rule: id, detail: { since } });
     } else {
-      this.#restsUntil.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
+      this.#nextCheckAt.set(rule, Math.min(idleSince + dormantAfterMs, signs.notedAt + DAY_MS));
     }
   }
 
@@ -152,7 +152,7 @@ export class DormantRules implements AsyncDisposable {
    * Returns when the rule became idle and when the log last recorded its status, in epoch milliseconds, or 0 if
    * unknown.
    */
-  async #signs(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
+  async #lastActivity(rule: string): Promise<{ readonly idleSince: number; readonly notedAt: number }> {
     const log = this.#options.reader.questions({ signal: this.#ended.signal });
     const [note] = (await firstEntries(log, { ...IDLE, rule }, { limit: 1 })).entries;
     const noted = note === undefined ? undefined : String(note.entry.detail?.['since']);

@@ -156,7 +156,7 @@ export async function requireWritable(file: string): Promise<void> {
   try {
     await access(dirname(await realpath(file)), constants.W_OK);
   } catch (cause) {
-    const why = 'the broker cannot write its policy file: give the change to whoever deploys that file';
+    const why = 'the broker cannot write its policy file: send the change to the team that deploys that file';
     throw new Failure('CONFLICT', why, { cause });
   }
 }

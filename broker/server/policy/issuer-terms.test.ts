@@ -51,19 +51,17 @@ describe('F5: the issuer of a certificate profile', () => {
     expect(await warnings(issuer, 59)).toEqual([]);
     const [soon] = await warnings(issuer, 61);
     expect(soon).toBe(
-      `the certificate profile \`web\`: the issuer's certificate of CN=Example root ends at ${iso(days(90))}, in 29 days: then nothing can be issued; put a renewed one beside it`,
+      `the certificate profile \`web\`: the issuer's certificate of CN=Example root expires at ${iso(days(90))}, in 29 days: then nothing can be issued; add a renewed one`,
     );
     const [over] = await warnings(issuer, 91);
-    expect(over).toContain(
-      `ended at ${iso(days(90))}: nothing can be issued until a renewed one stands beside it`,
-    );
+    expect(over).toContain(`expired at ${iso(days(90))}: nothing can be issued until you add a renewed one`);
   });
 
   it('is told of when it ends before what it is usually asked for does', async () => {
     const profile = { ...fixture.web({ issuer: await certificate(0, 90) }), validity: { max: 60 * DAY } };
     expect(issuerWarnings(profile, days(29))).toEqual([]);
     expect(issuerWarnings(profile, days(31))).toEqual([
-      expect.stringContaining('what is asked for without a shorter lifetime than 60d is refused already'),
+      expect.stringContaining('requests are already refused unless they ask for a shorter lifetime than 60d'),
     ]);
   });
 
@@ -78,7 +76,7 @@ describe('F5: the issuer of a certificate profile', () => {
       expect(await warnings(both, 380)).toEqual([expect.stringContaining(iso(days(400)))]);
     }
     const late = [old, certificate(100, 400)];
-    expect(await warnings(late, 80)).toEqual([expect.stringContaining(`ends at ${iso(days(90))}`)]);
+    expect(await warnings(late, 80)).toEqual([expect.stringContaining(`expires at ${iso(days(90))}`)]);
     expect(await warnings(late, 95)).toEqual([
       expect.stringContaining(`is not valid before ${iso(days(100))}`),
     ]);
@@ -87,7 +85,7 @@ describe('F5: the issuer of a certificate profile', () => {
   it('of several keys says which of them issues no more', async () => {
     const both = [certificate(0, 90), certificate(0, 400, next, 'Next')];
     expect(await warnings(both, 91)).toEqual([
-      expect.stringMatching(/of CN=Example root ended at .*: nothing can be issued with its key until/),
+      expect.stringMatching(/of CN=Example root expired at .*: nothing can be issued with its key until/),
     ]);
     expect(await warnings(both, 401)).toHaveLength(2);
   });
@@ -125,7 +123,7 @@ describe('F2: an issuer that is another key on each of its tokens', () => {
     const one = fixture.web({ issuer: fixture.rootPem });
     const [told] = issuerKeyWarnings(one, several(fixture.root, next, third));
     expect(told).toBe(
-      'the certificate profile `web`: ca/workloads#1 is another key on each of its tokens, and the issuer has certificates of 1 of the 3: the other tokens issue nothing; have one made of each, `lastmile public-key ca/workloads --all` has them',
+      'the certificate profile `web`: ca/workloads#1 is a different key on each of its tokens, and the issuer has certificates for 1 of the 3: the other tokens cannot issue; get a certificate for each key that `lastmile public-key ca/workloads --all` prints',
     );
     const all = [fixture.rootPem, await certificate(0, 90, next), await certificate(0, 90, third)].join('');
     expect(issuerKeyWarnings(fixture.web({ issuer: all }), several(fixture.root, next, third))).toEqual([]);
@@ -139,7 +137,7 @@ it('an issuer goes over to a key that is certified, and to no other', async () =
   const following = { id: 'ca/workloads#2', publicKeys: [second] };
   const before = fixture.web({ issuer: fixture.rootPem });
   expect(issuerObjection([before], following, [first])).toBe(
-    "the certificate profile `web` has no certificate of ca/workloads#2: `lastmile keys csr ca/workloads` writes the request for the parent CA; put its answer beside the issuer's others",
+    "the certificate profile `web` has no certificate for ca/workloads#2: `lastmile keys csr ca/workloads` writes the request for the parent CA; add the resulting certificate to the issuer's others",
   );
   const after = fixture.web({ issuer: `${fixture.rootPem}${await certificate(0, 90, next)}` });
   expect(issuerObjection([after], following, [first])).toBeUndefined();

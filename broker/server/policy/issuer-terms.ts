@@ -28,7 +28,7 @@ interface IssuerKey {
 }
 
 /** Warn when this fraction of the lifetime remains, as for other certificates. */
-const WARNED_FROM = 1 / 3;
+const WARNING_FRACTION = 1 / 3;
 const DAY_MS = 86_400_000;
 /** Caches each profile's parsed issuer for the lifetime of its policy. */
 const known = new WeakMap<CertificateProfile, readonly IssuerKey[]>();
@@ -58,17 +58,17 @@ function termWarnings(profile: CertificateProfile, now: number): readonly string
       return [`${which} is not valid before ${at(next)}: until then ${what}`];
     if (end === undefined)
       return [
-        `${which} ended at ${at(Math.max(...terms.map(({ notAfter }) => notAfter)))}: ${what} until a renewed one stands beside it`,
+        `${which} expired at ${at(Math.max(...terms.map(({ notAfter }) => notAfter)))}: ${what} until you add a renewed one`,
       ];
     const left = end - now;
     const usualMs = (profile.validity.default ?? profile.validity.max) * 1000;
-    if (left >= usualMs && left >= lifetimeMs * WARNED_FROM) return [];
+    if (left >= usualMs && left >= lifetimeMs * WARNING_FRACTION) return [];
     const already =
       left < usualMs
-        ? `, and what is asked for without a shorter lifetime than ${formatDuration(usualMs)} is refused already`
+        ? `, and requests are already refused unless they ask for a shorter lifetime than ${formatDuration(usualMs)}`
         : '';
     return [
-      `${which} ends at ${at(end)}, in ${inWords(left)}: then ${what}${already}; put a renewed one beside it`,
+      `${which} expires at ${at(end)}, in ${formatRemaining(left)}: then ${what}${already}; add a renewed one`,
     ];
   });
 }
@@ -100,7 +100,7 @@ export function issuerKeyWarnings(
     const key = id.slice(0, id.lastIndexOf('#'));
     if (there === 0 || there === publicKeys.length || !isProfileFor(profile, key)) return [];
     return [
-      `the certificate profile \`${profile.id}\`: ${id} is another key on each of its tokens, and the issuer has certificates of ${there} of the ${publicKeys.length}: the other tokens issue nothing; have one made of each, ${lastmile`public-key ${key} --all`} has them`,
+      `the certificate profile \`${profile.id}\`: ${id} is a different key on each of its tokens, and the issuer has certificates for ${there} of the ${publicKeys.length}: the other tokens cannot issue; get a certificate for each key that ${lastmile`public-key ${key} --all`} prints`,
     ];
   });
 }
@@ -119,7 +119,7 @@ export function issuerObjection(
     const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
     if (!earlier.some((spki) => certified.has(digest(spki)))) continue;
     if (next.publicKeys.some((spki) => certified.has(digest(spki)))) continue;
-    return `the certificate profile \`${profile.id}\` has no certificate of ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; put its answer beside the issuer's others`;
+    return `the certificate profile \`${profile.id}\` has no certificate for ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; add the resulting certificate to the issuer's others`;
   }
   return undefined;
 }
@@ -186,7 +186,7 @@ function at(time: number): string {
   return new Date(time).toISOString().replace('.000Z', 'Z');
 }
 
-function inWords(ms: number): string {
+function formatRemaining(ms: number): string {
   const days = Math.floor(ms / DAY_MS);
   if (days >= 2) return `${days} days`;
   const hours = Math.floor(ms / 3_600_000);

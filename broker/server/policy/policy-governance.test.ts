@@ -116,7 +116,7 @@ describe('governance that somebody takes off in the files of the log', () => {
     await writeFile(fixture.file, UNGOVERNED);
     forge(({ governed, ...detail }) => ({ ...detail, governee: governed }));
     await expect(fixture.open()).rejects.toThrow(
-      `by the log it is ${hashOf(ONE)} without \`governance\`, by the state ${hashOf(ONE)} with \`governance\`. Bring the log`,
+      `the log has ${hashOf(ONE)} without \`governance\`, the state has ${hashOf(ONE)} with \`governance\`. Restore the log`,
     );
     expect(fixture.rows.known().inForce?.isGoverned).toBe(true);
   });
@@ -125,23 +125,23 @@ describe('governance that somebody takes off in the files of the log', () => {
     await fixture.open();
     await writeFile(fixture.file, UNGOVERNED);
     forge((detail) => ({ omittedBytes: JSON.stringify(detail).length }));
-    await expect(fixture.open()).rejects.toThrow('does not say which policy came into force');
+    await expect(fixture.open()).rejects.toThrow('does not name the activated policy');
     fixture.rows = new PolicyRows(new StateStore(':memory:'));
-    await expect(fixture.open()).rejects.toThrow('does not say which policy came into force');
+    await expect(fixture.open()).rejects.toThrow('does not name the activated policy');
   });
 
   it('by another kept policy in its place stops the start', async () => {
     const held = await fixture.open();
     await propose(held, TWO);
     forge((detail) => ({ ...detail, after: hashOf(TWO) }));
-    await expect(fixture.open()).rejects.toThrow('disagree about the policy in force');
+    await expect(fixture.open()).rejects.toThrow('disagree about the active policy');
   });
 
   it('by taking the entry away stops the start', async () => {
     await fixture.open();
     fixture.log.entries.splice(0);
     await writeFile(fixture.file, UNGOVERNED);
-    await expect(fixture.open()).rejects.toThrow('by the log it is none');
+    await expect(fixture.open()).rejects.toThrow('the log has none');
   });
 });
 

@@ -70,7 +70,7 @@ describe('the policy in force', () => {
   it('L2: says which of its rules are about keys that there are none of', async () => {
     const keys = ['payments/other'];
     const held = await open({ knownKeys: keys });
-    expect(await held.ruleWarnings()).toEqual(['the rule `signs` matches no key that there is']);
+    expect(await held.ruleWarnings()).toEqual(['the rule `signs` matches no existing key']);
     keys.push('payments/jwt');
     expect(await held.ruleWarnings()).toEqual([]);
     await writeFile(file, policy('sign').replace('payments/jwt', 'payments/*/*'));
@@ -192,7 +192,7 @@ describe('the policy in force', () => {
     expect(log.entries.at(-1)?.detail).toMatchObject({
       differences: expect.arrayContaining(['rule evil removed']),
     });
-    await expect(held.activate(hashOf(NEVER), ALICE)).rejects.toThrow('cannot be in force any more');
+    await expect(held.activate(hashOf(NEVER), ALICE)).rejects.toThrow('can no longer be activated');
   });
 
   it('keeps its windows, limits and conditions on the way from the thread', async () => {

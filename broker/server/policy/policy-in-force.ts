@@ -116,12 +116,12 @@ export class PolicyHolder {
   #recorded: KnownPolicy | undefined;
   #seenHash: string;
   /** Hash of the cluster-wide policy, or undefined on a standalone broker. */
-  #ofCluster: string | undefined;
+  #clusterHash: string | undefined;
   /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
   #superseded: string | undefined;
   #refusal = '';
   /** Why the last activated policy could not be written to the file, or empty. */
-  #unwritten = '';
+  #writeError = '';
   #loadedAt = new Date().toISOString();
   #watched: WatchedFiles | undefined;
   #reloadTimer: NodeJS.Timeout | undefined;
@@ -134,7 +134,7 @@ export class PolicyHolder {
     rules: [],
   };
   #isClosed = false;
-  readonly #followers: (() => void)[] = [];
+  readonly #listeners: (() => void)[] = [];
 
   private constructor(options: PolicyHolderOptions, policy: PolicySet) {
     this.#options = options;
@@ -165,7 +165,7 @@ export class PolicyHolder {
     holder.#recorded = last;
     holder.#superseded = last?.hash;
     holder.#tolerated = loaded.tolerated;
-    if (governed !== undefined) await holder.#lookAtFile();
+    if (governed !== undefined) await holder.#checkFile();
     if (last?.hash !== policy.hash) {
       const before = last?.hash ?? '';
       if (shared !== undefined) {
@@ -189,7 +189,7 @@ export class PolicyHolder {
 
   /** Registers a callback for policy changes. */
   follow(follower: () => void): void {
-    this.#followers.push(follower);
+    this.#listeners.push(follower);
   }
 
   /**
@@ -197,7 +197,7 @@ export class PolicyHolder {
    */
   setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
     this.#options = { ...this.#options, evidenceSources };
-    void this.#inTurn(async () => {
+    void this.#serialize(async () => {
       if (this.#refusal === '') return;
       this.#seenHash = this.#policy.hash;
       this.#reloadSoon(0);
@@ -251,12 +251,12 @@ export class PolicyHolder {
    * @throws AuditError if the change cannot be audited; the old policy stays active and the reload is retried
    */
   reload(): Promise<PolicySet> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       let hash = '';
       try {
         const bytes = await readPolicyFile(this.#options.file);
         hash = policyHash(bytes);
-        const policy = await this.#takeUpFile(bytes, hash);
+        const policy = await this.#applyFile(bytes, hash);
         this.#refusal = '';
         this.#seenHash = hash;
         return policy;
@@ -267,22 +267,22 @@ export class PolicyHolder {
         }
         const why = cause instanceof Error ? cause.message : String(cause);
         if (this.#refusal === '' || this.#seenHash !== hash) {
-          this.#options.log('error', 'changed policy refused: the old one stays in force', { why });
+          this.#options.log('error', 'changed policy refused: the old one stays active', { why });
           this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
         }
         this.#refusal = why;
         this.#seenHash = hash;
-        throw new Failure('REQUEST_INVALID', `policy refused, the old one stays in force: ${why}`, { cause });
+        throw new Failure('REQUEST_INVALID', `policy refused, the old one stays active: ${why}`, { cause });
       }
     });
   }
 
-  async #takeUpFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
-    if (this.#ofCluster !== undefined) {
-      if (hash !== this.#ofCluster && hash !== this.#policy.hash) throw new Error(SHARED);
+  async #applyFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
+    if (this.#clusterHash !== undefined) {
+      if (hash !== this.#clusterHash && hash !== this.#policy.hash) throw new Error(CLUSTER_FILE_MESSAGE);
       return this.#policy;
     }
-    if (governedChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED);
+    if (governedChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
     return this.#replaceBy(bytes, hash, '', async () => undefined);
   }
 
@@ -300,7 +300,7 @@ export class PolicyHolder {
    * @throws PolicyError, AuditError, in which case nothing has changed
    */
   adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const { file, administrators, trustDomain, history, log } = this.#options;
       const { loaded, policy } = await compileWhileServing(bytes, { file, administrators, trustDomain });
       await history.keep(bytes);
@@ -316,20 +316,20 @@ export class PolicyHolder {
    */
   async goWithCluster(hash: string): Promise<void> {
     const { file, history, log } = this.#options;
-    const superseded = this.#ofCluster ?? this.#superseded;
+    const superseded = this.#clusterHash ?? this.#superseded;
     // Recheck a file with another hash, since it may contain a policy that was staged here until now.
-    if (hash === this.#ofCluster && this.#seenHash === hash) return;
-    this.#ofCluster = hash;
-    await this.#inTurn(async () => {
+    if (hash === this.#clusterHash && this.#seenHash === hash) return;
+    this.#clusterHash = hash;
+    await this.#serialize(async () => {
       try {
         const bytes = superseded === hash ? undefined : await history.read(hash);
         if (bytes !== undefined && policyHash(await readPolicyFile(file)) === superseded)
           await this.#writeFile(bytes);
       } catch (error) {
-        log('warn', 'policy activated, but the policy file is another', { error: String(error) });
+        log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
       }
     });
-    await this.#lookAtFile();
+    await this.#checkFile();
   }
 
   /** Returns the text of a stored policy, or undefined. An empty hash selects the active policy. */
@@ -382,19 +382,16 @@ export class PolicyHolder {
    * @throws Failure REQUEST_INVALID listing every error in the policy, or if no approval is required
    */
   propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const bytes = content ?? (await this.readFile());
       const hash = policyHash(bytes);
-      if (hash === this.#policy.hash) throw new Failure('REQUEST_INVALID', 'this policy is in force');
+      if (hash === this.#policy.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
       if (this.#policy.governance === undefined) {
-        throw new Failure(
-          'REQUEST_INVALID',
-          'the policy in force has no `governance`: change the policy file',
-        );
+        throw new Failure('REQUEST_INVALID', 'the active policy has no `governance`: change the policy file');
       }
       const reading = await this.#read(bytes, this.#policy.hash);
       const policy = await compileInSlices(reading.loaded, hash).catch(asRequest);
-      const governed = this.#governed(policy, reading, by);
+      const governed = this.#approvalRequirement(policy, reading, by);
       // An approval that was already granted is returned without being consumed.
       const { id, isApproved } =
         governed === undefined
@@ -413,19 +410,22 @@ export class PolicyHolder {
    * with `approval`, until the quorum is met
    */
   activate(hash: string, by: string): Promise<PolicySet> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const bytes = await this.#options.history.read(hash);
       if (bytes === undefined)
-        throw new Failure('REQUEST_INVALID', 'no policy of this hash was ever in force or proposed here');
+        throw new Failure(
+          'REQUEST_INVALID',
+          'no policy with this hash was ever activated or proposed on this broker',
+        );
       try {
         const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
-        this.#refusal = this.#unwritten;
+        this.#refusal = this.#writeError;
         // If the write failed, the file is unchanged and `#seenHash` still describes it.
-        if (this.#unwritten === '') this.#seenHash = hash;
+        if (this.#writeError === '') this.#seenHash = hash;
         return policy;
       } catch (cause) {
         if (!(cause instanceof PolicyError)) throw cause;
-        throw new Failure('REQUEST_INVALID', `this version cannot be in force any more: ${cause.message}`, {
+        throw new Failure('REQUEST_INVALID', `this version can no longer be activated: ${cause.message}`, {
           cause,
         });
       }
@@ -439,14 +439,14 @@ export class PolicyHolder {
    * APPROVAL_REQUIRED
    */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const before = await readPolicyFile(this.#options.file);
-      if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNDER_WAY);
+      if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE);
       await requireWritable(this.#options.file);
       const bytes = edit(before);
       const policy = await this.#replaceBy(bytes, policyHash(bytes), by, () => this.#writeFile(bytes));
-      this.#refusal = this.#unwritten;
-      if (this.#unwritten === '') this.#seenHash = policy.hash;
+      this.#refusal = this.#writeError;
+      if (this.#writeError === '') this.#seenHash = policy.hash;
       return policy;
     });
   }
@@ -463,11 +463,11 @@ export class PolicyHolder {
     if (added.length > 0 && this.#policy.governance !== undefined)
       return {
         objections: [
-          `administrators: the policy has \`governance\`, so that ${added.join(', ')} cannot be added while the broker serves: give them a role by ${commandName('policy propose')}`,
+          `administrators: the policy has \`governance\`, so ${added.join(', ')} cannot be added while the broker is running: grant them a role with ${commandName('policy propose')}`,
         ],
       };
     const bytes = await history.read(this.#policy.hash);
-    if (bytes === undefined) return { objections: [`administrators: ${NOT_COMPARED}`] };
+    if (bytes === undefined) return { objections: [`administrators: ${CANNOT_COMPARE_MESSAGE}`] };
     const options = { file, administrators, trustDomain, isInForce: true };
     const { loaded } = await readPolicy({ bytes, options, before: undefined });
     return {
@@ -482,7 +482,7 @@ export class PolicyHolder {
    */
   prepareAdministrators(administrators: readonly string[]): Promise<{ commit(): void; undo(): void }> {
     return new Promise((prepared, refused) => {
-      this.#inTurn(async () => {
+      this.#serialize(async () => {
         const { objections, loaded } = await this.tryAdministrators(administrators);
         if (loaded === undefined || objections.length > 0) throw new Error(objections.join('; '));
         const policy = await compileInSlices(loaded, this.#policy.hash);
@@ -502,7 +502,7 @@ export class PolicyHolder {
     const { file, log } = this.#options;
     const kept = await writePolicyFile(file, bytes, this.#options.history);
     if (kept !== undefined)
-      log('warn', 'what the policy file held was never in force, and is kept', { hash: kept });
+      log('warn', 'saved the previous policy file, which was never activated', { hash: kept });
   }
 
   close(): void {
@@ -521,10 +521,10 @@ export class PolicyHolder {
     by: string,
     write: () => Promise<void>,
   ): Promise<PolicySet> {
-    if (this.#ofCluster !== undefined)
-      throw new Failure('CONFLICT', 'no broker of a cluster changes its policy alone');
+    if (this.#clusterHash !== undefined)
+      throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
     const before = this.#policy.hash;
-    this.#unwritten = '';
+    this.#writeError = '';
     if (hash === before) {
       await write();
       return this.#policy;
@@ -532,9 +532,9 @@ export class PolicyHolder {
     const reading = await this.#read(bytes, before);
     const { loaded, differences } = reading;
     const policy = await compileInSlices(loaded, hash);
-    const governed = this.#governed(policy, reading, by);
+    const governed = this.#approvalRequirement(policy, reading, by);
     for (const warning of loaded.warnings)
-      this.#options.log('warn', 'in the policy that comes into force', { what: formatSourceIssue(warning) });
+      this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
     const approval = await governed?.approvals.take(governed.petition);
     // Audit first, so that an unaudited policy never grants access.
     try {
@@ -551,8 +551,8 @@ export class PolicyHolder {
       if (policy.governance !== undefined && approval !== undefined) {
         // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
         this.#enforce(policy);
-        this.#unwritten = `the policy file cannot be written, and is not what is in force: ${String(error)}`;
-        this.#options.log('warn', 'policy activated, but the policy file is another', {
+        this.#writeError = `the policy file cannot be written and differs from the active policy: ${String(error)}`;
+        this.#options.log('warn', 'policy activated, but the policy file could not be updated', {
           error: String(error),
         });
         return policy;
@@ -572,7 +572,7 @@ export class PolicyHolder {
     this.#policy = policy;
     this.#tolerated = tolerated;
     this.#loadedAt = new Date().toISOString();
-    for (const follower of this.#followers) follower();
+    for (const follower of this.#listeners) follower();
   }
 
   /** Durably records an activation in the audit log and the state. */
@@ -589,7 +589,7 @@ export class PolicyHolder {
       await store.settle(next);
     } catch (error) {
       // The next startup recovers this from the pending record and the audit log.
-      log('warn', 'the state does not say yet which policy is in force', { error: String(error) });
+      log('warn', 'cannot record the active policy in the state yet', { error: String(error) });
     }
   }
 
@@ -598,14 +598,14 @@ export class PolicyHolder {
    * @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed for
    * approvers
    */
-  #governed(
+  #approvalRequirement(
     policy: PolicySet,
     { isCompared, differences }: PolicyReading,
     by: string,
   ): { readonly petition: Petition; readonly approvals: AskedApprovals } | undefined {
     const allowance = governedChange(this.#policy, policy);
     if (allowance === undefined) return undefined;
-    if (!isCompared) throw new Failure('REQUEST_INVALID', NOT_COMPARED);
+    if (!isCompared) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
     const approvals = this.#options.approvals?.();
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
     const petition = policyPetition({
@@ -622,7 +622,7 @@ export class PolicyHolder {
    * Reports a policy file that differs from the active policy. Used in a cluster and after a governed startup, where
    * the file has no effect.
    */
-  async #lookAtFile(): Promise<void> {
+  async #checkFile(): Promise<void> {
     try {
       await this.reload();
     } catch (error) {
@@ -662,7 +662,7 @@ export class PolicyHolder {
         detail,
       })
       .catch((error) =>
-        this.#options.log('error', 'a refused policy is not on record', { error: String(error) }),
+        this.#options.log('error', 'cannot audit a refused policy', { error: String(error) }),
       );
   }
 
@@ -682,11 +682,11 @@ export class PolicyHolder {
     } catch (error) {
       // `reload` has already logged any Failure. A briefly missing file is audited only if it comes back invalid.
       if (!(error instanceof Failure))
-        this.#options.log('warn', 'policy file is not in force', { error: String(error) });
+        this.#options.log('warn', 'policy file was not applied', { error: String(error) });
     }
   }
 
-  #inTurn<T>(change: () => Promise<T>): Promise<T> {
+  #serialize<T>(change: () => Promise<T>): Promise<T> {
     const turn = this.#tail.then(change);
     // The next change runs whether or not this one succeeds.
     this.#tail = turn.then(
@@ -697,13 +697,13 @@ export class PolicyHolder {
   }
 }
 
-const NOT_COMPARED =
-  'the policy in force is no longer among the kept policies, so that nobody can be shown what changes: bring the directory of policies back from a copy';
-const UNDER_WAY =
-  'the policy file has a change that is not in force: try again when an operator has put it into force, or taken it back';
-const GOVERNED =
-  'the policy file is not the policy in force, and `governance` lets no file change it: propose it, or put the file back';
-const SHARED = `the policy file is not the policy of the cluster, which no file changes: hand it in by ${commandName('policy propose')}, or put back what ${commandName('policy show')} prints`;
+const CANNOT_COMPARE_MESSAGE =
+  'the active policy is no longer among the stored policies, so the differences cannot be shown: restore the policies directory from a copy';
+const UNAPPLIED_CHANGE_MESSAGE =
+  'the policy file has an unapplied change: try again after an operator has activated or reverted it';
+const GOVERNED_FILE_MESSAGE =
+  'the policy file differs from the active policy, and `governance` does not allow changes by file: propose it, or revert the file';
+const CLUSTER_FILE_MESSAGE = `the policy file differs from the cluster's policy, which a file cannot change: submit it with ${commandName('policy propose')}, or replace it with the output of ${commandName('policy show')}`;
 
 /** Rethrows a PolicyError as REQUEST_INVALID for the caller who submitted the policy. */
 export function asRequest(cause: unknown): never {

@@ -21,7 +21,7 @@ interface Finding {
   readonly message: string;
 }
 
-const NOTHING: ProfileFindings = { issues: [], warnings: [] };
+const NO_FINDINGS: ProfileFindings = { issues: [], warnings: [] };
 
 /**
  * Checks the profiles, loading the certificate parser only if there are any.
@@ -35,7 +35,7 @@ export async function profileFindings(
   now: number | undefined,
   several: readonly SeveralKeys[] = [],
 ): Promise<ProfileFindings> {
-  if (certificateProfiles.length === 0) return NOTHING;
+  if (certificateProfiles.length === 0) return NO_FINDINGS;
   const [{ checkProfile }, { issuersOf }] = await Promise.all([
     import('../../keyuse/certificates/issuance/certificate-lint.ts'),
     import('../../keyuse/certificates/issuance/issuer.ts'),
@@ -71,7 +71,7 @@ export async function profileFindings(
     ];
     for (const message of notes) warnings.push({ path: [...path, 'issuer'], message });
   }
-  if (issues.length === 0 && warnings.length === 0) return NOTHING;
+  if (issues.length === 0 && warnings.length === 0) return NO_FINDINGS;
   const parsed = composePolicy(bytes, { file }, MAX_POLICY_BYTES);
   if (!parsed.ok) return { issues: parsed.issues, warnings: [] };
   const placed = ({ path, message }: Finding): SourceIssue => parsed.places.issue(path, message);
@@ -85,5 +85,5 @@ export async function profileFindingsOf(
   now: number,
 ): Promise<ProfileFindings> {
   const { loaded } = readPolicyText(bytes, { file });
-  return loaded.issues.length > 0 ? NOTHING : profileFindings(bytes, file, loaded, now);
+  return loaded.issues.length > 0 ? NO_FINDINGS : profileFindings(bytes, file, loaded, now);
 }

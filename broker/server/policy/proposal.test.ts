@@ -91,7 +91,7 @@ describe('another policy', () => {
     for (const refused of [propose(held, THREE), held.activate(hashOf(TWO), ALICE)])
       await expect(refused).rejects.toMatchObject({
         reason: 'REQUEST_INVALID',
-        message: expect.stringContaining('shown what changes'),
+        message: expect.stringContaining('the differences cannot be shown'),
       });
     expect([held.current.hash, fixture.people.taken, fixture.people.asked.length]).toEqual([
       hashOf(ONE),
@@ -218,7 +218,7 @@ describe('another policy', () => {
     await held.startWatching();
     // What that look begins has its turn between these.
     await propose(held, THREE);
-    await expect(propose(held, TWO)).rejects.toThrow('this policy is in force');
+    await expect(propose(held, TWO)).rejects.toThrow('this policy is already active');
     expect(held.refusal).toContain('cannot be written');
     const refused = new Promise<void>((resolve) => {
       fixture.log.onAppend = () => resolve();

@@ -10,7 +10,7 @@ import { profileFindings } from './profile-check.ts';
 import type { PackedReading, PolicyReading, PolicyToRead } from './reader.ts';
 
 const port = parentPort;
-if (port === null) throw new Error('policy-reader-thread.ts is the entry of a thread');
+if (port === null) throw new Error('reader-thread.ts must run as a worker thread');
 const { bytes, options, before, several, asksForGain } = workerData as PolicyToRead;
 // An audit entry fits only a few lines of differences, so limit the pairs compared in a large policy.
 const MAX_PAIRS = 1000;

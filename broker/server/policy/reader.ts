@@ -59,9 +59,9 @@ const ENTRY = new URL(
 const MAX_HEAP_MIB = 2048;
 /** Parsing allocates short-lived objects that total many times the size of the text. */
 const YOUNG_HEAP_MIB = 192;
-const LIMIT_MS = 60_000;
+const TIMEOUT_MS = 60_000;
 /** Up to this size, parsing inline is faster than starting a thread. */
-const MAX_BYTES_IN_ONE_GO = 8 * 1024;
+const MAX_INLINE_BYTES = 8 * 1024;
 const BYTES_IN_COPY = 64 * 1024;
 
 /**
@@ -70,7 +70,7 @@ const BYTES_IN_COPY = 64 * 1024;
  * @throws Error if the thread exits without a result, for example when it runs out of memory
  */
 export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
-  const { reading, pieces, lengths } = await askThread(policy);
+  const { reading, pieces, lengths } = await runReaderThread(policy);
   const rules: LoadedRule[] = [];
   // Serialisation gave each batch its own copy of shared values, so deduplicate them again.
   const compactor = new RuleCompactor();
@@ -102,7 +102,7 @@ export async function compileWhileServing(
   names: Pick<PolicyOptions, 'file' | 'administrators' | 'trustDomain'>,
 ): Promise<{ readonly loaded: LoadedPolicy; readonly policy: PolicySet }> {
   const options = { ...names, isInForce: true };
-  if (bytes.length <= MAX_BYTES_IN_ONE_GO) {
+  if (bytes.length <= MAX_INLINE_BYTES) {
     const loaded = loadPolicy(bytes, options);
     return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
   }
@@ -118,7 +118,7 @@ async function copyInSlices(bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>>
   return copy;
 }
 
-async function askThread(policy: PolicyToRead): Promise<PackedReading> {
+async function runReaderThread(policy: PolicyToRead): Promise<PackedReading> {
   const bytes = await copyInSlices(policy.bytes);
   const before = policy.before && (await copyInSlices(policy.before));
   const worker = new Worker(ENTRY, {
@@ -134,11 +134,11 @@ async function askThread(policy: PolicyToRead): Promise<PackedReading> {
   worker.once('messageerror', answer.reject);
   worker.once('error', answer.reject);
   worker.once('exit', (code) =>
-    answer.reject(new Error(`the thread that reads the policy ended with ${code}`)),
+    answer.reject(new Error(`the policy reader thread exited with code ${code}`)),
   );
   const tooLate = setTimeout(
-    () => answer.reject(new Error(`the policy was not read within ${LIMIT_MS / 1000} s`)),
-    LIMIT_MS,
+    () => answer.reject(new Error(`the policy was not read within ${TIMEOUT_MS / 1000} s`)),
+    TIMEOUT_MS,
   );
   try {
     return await answer.promise;

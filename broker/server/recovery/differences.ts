@@ -11,15 +11,15 @@ const DIFFERENCES = {
   bearer: ['the key of a bearer token', 'keys of bearer tokens'],
   drain: ['a token out of service', 'tokens out of service'],
   quarantine: ['a finding against a token', 'findings against tokens'],
-  login: ['a login that is not to be tried again', 'logins that are not to be tried again'],
+  login: ['a login that must not be retried', 'logins that must not be retried'],
   pin: ['a hold or a change of a PIN', 'holds and changes of PINs'],
-  'known-token': ['which token a label stands for', 'which tokens labels stand for'],
+  'known-token': ['a mapping from label to token', 'mappings from labels to tokens'],
   device: ['firmware and mode of a token', 'firmwares and modes of tokens'],
   'restored-replica': ['a replica that was bound again', 'replicas that were bound again'],
-  replica: ['a replica that was taken off', 'replicas that were taken off'],
+  replica: ['a removed replica', 'removed replicas'],
   'key-settings': ['a setting of a key', 'settings of keys'],
   rotation: ['a rotation that was paused or rolled back', 'rotations that were paused or rolled back'],
-  destruction: ['a plan to destroy a key that was made anew', 'plans to destroy keys that were made anew'],
+  destruction: ['a rescheduled key destruction', 'rescheduled key destructions'],
   encryptions: ['a count of encryptions', 'counts of encryptions'],
   certificate: ['an issued certificate', 'issued certificates'],
   revocation: ['a revocation of a certificate', 'revocations of certificates'],
@@ -30,14 +30,11 @@ const DIFFERENCES = {
 type DifferenceKind = keyof typeof DIFFERENCES;
 
 /** Labels for items that cannot be restored, or are not restored because that would be permissive. */
-const LEFT = {
-  'unknown-key': ['a key that the log knows', 'keys that the log knows'],
-  lifted: [
-    'a restriction that was lifted since, and is in force again',
-    'restrictions that were lifted since, and are in force again',
-  ],
+const NOT_RESTORED = {
+  'unknown-key': ['a key that is only in the log', 'keys that are only in the log'],
+  lifted: ['a lifted restriction that is active again', 'lifted restrictions that are active again'],
 } as const satisfies Readonly<Record<string, readonly [string, string]>>;
-type LeftKind = keyof typeof LEFT;
+type NotRestoredKind = keyof typeof NOT_RESTORED;
 
 interface Group {
   count: number;
@@ -47,12 +44,12 @@ interface Group {
 }
 
 /** Number of items per kind that are listed in the audit entry and the operational log. All are counted. */
-const NAMED = 20;
+const MAX_LISTED_NAMES = 20;
 const MAX_NAME = 256;
 
 /** The differences found between the state and the audit log at startup, and how they were handled. */
 export class Differences {
-  readonly #groups = new Map<DifferenceKind | LeftKind, Group>();
+  readonly #groups = new Map<DifferenceKind | NotRestoredKind, Group>();
   /** True if the state has seen more entries than the log contains. */
   isAheadOfLog = false;
   /** True if the entries that the state has seen differ from this log's. */
@@ -63,7 +60,12 @@ export class Differences {
   lacksPrunedUsage = false;
 
   /** @param place the position of the corresponding audit entry, if any */
-  add(kind: DifferenceKind | LeftKind, name: string, place: Place | undefined, count: number = 1): void {
+  add(
+    kind: DifferenceKind | NotRestoredKind,
+    name: string,
+    place: Place | undefined,
+    count: number = 1,
+  ): void {
     let group = this.#groups.get(kind);
     if (group === undefined) {
       group = { count: 0, first: place, last: place, names: [] };
@@ -74,7 +76,7 @@ export class Differences {
       if (group.first === undefined || place.leafIndex < group.first.leafIndex) group.first = place;
       if (group.last === undefined || place.leafIndex > group.last.leafIndex) group.last = place;
     }
-    if (group.names.length < NAMED) group.names.push(name.slice(0, MAX_NAME));
+    if (group.names.length < MAX_LISTED_NAMES) group.names.push(name.slice(0, MAX_NAME));
   }
 
   get isEmpty(): boolean {
@@ -86,23 +88,23 @@ export class Differences {
     const found: string[] = [];
     if (this.isAheadOfLog)
       found.push(
-        'the state has seen more entries than the log has: an older copy of the log was put back, or the log was accepted as it is',
+        'the state has seen more entries than the log has: an older copy of the log was restored, or the log was accepted as it is',
       );
     if (this.isOfOtherHistory)
       found.push(
-        'the state has seen other entries than the log has: one of them was put back from a copy, and the log was read again',
+        'the state has seen different entries than the log has: one of them was restored from a copy, and the log was replayed',
       );
     if (this.unreadBefore > 0)
       found.push(
-        `the archive lacks entries before ${this.unreadBefore}: if the two histories part before that, the state may allow what those shut out`,
+        `the archive lacks entries before ${this.unreadBefore}: if the two histories diverge before that, the state may allow access that those entries blocked`,
       );
     if (this.lacksPrunedUsage)
       found.push(
-        'limits were counted again without pruned entries that the archive lacks: a limit over more time than the log keeps may allow too much',
+        'limits were recounted without pruned entries that the archive lacks: a limit whose period is longer than the log retention may allow too much',
       );
     if (this.isEmpty) return found;
-    const words = { ...DIFFERENCES, ...LEFT };
-    const said = (kinds: readonly (DifferenceKind | LeftKind)[]): string =>
+    const words = { ...DIFFERENCES, ...NOT_RESTORED };
+    const said = (kinds: readonly (DifferenceKind | NotRestoredKind)[]): string =>
       kinds
         .flatMap((kind) => {
           const group = this.#groups.get(kind);
@@ -112,13 +114,13 @@ export class Differences {
         })
         .join(', ');
     const put = said(Object.keys(DIFFERENCES) as DifferenceKind[]);
-    const left = said(Object.keys(LEFT) as LeftKind[]);
+    const left = said(Object.keys(NOT_RESTORED) as NotRestoredKind[]);
     const parts = [
-      ...(put === '' ? [] : [`put back from the log: ${put}`]),
-      ...(left === '' ? [] : [`not put back: ${left}`]),
+      ...(put === '' ? [] : [`restored from the log: ${put}`]),
+      ...(left === '' ? [] : [`not restored: ${left}`]),
     ];
     found.push(
-      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. Find out who put an older copy of the state there, or lost it; ${lastmile`audit query --operation state.replay`} names them`,
+      `the state was older than the log when the broker started${this.#range()}; ${parts.join('; ')}. Find out why the state was lost or replaced with an older copy; ${lastmile`audit query --operation state.replay`} lists the affected items`,
     );
     return found;
   }

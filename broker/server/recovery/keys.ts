@@ -27,7 +27,7 @@ const STATES: readonly string[] = [
   'destroyed',
 ];
 /** The states that an operator can reverse. */
-const PASSING: readonly string[] = ['suspended', 'destroy-scheduled'];
+const REVERSIBLE_STATES: readonly string[] = ['suspended', 'destroy-scheduled'];
 
 /**
  * Restores a key version's state, `verify`, `decrypt_only` and `raw_signing`. Entries that create or change a version
@@ -79,7 +79,7 @@ export class KeySettingsReplay implements Replayer {
       const known = last?.settings ?? this.#rows.settings(name, version);
       if (known === undefined || STATES.indexOf(state) <= STATES.indexOf('active')) continue;
       // A later entry reversed this change.
-      if (PASSING.includes(state) && last !== undefined && last.leafIndex > leafIndex) continue;
+      if (REVERSIBLE_STATES.includes(state) && last !== undefined && last.leafIndex > leafIndex) continue;
       if (state.startsWith('compromised')) this.#compromised.push([name, version, time]);
       this.#last.set(id, { settings: { ...known, state: later(known.state, state) }, leafIndex, time });
     }
@@ -206,9 +206,9 @@ export class DestructionReplay implements Replayer {
  * One reservation block: the most encryptions that may have run unaudited between a lost reservation and the end of the
  * log.
  */
-const UNTOLD = 65_536;
+const UNAUDITED_MARGIN = 65_536;
 
-interface Made extends Place {
+interface EncryptionTally extends Place {
   readonly name: string;
   readonly version: number;
   readonly isSymmetric: boolean;
@@ -219,7 +219,7 @@ interface Made extends Place {
 export class EncryptionReplay implements Replayer {
   readonly #keys: KeyRows;
   readonly #rows: EncryptionRows;
-  readonly #made = new Map<string, Made>();
+  readonly #tallies = new Map<string, EncryptionTally>();
 
   constructor(keys: KeyRows, rows: EncryptionRows) {
     this.#keys = keys;
@@ -234,8 +234,8 @@ export class EncryptionReplay implements Replayer {
     // Count every attempt, regardless of its outcome.
     const more = isProof ? 1 : (entry.attempts?.length ?? 0);
     const id = `${key}#${version}`;
-    const { count = 0, isSymmetric = false } = this.#made.get(id) ?? {};
-    this.#made.set(id, {
+    const { count = 0, isSymmetric = false } = this.#tallies.get(id) ?? {};
+    this.#tallies.set(id, {
       name: key,
       version,
       isSymmetric: isSymmetric || algorithm === 'A256GCM',
@@ -245,12 +245,12 @@ export class EncryptionReplay implements Replayer {
   }
 
   settle(differences: Differences): void {
-    for (const [id, { name, version, isSymmetric, count, ...place }] of this.#made) {
+    for (const [id, { name, version, isSymmetric, count, ...place }] of this.#tallies) {
       if (!(this.#keys.isSymmetric(name, version) ?? isSymmetric)) continue;
       const row = this.#rows.count(name, version);
       const used = row.used + count;
       const isBehind = used > row.reserved;
-      const reserved = isBehind ? used + UNTOLD : row.reserved;
+      const reserved = isBehind ? used + UNAUDITED_MARGIN : row.reserved;
       this.#rows.putCount({ name, version, used, reserved });
       if (isBehind) differences.add('encryptions', id, place);
     }

@@ -26,13 +26,13 @@ const NAMED_KEYS = 5;
 export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state'>, store: StateStore): void {
   if (existsSync(join(config.state, RESTORING)))
     throw new StateError(
-      `a restore into ${config.state} has not ended: run the same ${commandName('restore')} again`,
+      `a restore into ${config.state} did not finish: run the same ${commandName('restore')} again`,
     );
   requireOwnLog(config.audit.directory);
   const restores = new RestoreRows(store);
   if (restores.hasEnded(config.audit.origin))
     throw new StateError(
-      `the log ${config.audit.origin} has ended with a restore: set audit.origin to ${restores.last()?.origin} in lastmile.yaml`,
+      `the log ${config.audit.origin} was replaced by a restore: set audit.origin to ${restores.last()?.origin} in lastmile.yaml`,
     );
 }
 
@@ -40,7 +40,7 @@ export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state
 export function requireOwnLog(directory: string): void {
   if (existsSync(join(directory, OF_BACKUP)))
     throw new StateError(
-      `the log in ${directory} is from a backup, and to go on with it would sign a second history: remove the copy, and see ${commandName('restore')}`,
+      `the log in ${directory} is from a backup, and continuing it would sign a second history: remove the copy, and see ${commandName('restore')}`,
     );
 }
 
@@ -54,7 +54,7 @@ export async function goOnFromRestore(store: StateStore, audit: Sequencer): Prom
   if (last?.origin === audit.origin || audit.failure !== undefined) return;
   if ((await audit.reader.query({ ...RESTORE_ENTRY, limit: 1 })).length > 0)
     throw new StateError(
-      `a restore began the log ${audit.origin}, and this state is from before it: move the state away, and take that of a later backup by ${commandName('restore')} with --keep-log`,
+      `a restore created the log ${audit.origin}, and this state predates it: move the state away, and restore a later backup using ${commandName('restore')} with --keep-log`,
     );
 }
 
@@ -65,6 +65,6 @@ export function restoreWarnings(store: StateStore): readonly string[] {
   if (keys.length === 0) return [];
   const more = keys.length > NAMED_KEYS ? ` and ${keys.length - NAMED_KEYS} more` : '';
   return [
-    `since the restore nothing is encrypted with ${keys.slice(0, NAMED_KEYS).join(', ')}${more}: ${lastmile`rotate start algorithm=A256GCM --reason '…'`}`,
+    `since the restore, encryption is disabled for ${keys.slice(0, NAMED_KEYS).join(', ')}${more}: ${lastmile`rotate start algorithm=A256GCM --reason '…'`}`,
   ];
 }

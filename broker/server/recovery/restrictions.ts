@@ -29,15 +29,15 @@ export function placeOf({ leaf, time }: Entry): Place {
   return { leafIndex: leaf, time };
 }
 
-interface Held<T> extends Place {
+interface ActiveRestriction<T> extends Place {
   readonly value: T;
 }
 
 interface Subject<T> {
-  held: Held<T> | undefined;
+  held: ActiveRestriction<T> | undefined;
   lifted?: Place | undefined;
   /** An unfinished change, with the restriction that applied before it. */
-  tentative?: { readonly leafIndex: number; readonly before: Held<T> | undefined } | undefined;
+  tentative?: { readonly leafIndex: number; readonly before: ActiveRestriction<T> | undefined } | undefined;
 }
 
 /**
@@ -71,7 +71,7 @@ export class Restrictions<T> {
   }
 
   /** Yields the active restrictions. */
-  *held(): Generator<Held<T> & { readonly about: string }> {
+  *held(): Generator<ActiveRestriction<T> & { readonly about: string }> {
     for (const [about, { held }] of this.#subjects) if (held !== undefined) yield { about, ...held };
   }
 

@@ -37,7 +37,7 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
   return {
     async take() {
       if (isTaking)
-        throw new Failure('CONFLICT', 'another backup is copying the state: try again when it has ended');
+        throw new Failure('CONFLICT', 'another backup is copying the state: try again when it has finished');
       isTaking = true;
       const file = `snapshot-${randomBytes(8).toString('hex')}`;
       const path = join(directory, file);
@@ -52,7 +52,7 @@ export function stateSnapshots(directory: string, store: StateStore, audit: Sequ
         await removeStateCopy(path);
         throw new Failure(
           'CONFLICT',
-          `the state cannot be copied in ${directory}, which needs room for it twice: ${String(cause)}`,
+          `the state cannot be copied in ${directory}, which needs space for a second copy: ${String(cause)}`,
           { cause },
         );
       } finally {

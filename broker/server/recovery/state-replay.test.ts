@@ -144,7 +144,7 @@ describe('A2: a state that is older than the log', () => {
       ['workload', 'stolen', OPERATOR],
     ]);
     expect(differences.warnings()[0]).toMatch(
-      /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); put back from the log: 2 freezes\./,
+      /^the state was older than the log when the broker started \(entries \d+ to \d+, from 20.*Z on\); restored from the log: 2 freezes\./,
     );
     expect(replayEntry(differences)).toMatchObject({
       kind: 'log',
@@ -190,7 +190,7 @@ describe('A2: a state that is older than the log', () => {
         .sort(),
     ).toEqual(['a', 'c', 'd']);
     expect(differences.warnings()[0]).toContain(
-      'put back from the log: 2 freezes; not put back: a restriction that was lifted',
+      'restored from the log: 2 freezes; not restored: a lifted restriction',
     );
   });
 
@@ -284,7 +284,7 @@ describe('A2: a state that is older than the log', () => {
       expect(
         await Promise.all(['cafe', 'beef', 'f00d'].map((serial) => ledgerOf().lookup(serial, PIN))),
       ).toEqual(['rejected', 'unfinished', 'clear']);
-      expect(differences.warnings()[0]).toContain('2 logins that are not to be tried again');
+      expect(differences.warnings()[0]).toContain('2 logins that must not be retried');
     });
 
     it('tries again what an operator has unblocked', async () => {
@@ -367,7 +367,9 @@ describe('A2: a state that is older than the log', () => {
       ['payments/raw', 'compromised', 'sampled', false, false],
       ['payments/strict', 'active', 'always', false, false],
     ]);
-    expect(differences.warnings()[0]).toContain('2 settings of keys; not put back: a key that the log knows');
+    expect(differences.warnings()[0]).toContain(
+      '2 settings of keys; not restored: a key that is only in the log',
+    );
     // Another key never has the number of one that is lost.
     expect(['payments/new', 'payments/raw'].map((name) => new KeyRows(store).lostVersion(name))).toEqual([
       1, 0,
@@ -633,7 +635,7 @@ describe('A2: a state that is older than the log', () => {
         .objects.filter(({ takenOffAt }) => takenOffAt === '')
         .map(({ tokenSerial }) => tokenSerial);
     expect([on('a'), on('b'), on('c')]).toEqual([['cafe'], ['cafe', 'dead'], ['dead']]);
-    expect(differences.warnings()[0]).toContain('a replica that was taken off');
+    expect(differences.warnings()[0]).toContain('a removed replica');
     // More than an entry has room for: all of them.
     await copyState();
     await operatorChange('Admin.TakeOffReplicas', { token: 'dead', takenOff: ['b#1'], count: 99 });

@@ -21,10 +21,10 @@ export class UnsentFreezeReplay implements Replayer {
 
   constructor(store: StateStore) {
     this.#store = store;
-    this.#unsent = this.#anew();
+    this.#unsent = this.#newReplay();
   }
 
-  #anew(): FreezeReplay {
+  #newReplay(): FreezeReplay {
     const kept = (replica: Replica) =>
       (replica.unsent().map(decodeCall) as CallOf<FreezeRows>[]).flatMap((call) =>
         call.port === nameOfPort(FreezeRows) && call.method === 'put' ? call.parameters : [],
@@ -37,7 +37,7 @@ export class UnsentFreezeReplay implements Replayer {
 
   look(entry: Entry): void {
     const { kind, operation, detail = {} } = entry;
-    if (kind === 'log' && operation === FREEZES_SENT) this.#unsent = this.#anew();
+    if (kind === 'log' && operation === FREEZES_SENT) this.#unsent = this.#newReplay();
     else if (kind === 'unfreeze' || detail['sent'] === 'no' || detail['durable'] === 'no')
       this.#unsent.look(entry);
   }

@@ -22,7 +22,7 @@ export interface Counting {
 }
 
 /** The reasons shown to callers who encounter a voided approval or a frozen rule. */
-interface Occasion {
+interface ExhaustionReasons {
   readonly ofApprovals: string;
   readonly ofFreezes: string;
   /** RFC 3339. */
@@ -55,8 +55,12 @@ export function countingOf(rules: readonly LoadedRule[], used?: Counting): Count
  * Returns the calls that exhaust the allowances, without running them. The caller applies them locally or through the
  * cluster.
  */
-export function usingUp(store: StateStore, { budgets: spent, guarded }: Counting, occasion: Occasion) {
-  const { ofApprovals, ofFreezes, at } = occasion;
+export function usingUp(
+  store: StateStore,
+  { budgets: spent, guarded }: Counting,
+  reasons: ExhaustionReasons,
+) {
+  const { ofApprovals, ofFreezes, at } = reasons;
   const ending = { state: 'expired', reason: ofApprovals, by: 'lastmile', at: Date.parse(at) } as const;
   const open = new ApprovalRows(store).inStates(OPEN_STATES);
   const closings = open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }));

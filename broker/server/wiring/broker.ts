@@ -113,7 +113,7 @@ export async function openCore(
   await catalog.share(cluster);
   // Policy and key use depend on approvals, which depend on key use's clock. Late binding breaks the cycle.
   let approvals: ApprovalService | undefined;
-  const people = (): ApprovalService => {
+  const requireApprovals = (): ApprovalService => {
     if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up yet');
     return approvals;
   };
@@ -156,7 +156,7 @@ export async function openCore(
     audit,
     clock: systemClock,
     windowMs: config.audit.refusalWindowMs,
-    onFailure: (error) => log('warn', 'refused handshakes are not on record yet', { error: String(error) }),
+    onFailure: (error) => log('warn', 'cannot audit refused handshakes yet', { error: String(error) }),
   });
   opened.defer(() => refusedHandshakes.close());
   const pagesAndCourier = opened.adopt(openPagesAndCourier(config, users.roles, log), (open) => open.close());
@@ -169,10 +169,10 @@ export async function openCore(
     cluster,
     stateDirectory: config.state,
     approvals: {
-      take: async (petition) => people().take(petition),
-      takenBefore: async (petition, used) => people().takenBefore(petition, used),
-      isApproved: async (petition) => people().isApproved(petition),
-      approved: async (id, signal) => people().approved(id, signal),
+      take: async (petition) => requireApprovals().take(petition),
+      takenBefore: async (petition, used) => requireApprovals().takenBefore(petition, used),
+      isApproved: async (petition) => requireApprovals().isApproved(petition),
+      approved: async (id, signal) => requireApprovals().approved(id, signal),
     },
     differences: state.differences,
     log,
@@ -181,7 +181,7 @@ export async function openCore(
   const { clock } = consumption;
   const deciding = { ...base, policy, freezes, reader: audit.reader, clock };
   approvals = approvalService({ ...deciding, pagesAndCourier });
-  opened.defer(() => people().close());
+  opened.defer(() => requireApprovals().close());
   const { unfounded } = await approvals.start(audit.reader);
   if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
   await state.settle(encryptions);

@@ -49,7 +49,7 @@ export interface Core
   close(): Promise<void>;
 }
 
-interface Beside extends Pick<Core, 'store' | 'refusedPeer'> {
+interface CoreExtras extends Pick<Core, 'store' | 'refusedPeer'> {
   readonly metrics: Metrics;
   readonly report: StatusReport;
   readonly counts: Core['writer']['encryptions'];
@@ -59,12 +59,12 @@ interface Beside extends Pick<Core, 'store' | 'refusedPeer'> {
   readonly closing: AsyncDisposableStack;
 }
 
-export function coreOf(parts: Parts, { report, counts, writing, closing, ...beside }: Beside): Core {
+export function coreOf(parts: Parts, { report, counts, writing, closing, ...extras }: CoreExtras): Core {
   const { configuration, tls, issuers, administration, catalog, keys, policy, tokens } = parts;
   const { pagesAndCourier, publication, consumers, attesting, reconciling, files, requests } = parts;
   const { audit } = parts.signedLog;
   return {
-    ...beside,
+    ...extras,
     get config() {
       return configuration.current;
     },
@@ -93,7 +93,7 @@ export function coreOf(parts: Parts, { report, counts, writing, closing, ...besi
         isOneOfSeveral: parts.cluster !== undefined,
       }),
     refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
-    router: (connections) => routerOf(parts, { report, metrics: beside.metrics, connections }),
+    router: (connections) => routerOf(parts, { report, metrics: extras.metrics, connections }),
     listensThrough: (gateways) => report.gatewaysAre(gateways),
     consumers,
     attesting,

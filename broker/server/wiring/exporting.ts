@@ -19,9 +19,9 @@ const BATCH_MS = 1_000;
 /** About 25,000 requests. */
 const QUEUE_BYTES = 16 << 20;
 /** Added to the collector's timeout to allow for a restart of the egress process. */
-const COURIER_MS = 10_000;
+const EGRESS_GRACE_MS = 10_000;
 /** How long shutdown waits for the last spans to be delivered. */
-const END_MS = 1_000;
+const FLUSH_TIMEOUT_MS = 1_000;
 
 export class Exporting implements Tracer {
   readonly queues: Readonly<Record<Signal, OtlpQueue>>;
@@ -38,7 +38,8 @@ export class Exporting implements Tracer {
         maxBytes,
         log,
         post: async (body) => {
-          const timeoutMs = (configuration.current.telemetry.otlp?.collector.timeoutMs ?? 0) + COURIER_MS;
+          const timeoutMs =
+            (configuration.current.telemetry.otlp?.collector.timeoutMs ?? 0) + EGRESS_GRACE_MS;
           return await inForce.courier?.call('otlp.post', { signal }, { timeoutMs, body });
         },
       });
@@ -76,7 +77,7 @@ export class Exporting implements Tracer {
   /** Sends the pending spans, waiting at most a second. */
   async flush(): Promise<void> {
     this.#send();
-    await within(END_MS, this.queues.traces.flush());
+    await within(FLUSH_TIMEOUT_MS, this.queues.traces.flush());
   }
 
   [Symbol.dispose](): void {

@@ -48,7 +48,10 @@ export function provenKeys(options: {
 }): ProvenKeys {
   const { config, tokens, catalog, audit, counts, log } = options;
   const encryptions = new EncryptionCounter(counts, (key, reserved) =>
-    log('warn', 'an AES-GCM key is half used up: create a new version', { key, reserved }),
+    log('warn', 'an AES-GCM key has reached half of its encryption limit: create a new version', {
+      key,
+      reserved,
+    }),
   );
   const proven = { tokens, encryptions, onChange: (): void => undefined };
   const keys = new TokenKeys({

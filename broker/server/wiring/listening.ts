@@ -182,9 +182,9 @@ async function startGroup(
       } catch (error) {
         if (!(error instanceof IdentityError)) throw error;
         // The router rejects this peer's requests if `attestation.self_signed` is off.
-        const stranger = role === 'workload' ? strangerOf(seen) : undefined;
-        if (stranger !== undefined) return router.opened(connection, stranger);
-        log('warn', 'a connection that a gateway let in is refused', {
+        const unauthenticated = role === 'workload' ? strangerOf(seen) : undefined;
+        if (unauthenticated !== undefined) return router.opened(connection, unauthenticated);
+        log('warn', 'refused a connection that a gateway had accepted', {
           peer: seen.peer,
           reason: error.reason,
           why: error.message,
@@ -213,7 +213,7 @@ async function startGroup(
     const shown = gateway.renewCertificates(tls.material(role));
     for (const connection of distrusted) gateway.reject(connection, 'SVID_UNTRUSTED');
     if (distrusted.length > 0)
-      log('warn', 'connections whose authority was taken away are ended', { count: distrusted.length });
+      log('warn', 'closed connections whose authority was removed', { count: distrusted.length });
     return shown;
   };
   const unfollow = tls.follow(renew);

@@ -58,7 +58,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
   const { audit } = signedLog;
   const { clock } = parts.consumption;
   const disks = [spaceOf('log', config.audit.directory), spaceOf('state', config.state)];
-  const moduleWarnings = ofDisk(() => parts.files.warnings());
+  const moduleWarnings = guardedDiskQuery(() => parts.files.warnings());
   // Initialise these series so that the failure and overload ratios start at 0 instead of being absent.
   for (const outcome of ['OK', 'BUSY', 'INTERNAL']) requests.count('KeyUse.Sign', outcome, 0);
   return {
@@ -115,7 +115,7 @@ function sourcesOf(parts: Parts, report: StatusReport): MetricSources {
       const { queued = 0, untaken = 0, lost = 0 } = pagesAndCourier.courier?.status() ?? {};
       return { queued: queued + untaken, lost };
     },
-    certificates: () => firstToEnd(parts),
+    certificates: () => firstToExpire(parts),
     disks: async () => (await Promise.all(disks.map((ask) => ask()))).filter((disk) => disk !== undefined),
     filesNotInForce: async () => {
       const ofModules = await moduleWarnings();
@@ -154,7 +154,7 @@ function courierProblems(status: CourierStatus | undefined): number {
 }
 
 /** Returns the first certificate to expire from each source that `status` monitors. */
-function firstToEnd({ tls, policy, consumption }: Parts): ReturnType<MetricSources['certificates']> {
+function firstToExpire({ tls, policy, consumption }: Parts): ReturnType<MetricSources['certificates']> {
   const all = [
     ...tls.endings().map(({ key, notBefore, notAfter }) => ({ source: key, notBefore, notAfter })),
     ...policy.current.certificateProfiles.flatMap((profile) =>
@@ -169,7 +169,7 @@ function firstToEnd({ tls, policy, consumption }: Parts): ReturnType<MetricSourc
 }
 
 function spaceOf(directory: string, path: string) {
-  return ofDisk(async () => {
+  return guardedDiskQuery(async () => {
     const { bavail, blocks, bsize } = await statfs(path);
     return { directory, freeBytes: bavail * bsize, sizeBytes: blocks * bsize };
   });
@@ -179,7 +179,7 @@ function spaceOf(directory: string, path: string) {
  * Wraps a file system query so that it yields undefined if it fails or hangs, which drops its own series but keeps all
  * others available. A hung query is not repeated, because each call occupies a thread.
  */
-function ofDisk<Answer>(ask: () => Promise<Answer>): () => Promise<Answer | undefined> {
+function guardedDiskQuery<Answer>(ask: () => Promise<Answer>): () => Promise<Answer | undefined> {
   let asking: Promise<Answer | undefined> | undefined;
   return () => {
     asking ??= Promise.allSettled([ask()]).then(([answer]) => {

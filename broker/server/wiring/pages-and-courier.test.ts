@@ -73,7 +73,7 @@ test('L2: a courier that never answered, and a destination that takes nothing, a
   expect(courierWarnings(undefined)).toEqual([]);
   expect(courierWarnings(well)).toEqual([]);
   expect(courierWarnings({ ...well, isReady: false, untaken: 2 })).toEqual([
-    'courier: its process does not serve, and nobody is told; 2 notices wait for it',
+    'courier: the egress process is not ready, so no notifications are sent; 2 notifications are waiting for it',
   ]);
   const failing = ['chat', 'pager'].map((destination) => ({
     destination,
@@ -81,7 +81,7 @@ test('L2: a courier that never answered, and a destination that takes nothing, a
     why: 'ECONNREFUSED',
   }));
   expect(courierWarnings({ ...well, queued: 3, failing })).toEqual([
-    'courier: chat has taken nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries wait',
-    'courier: pager has taken nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries wait',
+    'courier: chat has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
+    'courier: pager has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
   ]);
 });

@@ -22,7 +22,7 @@ import { CourierInForce } from '../reload/courier-in-force.ts';
 /** The handlers that the control gateway needs to serve the approval pages. */
 export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
 
-interface PagesNeeds {
+interface PagesDependencies {
   readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
@@ -39,7 +39,7 @@ export interface PagesAndCourier {
   tell(type: Notice['type'], data: Notice['data']): void;
   readonly courier: Courier | undefined;
   readonly inForce: CourierInForce;
-  pages(needs: PagesNeeds): PagesWiring | undefined;
+  pages(needs: PagesDependencies): PagesWiring | undefined;
   /** Reports the pages' bound port. This fixes their origin, after which passkeys are accepted. */
   pagesListen(port: number): void;
   close(): Promise<void>;
@@ -82,7 +82,7 @@ export function openPagesAndCourier(
           data,
         })
         .catch((error: unknown) =>
-          log('warn', 'a notice reaches nobody', { type, ...data, error: String(error) }),
+          log('warn', 'cannot send a notification', { type, ...data, error: String(error) }),
         );
     },
     pages: (needs) => {
@@ -101,7 +101,7 @@ export function openPagesAndCourier(
 }
 
 function approverPages(
-  { service, policy, isFrozen, now, isOneOfSeveral }: PagesNeeds,
+  { service, policy, isFrozen, now, isOneOfSeveral }: PagesDependencies,
   party: RelyingParty,
   log: Log,
 ): ApproverPages {
@@ -157,13 +157,13 @@ export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined
 export function courierWarnings(status: CourierStatus | undefined): readonly string[] {
   if (status === undefined) return [];
   const { isReady, untaken, lost, queued, failing } = status;
-  const waiting = untaken === 0 ? '' : `; ${untaken} notices wait for it`;
+  const waiting = untaken === 0 ? '' : `; ${untaken} notifications are waiting for it`;
   return [
-    ...(isReady ? [] : [`courier: its process does not serve, and nobody is told${waiting}`]),
+    ...(isReady ? [] : [`courier: the egress process is not ready, so no notifications are sent${waiting}`]),
     ...failing.map(
       ({ destination, since, why }) =>
-        `courier: ${destination} has taken nothing since ${since}: ${why}; ${queued} deliveries wait`,
+        `courier: ${destination} has accepted nothing since ${since}: ${why}; ${queued} deliveries are queued`,
     ),
-    ...(lost === 0 ? [] : [`courier: ${lost} deliveries were given up since the broker started`]),
+    ...(lost === 0 ? [] : [`courier: ${lost} deliveries were dropped since the broker started`]),
   ];
 }

@@ -200,7 +200,7 @@ export class PublicationService {
         ),
       ].map(
         (what) =>
-          `${config.policy}: ${what}, and lastmile.yaml has no \`listen.publication\`: verifiers find nothing`,
+          `${config.policy}: ${what}, but lastmile.yaml has no \`listen.publication\`: verifiers cannot fetch them`,
       );
       return [...unserved, ...ofCertificates];
     }
@@ -209,7 +209,7 @@ export class PublicationService {
       ...this.#publication.warnings.map((warning) => `publication: ${warning}`),
       ...(this.#gateway === undefined || this.#gateway.isCurrent
         ? []
-        : ['publication: its gateway does not serve yet what holds now']),
+        : ['publication: its gateway is not serving the current documents yet']),
     ];
   }
 

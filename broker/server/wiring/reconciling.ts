@@ -13,7 +13,7 @@ import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { ConfigInForce } from '../reload/config-in-force.ts';
 
 /** Added to a request's deadline to allow for result verification and event loop stalls. */
-const ENTRY_MS = 60_000;
+const ENTRY_GRACE_MS = 60_000;
 
 export interface Reconciling extends AsyncDisposable {
   readonly reconciler: Reconciler;
@@ -58,7 +58,7 @@ export function openReconciling(parts: {
     settings: () => ({
       ...configuration.current.reconciliation,
       tokens: compared(),
-      entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_MS,
+      entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_GRACE_MS,
     }),
     onFindings: (findings) => {
       // Send one notification per token and kind of finding, however many keys it covers.
@@ -95,7 +95,7 @@ export function openReconciling(parts: {
           .filter((count) => !isCompared(count))
           .map(
             ({ name }) =>
-              `the count of token ${name} is not compared: it cannot tell the other brokers from strangers; where it has none of their uses, say \`without_other_brokers: true\``,
+              `the counter of token ${name} is not compared: it cannot distinguish other brokers from direct HSM access; if it does not count their uses, set \`without_other_brokers: true\``,
           ),
       ];
     },

@@ -16,7 +16,7 @@ import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import { issuerObjection } from '../policy/issuer-terms.ts';
 import type { PolicyHolder } from '../policy/policy-in-force.ts';
 
-type Needs = Pick<
+type RotationDependencies = Pick<
   RotationsOptions,
   | 'catalog'
   | 'consumers'
@@ -45,12 +45,18 @@ export interface Rotating extends AsyncDisposable {
 }
 
 /** Opens rotations and plans, and resumes any that are in progress. */
-export async function openRotating({ store, policy, tell, signers, ...needs }: Needs): Promise<Rotating> {
+export async function openRotating({
+  store,
+  policy,
+  tell,
+  signers,
+  ...needs
+}: RotationDependencies): Promise<Rotating> {
   const keySetAges = portOf(KeySetAgeRows, store);
   const noteAges = (): void => {
     for (const { as, maxAgeMs } of policy.current.publications)
       keySetAges.handOut(as, maxAgeMs, needs.clock.now()).catch((error: unknown) =>
-        needs.log('warn', 'how long a key set may be kept is not written', {
+        needs.log('warn', "cannot record a key set's cache lifetime", {
           path: as,
           error: String(error),
         }),
@@ -95,12 +101,12 @@ export async function openRotating({ store, policy, tell, signers, ...needs }: N
     },
   });
   // After a crash during a rollback, log replay ends the rotation but leaves its new version in service.
-  const isLeft = (key: string): boolean =>
+  const hasLeftoverVersion = (key: string): boolean =>
     rotations.of(key) === undefined &&
     needs.catalog.versions(key).filter(({ state }) => isInService(state)).length > 1;
   // Skip this in a cluster, where the state is not replayed that way and the extra version may belong to another
   // broker's work.
-  if (logKey !== undefined && needs.cluster === undefined && isLeft(logKey.key))
+  if (logKey !== undefined && needs.cluster === undefined && hasLeftoverVersion(logKey.key))
     await logKey
       .rollBack({ key: logKey.key, version: 0, by: AUTOMATIC, reason: 'its rotation has ended' })
       .catch((error: unknown) =>

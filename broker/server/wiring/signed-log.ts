@@ -60,7 +60,7 @@ export async function openSignedLog(options: {
       write();
     } catch (error) {
       // The checkpoint itself is on disk. Only the ability to detect its removal is lost.
-      log('warn', 'the newest signed tree cannot be remembered', { error: String(error) });
+      log('warn', 'cannot record the latest signed tree in the state', { error: String(error) });
     }
   };
   requireWritableLog(config, store);
@@ -83,7 +83,7 @@ export async function openSignedLog(options: {
     handedOverSize: options.handedOverSize,
     rescued,
     onHalted: async ({ message }, entries) => {
-      log('error', `${message}: nothing is served until that is put right and the broker is started again`);
+      log('error', `${message}: nothing is served until that is fixed and the broker is restarted`);
       rememberSigned(() => signedTrees.flush());
       await replaceFile(join(config.state, RESCUED), entries);
     },

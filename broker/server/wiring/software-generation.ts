@@ -112,7 +112,7 @@ export class SoftwareGeneration {
 
   #announceAgain(): void {
     this.announce().catch((error) =>
-      this.#options.log('error', 'the software generation is not on record', { error: String(error) }),
+      this.#options.log('error', 'cannot audit the runtime manifest', { error: String(error) }),
     );
   }
 }

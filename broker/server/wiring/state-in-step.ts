@@ -75,7 +75,7 @@ export class StateInStep {
     await goOnFromRestore(store, audit);
     if (cluster === undefined && isOfCluster(store))
       throw new StateError(
-        `this state is of a cluster, and alone it would spend again what the other brokers spend: put \`cluster\` back into lastmile.yaml, or run ${lastmile`cluster leave --reason '…'`}`,
+        `this state belongs to a cluster, and a standalone broker could spend the same budgets and approvals as the other brokers: restore \`cluster\` in lastmile.yaml, or run ${lastmile`cluster leave --reason '…'`}`,
       );
     const seenVersion = cluster && (await versionSeenBy(audit));
     // A state that is about to found a cluster is not shared yet, so it gets one last full replay.
@@ -130,14 +130,14 @@ export class StateInStep {
       // In a cluster the counts are replicated, so the mark does not write them.
       alongside: () => (this.cluster === undefined ? encryptions.mark(counts) : () => undefined),
     });
-    this.#timer = setInterval(() => this.#keepMark(), MARK_MS).unref();
-    for (const warning of this.differences.warnings()) log('error', warning, this.#named());
+    this.#timer = setInterval(() => this.#updateMark(), MARK_MS).unref();
+    for (const warning of this.differences.warnings()) log('error', warning, this.#logFields());
     const entry = replayEntry(this.differences);
     if (entry === undefined) return;
     try {
       await audit.append(entry);
     } catch (error) {
-      log('error', 'what was put back into the state is not on record', { error: String(error) });
+      log('error', 'cannot audit the state recovery', { error: String(error) });
     }
   }
 
@@ -148,15 +148,15 @@ export class StateInStep {
   /** Call this before closing the audit log. */
   async close(): Promise<void> {
     clearInterval(this.#timer);
-    await this.#keepMark();
+    await this.#updateMark();
     await this.#membership?.member.close();
   }
 
-  #named(): Record<string, string> {
+  #logFields(): Record<string, string> {
     return { found: JSON.stringify(this.differences.detail()) };
   }
 
-  async #keepMark(): Promise<void> {
+  async #updateMark(): Promise<void> {
     try {
       await this.#mark?.mark();
       this.#isFailing = false;

@@ -60,7 +60,7 @@ export class StatusReport {
     const { clusterPolicy, sameSoftware } = this.#parts;
     if (policy.refusal !== '')
       found.push(
-        `the policy file is not in force: the policy ${clusterPolicy === undefined ? 'before it' : 'of the cluster'} is (see policyRefusal)`,
+        `the policy file was not applied: the ${clusterPolicy === undefined ? 'previous' : "cluster's"} policy is active (see policyRefusal)`,
       );
     found.push(...(clusterPolicy?.warnings() ?? []), ...(sameSoftware?.warnings() ?? []));
     found.push(...tls.warnings(), ...(this.#parts.control?.warnings() ?? []));
@@ -76,14 +76,14 @@ export class StatusReport {
       tokens.flatMap((token) => (token.info?.custody === custody ? [token.name] : [])).join(', ');
     const [software, unknown] = [held('software'), held('unknown')];
     if (software !== '') found.push(`software token: ${software}`);
-    if (unknown !== '') found.push(`whether the keys are in hardware is not known: ${unknown}`);
+    if (unknown !== '') found.push(`cannot determine whether the keys are in hardware: ${unknown}`);
     found.push(...logKeyWarnings(config.audit.key, { catalog, keys }));
     found.push(...consumption.warnings(), ...this.#parts.state.warnings());
     found.push(...wrongHolderWarnings(this.#parts.requests));
     const { stopped } = approvals;
     if (stopped !== undefined)
       found.push(
-        `approvals are stopped: ${stopped}; look into it, then ${lastmile`approvals accept-state --reason '…'`}`,
+        `approvals are stopped: ${stopped}; investigate, then run ${lastmile`approvals accept-state --reason '…'`}`,
       );
     found.push(
       ...quorumWarnings(policy.current, (approver) => this.#parts.freezes.isApproverFrozen(approver)),
@@ -95,9 +95,7 @@ export class StatusReport {
     found.push(...this.#parts.issuers.warnings(), ...this.#parts.exporting.warnings());
     const several = severalKeysIn(catalog);
     for (const issue of policy.tolerated)
-      found.push(
-        `in the policy in force, which was taken up by an older version: ${formatSourceIssue(issue)}`,
-      );
+      found.push(`in the active policy, which an older version accepted: ${formatSourceIssue(issue)}`);
     for (const profile of policy.current.certificateProfiles) {
       const ofIssuer = [
         ...issuerWarnings(profile, consumption.clock.now()),
@@ -110,7 +108,7 @@ export class StatusReport {
       found.push(
         consumption.clock.now() < until
           ? `the rule ${rule} only observes, until ${end}: it refuses nothing`
-          : `the rule ${rule} was to observe until ${end} and is enforced since: say so in the policy`,
+          : `the rule ${rule} was to observe until ${end} and is now enforced: update the policy to match`,
       );
     }
     found.push(...this.#parts.witnessing.warnings());
@@ -123,7 +121,7 @@ export class StatusReport {
     try {
       idle = await policy.ruleWarnings();
     } catch (error) {
-      return [`policy: whether the keys that it names exist could not be found out: ${messageOf(error)}`];
+      return [`policy: cannot check whether the keys that it names exist: ${messageOf(error)}`];
     }
     if (idle.length === 0) return [];
     const rest = idle.length - SHOWN_RULES;

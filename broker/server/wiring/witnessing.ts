@@ -14,7 +14,7 @@ import type { ConfigPart, Prepared } from '../config/config-part.ts';
 import { within } from '../process/within.ts';
 
 /** Added to the witness timeout, because the egress process may still be starting. */
-const COURIER_MS = 10_000;
+const EGRESS_GRACE_MS = 10_000;
 const FLUSH_MS = 2_000;
 
 interface LogWitnessesOptions {
@@ -41,7 +41,7 @@ export class LogWitnesses implements ConfigPart {
   static async open(options: LogWitnessesOptions): Promise<LogWitnesses> {
     const witnessing = new LogWitnesses(options, await WitnessRecord.open(options.signedLog.audit));
     options.signedLog.onSigned(() => void witnessing.#rounds?.submit());
-    await witnessing.#takePolicy();
+    await witnessing.#applyPolicy();
     return witnessing;
   }
 
@@ -62,7 +62,7 @@ export class LogWitnesses implements ConfigPart {
     if (rounds?.needsNewerCheckpoint !== true) return;
     await this.#audit
       .publish()
-      .catch((error: unknown) => this.#warn('the witnesses cannot be asked yet', error));
+      .catch((error: unknown) => this.#warn('cannot contact the witnesses yet', error));
     await ask();
   }
 
@@ -70,7 +70,7 @@ export class LogWitnesses implements ConfigPart {
     return {
       commit: async () => {
         this.#config = next;
-        if (next.witnesses?.policy.sha256 !== before.witnesses?.policy.sha256) await this.#takePolicy();
+        if (next.witnesses?.policy.sha256 !== before.witnesses?.policy.sha256) await this.#applyPolicy();
         void this.#rounds?.submit();
       },
     };
@@ -115,7 +115,7 @@ export class LogWitnesses implements ConfigPart {
     await this.#rounds?.close();
   }
 
-  async #takePolicy(): Promise<void> {
+  async #applyPolicy(): Promise<void> {
     await this.#rounds?.close();
     const { witnesses, audit } = this.#config;
     this.#rounds =
@@ -134,7 +134,7 @@ export class LogWitnesses implements ConfigPart {
   }
 
   readonly #send: AddCheckpoint = async ({ url }, request) => {
-    const timeoutMs = (this.#config.witnesses?.timeoutMs ?? 0) + COURIER_MS;
+    const timeoutMs = (this.#config.witnesses?.timeoutMs ?? 0) + EGRESS_GRACE_MS;
     const answer = await this.#options.pagesAndCourier.courier?.call(
       'witness.add-checkpoint',
       { url },
@@ -142,7 +142,7 @@ export class LogWitnesses implements ConfigPart {
     );
     const { status, body } = (answer ?? {}) as { status?: unknown; body?: unknown };
     if (typeof status !== 'number' || typeof body !== 'string')
-      throw new Error('the courier brought no answer');
+      throw new Error('the egress process returned no response');
     return { status, body };
   };
 

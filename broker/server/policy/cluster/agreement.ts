@@ -32,12 +32,12 @@ export async function lackOfAgreement(
 ): Promise<string | undefined> {
   if (inForce.governance === undefined) return undefined;
   const quorum = governanceQuorum(inForce.governance);
-  if (agreement === undefined) return 'has no approval, which `governance` asks for';
+  if (agreement === undefined) return 'has no approval, which `governance` requires';
   let act: Act;
   try {
     act = parseAct(agreement.act);
   } catch (error) {
-    if (error instanceof ActError) return `has an approval whose act ${error.message}`;
+    if (error instanceof ActError) return `has an approval whose request ${error.message}`;
     throw error;
   }
   const isOfThis =
@@ -45,17 +45,17 @@ export async function lackOfAgreement(
     act.operation === POLICY_ACTIVATE &&
     act.rule === GOVERNANCE_RULE &&
     act.requester === by &&
-    shownIn(act, agreement).startsWith(changeHeading(inForce.hash, hash));
-  if (!isOfThis) return 'has an approval of something else';
+    approvedText(act, agreement).startsWith(changeHeading(inForce.hash, hash));
+  if (!isOfThis) return 'has an approval for a different change';
   const verified = await verifiedVotes(agreement);
   const context = { policy: inForce, isFrozen: () => false, isBrokersOwn: () => false };
   const counting = countingVotes([...verified.keys()], quorum, act, context, (vote) => verified.get(vote));
   return isQuorate(counting, quorum)
     ? undefined
-    : `has ${counting.length} of the ${quorum.approvals} signatures that \`governance\` asks for`;
+    : `has ${counting.length} of the ${quorum.approvals} signatures that \`governance\` requires`;
 }
 
-function shownIn({ content }: Act, { attached = '' }: Agreement): string {
+function approvedText({ content }: Act, { attached = '' }: Agreement): string {
   if (content.kind === 'shown') return content.text;
   const bytes = Buffer.from(attached, 'base64');
   const isAttached = content.kind === 'attached' && contentProblem(content, bytes) === undefined;

@@ -52,7 +52,7 @@ export class Chain {
           : last;
       if (number === undefined)
         throw new StateError(
-          `the policy of this broker, ${own?.hash}, has \`governance\` and was never that of the cluster: give the broker an empty state and a new log`,
+          `this broker's policy, ${own?.hash}, has \`governance\` and was never the cluster's policy: give the broker an empty state and a new log`,
         );
       followed.put(number);
     }

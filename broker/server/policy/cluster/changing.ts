@@ -42,7 +42,7 @@ const LEAST_HOLD_MS = 60_000;
  */
 const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
 
-interface Wish {
+interface ActivationRequest {
   readonly by: string;
   readonly why: string;
   readonly rollout: Rollout;
@@ -68,11 +68,12 @@ export class Changing {
 
   /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
   async propose(bytes: Uint8Array, by: string, why: string, isAtOnce: boolean): Promise<PolicyProposal> {
-    const { inForce } = await this.#believed();
+    const { inForce } = await this.#readChain();
     const hash = policyHash(bytes);
-    if (hash === inForce.hash) throw new Failure('REQUEST_INVALID', 'this policy is in force');
+    if (hash === inForce.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
     const { differences, gain, governed } = await this.#examine(bytes, inForce, by, isAtOnce);
-    const { id, isApproved } = (await governed?.approvals.ask({ ...governed.petition, why })) ?? NOBODY_ASKED;
+    const { id, isApproved } =
+      (await governed?.approvals.ask({ ...governed.petition, why })) ?? NO_APPROVAL_NEEDED;
     await this.#options.store.propose(await pack(bytes));
     return { policyHash: hash, differences, approval: id, isApproved, possibleGain: gain };
   }
@@ -82,7 +83,7 @@ export class Changing {
    * @throws Failure CONFLICT, REQUEST_INVALID, APPROVAL_REQUIRED, STATE_UNAVAILABLE
    */
   async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
-    return this.#activate(await this.#believed(), bytes, { by, why, rollout, isAmendment: false });
+    return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
   }
 
   /**
@@ -90,11 +91,11 @@ export class Changing {
    * staged rollout.
    */
   async amend(edit: (inForce: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
-    const believed = await this.#believed();
+    const believed = await this.#readChain();
     refuseDuringStage(believed.latest);
     // The caller was authorised by this broker's policy, so that must match the cluster's.
     if (this.#options.holder.current.hash !== believed.inForce.hash)
-      throw new Failure('CONFLICT', 'another policy is coming into force');
+      throw new Failure('CONFLICT', 'another policy is being activated');
     const bytes = edit(await activatedText(this.#options.store, believed.inForce.hash));
     return this.#activate(believed, bytes, { by, why, rollout: undefined, isAmendment: true });
   }
@@ -102,22 +103,22 @@ export class Changing {
   async #activate(
     { latest, inForce, objection }: Believed,
     bytes: Uint8Array,
-    wish: Wish,
+    request: ActivationRequest,
   ): Promise<Activation> {
-    const { by, why, rollout, isAmendment } = wish;
+    const { by, why, rollout, isAmendment } = request;
     const hash = policyHash(bytes);
     if (hash === inForce.hash && objection === undefined) {
       refuseDuringStage(latest);
       return inForce;
     }
-    const isHasty =
+    const countsAsImmediate =
       typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
-    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, isHasty);
+    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, countsAsImmediate);
     const chosen = rollout ?? (gain === undefined ? 'at-once' : isAmendment ? AMENDMENT : undefined);
     if (chosen === undefined)
       throw new Failure(
         'REQUEST_INVALID',
-        `somebody may gain by this policy (${gain}), so it goes in stages: say --stage 1,all, or --at-once`,
+        `this policy may grant new access (${gain}), so it needs a staged rollout: pass --stage 1,all, or --at-once`,
       );
     const plan = chosen === 'at-once' ? undefined : chosen;
     const way = plan !== undefined ? 'staged' : gain === undefined ? 'narrower' : 'at-once';
@@ -126,7 +127,7 @@ export class Changing {
     if (way === 'staged' && !this.#options.cluster.peers().some(({ isLive }) => isLive))
       throw new Failure(
         'CONFLICT',
-        'no other broker is there to compare a stage with: start one, or say --at-once',
+        'no other broker is running to compare a stage with: start one, or pass --at-once',
       );
     const { origin } = this.#options.cluster;
     const asked = { id: randomUUID(), hash, before: inForce.hash, way, by, why, origin } as const;
@@ -147,13 +148,13 @@ export class Changing {
     }
     approval?.keep();
     await this.#following.catchUp().catch((cause: unknown) => {
-      const message = `the cluster has activated it, and this broker does not go by it yet: ${commandName('status')} says why`;
+      const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
       throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
     });
     return activation;
   }
 
-  async #believed(): Promise<Believed> {
+  async #readChain(): Promise<Believed> {
     await this.#options.store.freshNumber();
     return this.#options.chain.read();
   }
@@ -164,7 +165,7 @@ export class Changing {
     const reading = await holder.examine(bytes, await activatedText(store, inForce.hash));
     await compileInSlices(reading.loaded, hash).catch(asRequest);
     if (!reading.isCompared)
-      throw new Failure('CONFLICT', 'this broker cannot read the policy in force: ask another');
+      throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker');
     const { differences, possibleGain: gain } = reading;
     const allowance = governedChange(await chain.policy(inForce.hash), { hash });
     if (allowance === undefined) return { differences, gain, governed: undefined };
@@ -205,7 +206,10 @@ export class Changing {
       const latest = (await store.from(await store.number())).at(-1)!;
       const { id, hash, by, origin } = latest.inForce;
       if (id !== seen.id)
-        throw new Failure('CONFLICT', `${by} has activated ${hash} at ${origin} meanwhile: it is in force`);
+        throw new Failure(
+          'CONFLICT',
+          `${by} has activated ${hash} at ${origin} in the meantime: that policy is now active`,
+        );
       if (!overtakes) refuseDuringStage(latest);
       const objection = approval?.objection();
       if (objection !== undefined) throw objection;
@@ -214,7 +218,7 @@ export class Changing {
   }
 }
 
-const NOBODY_ASKED = { id: '', isApproved: true } as const;
+const NO_APPROVAL_NEEDED = { id: '', isApproved: true } as const;
 
 function changed(latest: Activated, activation: Activation, plan: StagePlan | undefined): Activated {
   if (plan !== undefined) return after(latest, { activation, plan, step: 0, brokers: [], finding: '' });
@@ -229,6 +233,6 @@ function refuseDuringStage(latest: Activated): void {
   if (staged !== undefined)
     throw new Failure(
       'CONFLICT',
-      `${latest.inForce.hash} is in force, and ${staged.by} is staging ${staged.hash}: wait for its end, or end it by ${commandName('policy abort')}`,
+      `${latest.inForce.hash} is active, and ${staged.by} is staging ${staged.hash}: wait for the rollout to finish, or cancel it with ${commandName('policy abort')}`,
     );
 }

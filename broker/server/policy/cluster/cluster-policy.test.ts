@@ -29,12 +29,12 @@ describe('the policy of a cluster', () => {
     await all.start([a, b]);
     expect([b.hash, b.policy.holder.refusal]).toEqual([
       hashOf(ONE),
-      expect.stringContaining('no file changes'),
+      expect.stringContaining('a file cannot change'),
     ]);
     expect(b.recorded('activate')).toMatchObject([{ after: hashOf(ONE), way: 'founded', origin: 'a' }]);
 
     writeFileSync(a.file, TWO);
-    await expect(a.policy.holder.reload()).rejects.toThrow('not the policy of the cluster');
+    await expect(a.policy.holder.reload()).rejects.toThrow("differs from the cluster's policy");
     await a.stop();
     const journal = all.members.database.connect();
     journal.isCut = true;
@@ -71,7 +71,7 @@ describe('the policy of a cluster', () => {
     }
     await a.stop();
     expect(all.brokers.map(({ file }) => readFileSync(file, 'utf8'))).toEqual(['an edit', ONE, ONE]);
-    await expect(b.activate(TWO)).rejects.toThrow('somebody may gain by this policy (the rule `l` is new)');
+    await expect(b.activate(TWO)).rejects.toThrow('this policy may grant new access (the rule `l` is new)');
   });
 
   it('is changed by one of two who ask at once', async () => {
@@ -183,9 +183,9 @@ describe('under governance', () => {
     await refused('was used before');
     const other = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false);
     await send(THREE, await all.signers.approve(other.approval));
-    await refused('an approval of something else');
+    await refused('an approval for a different change');
     expect(a.recorded('activate')).toHaveLength(1);
-    await expect(b.start()).rejects.toThrow('an approval of something else');
+    await expect(b.start()).rejects.toThrow('an approval for a different change');
     await all.members.stop(b.member);
 
     await a.activate(ONE, 'at-once');
@@ -237,6 +237,6 @@ describe('under governance', () => {
     await a.start();
     const store = new StateStore(':memory:');
     new PolicyRows(store).settle({ hash: hashOf(ONE), isGoverned: true });
-    await expect(b.start({ store })).rejects.toThrow('was never that of the cluster');
+    await expect(b.start({ store })).rejects.toThrow("was never the cluster's policy");
   });
 });

@@ -36,8 +36,8 @@ const READS: ReadonlySet<string> = new Set([
   'GetReceipt',
   'GetTrail',
 ]);
-const NOT_NOW =
-  'another change of the policy is under way, or too few brokers run for a stage: try again later; freezes work meanwhile';
+const TENANT_CONFLICT_MESSAGE =
+  'another policy change is in progress, or too few brokers are running for a staged rollout: try again later; freezes still work';
 /** How long to wait for a founding broker that started at the same time. */
 const FOUNDING_MS = 60_000;
 
@@ -114,7 +114,7 @@ export class ClusterPolicy implements AsyncDisposable {
     if (bytes === undefined)
       throw new Failure(
         'REQUEST_INVALID',
-        `no policy of this hash was ever in force or proposed: ${commandName('policy propose')} hands one to the cluster`,
+        `no policy with this hash was ever activated or proposed: submit one to the cluster with ${commandName('policy propose')}`,
       );
     const { id } = await this.#changing.activate(bytes, by, why, rollout);
     const stage = this.stage();
@@ -136,7 +136,7 @@ export class ClusterPolicy implements AsyncDisposable {
     } catch (cause) {
       if (!(cause instanceof Failure)) throw cause;
       if (cause.cause instanceof PolicyError) throw cause.cause;
-      throw cause.reason === 'CONFLICT' ? new Failure('CONFLICT', NOT_NOW, { cause }) : cause;
+      throw cause.reason === 'CONFLICT' ? new Failure('CONFLICT', TENANT_CONFLICT_MESSAGE, { cause }) : cause;
     }
   }
 
@@ -151,7 +151,7 @@ export class ClusterPolicy implements AsyncDisposable {
   warnings(): readonly string[] {
     const { trouble, believed } = this.#following;
     const found: string[] = [];
-    if (trouble !== undefined) found.push(`the policy of the cluster is not in force here: ${trouble}`);
+    if (trouble !== undefined) found.push(`the cluster's policy is not active on this broker: ${trouble}`);
     const stage = underWay(believed.latest);
     if (stage !== undefined)
       found.push(
@@ -180,7 +180,7 @@ async function found(options: ClusterPolicyOptions): Promise<PolicyHolder | unde
     await promise;
     if ((await store.number()) > 0) return undefined;
     throw new StateError(
-      'the cluster has no policy yet: start the first of cluster.members, whose policy it takes',
+      'the cluster has no policy yet: start the first broker in cluster.members, which supplies it',
     );
   }
   const holder = await openHolder(undefined);

@@ -39,7 +39,7 @@ export const SILENT_MS = 10_000;
 const LOAD_MS = 500;
 /** Delay before retrying a policy that failed to load. */
 const RETRY_MS = 2000;
-const LOADING = 'the policy that was activated is still being read';
+const LOADING = 'the activated policy is still loading';
 const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
 
 export function underWay({ stage }: Activated): Stage | undefined {
@@ -77,7 +77,7 @@ export class Following {
   #preparing: Promise<unknown> = Promise.resolve();
   /** Number of queued or running sync operations. */
   #open = 0;
-  #restsUntil = 0;
+  #retryAt = 0;
   #listening: Disposable | undefined;
   /** Number of the last change whose rollout progress has been audited. */
   #recorded: number;
@@ -87,7 +87,7 @@ export class Following {
     this.#options = options;
     this.believed = believed;
     this.#recorded = believed.latest.number;
-    this.#recordedStage = placeOf(believed.latest.stage);
+    this.#recordedStage = stagePosition(believed.latest.stage);
   }
 
   /** @throws if this broker cannot enforce the cluster's policy */
@@ -96,14 +96,14 @@ export class Following {
     // The staged policy may have caused a crash, and the traffic counters are lost.
     if (stage?.brokers.includes(this.#options.cluster.origin) === true)
       this.#trialOf(stage).fault = 'was restarted during the stage';
-    await this.#inTurn();
+    await this.#enqueueSync();
     this.#listen();
   }
 
   /** Syncs after a local change, for which the cluster sends no notification. */
   async catchUp(): Promise<void> {
     try {
-      await this.#inTurn();
+      await this.#enqueueSync();
     } catch (error) {
       // Resubscribe to trigger retries. The replica's staleness grows until one succeeds.
       this.#listen();
@@ -117,7 +117,7 @@ export class Following {
   giveUp(trial: Trial, fault: string): void {
     if (trial.fault !== undefined || this.#ended.signal.aborted) return;
     trial.fault = fault;
-    this.#options.log('warn', 'a staged policy is given up here', { why: fault });
+    this.#options.log('warn', 'staged policy rolled back on this broker', { why: fault });
     // Failures are reported through `trouble`.
     void Promise.allSettled([this.catchUp()]);
   }
@@ -135,25 +135,25 @@ export class Following {
     this.#listening = cluster.follow(ActivatedRows, async () => {
       const isSame = (await store.number()) === this.believed.latest.number && this.#open === 0;
       if (isSame && this.trouble === undefined) return;
-      if (isSame && performance.now() < this.#restsUntil) throw new Error(this.trouble);
+      if (isSame && performance.now() < this.#retryAt) throw new Error(this.trouble);
       if (this.#open > 1) throw new Error(LOADING);
       const done = new AbortController();
-      const turn = this.#inTurn().finally(() => done.abort());
+      const turn = this.#enqueueSync().finally(() => done.abort());
       const isLate = sleep(LOAD_MS, true, { signal: done.signal }).catch(() => false);
       if (await Promise.race([turn, isLate])) throw new Error(LOADING);
       await turn;
     });
   }
 
-  #inTurn(): Promise<void> {
+  #enqueueSync(): Promise<void> {
     this.#open++;
     const turn = this.#tail.then(async () => {
       try {
-        if (!this.#ended.signal.aborted) await this.#follow();
+        if (!this.#ended.signal.aborted) await this.#sync();
         this.trouble = undefined;
       } catch (error) {
         this.trouble = error instanceof Error ? error.message : String(error);
-        this.#restsUntil = performance.now() + RETRY_MS;
+        this.#retryAt = performance.now() + RETRY_MS;
         throw error;
       } finally {
         this.#open--;
@@ -163,7 +163,7 @@ export class Following {
     return turn;
   }
 
-  async #follow(): Promise<void> {
+  async #sync(): Promise<void> {
     const { cluster, store, chain, holder } = this.#options;
     const believed = await chain.read();
     const { latest, inForce, objection } = believed;
@@ -207,7 +207,7 @@ export class Following {
     this.trial = trial;
     this.#preparing = this.#preparing
       .then(() => this.#prepare(trial, stage, believed))
-      .catch((error) => this.giveUp(trial, `cannot take it up: ${String(error).slice(0, 512)}`));
+      .catch((error) => this.giveUp(trial, `cannot load it: ${String(error).slice(0, 512)}`));
     return trial;
   }
 
@@ -234,21 +234,21 @@ export class Following {
   async #recordStages(): Promise<void> {
     const { store, audit, log } = this.#options;
     for (const { number, stage } of await store.from(this.#recorded + 1)) {
-      if (stage !== undefined && placeOf(stage) !== this.#recordedStage) {
+      if (stage !== undefined && stagePosition(stage) !== this.#recordedStage) {
         const { activation, plan, step, brokers, outcome } = stage;
         const { hash: after, before, by, why, origin, agreement } = activation;
         const detail = { before, after, by, why, origin, approvalId: agreement?.id, ...plan, step, brokers };
         const finding = { outcome, finding: stage.finding.slice(0, 1024) };
         await audit.append({ ...STAGE_ENTRY, detail: { ...detail, ...finding } });
         if (outcome === 'went-back')
-          log('warn', 'a staged policy has gone back', { hash: after, why: stage.finding });
+          log('warn', 'staged policy rolled back', { hash: after, why: stage.finding });
       }
       this.#recorded = number;
-      this.#recordedStage = placeOf(stage);
+      this.#recordedStage = stagePosition(stage);
     }
   }
 }
 
-function placeOf(stage: Stage | undefined): string {
+function stagePosition(stage: Stage | undefined): string {
   return stage === undefined ? '' : `${stage.activation.id} ${stage.step} ${stage.outcome}`;
 }

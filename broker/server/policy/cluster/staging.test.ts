@@ -99,7 +99,7 @@ describe('a stage', { timeout: 90_000 }, () => {
       (b) => {
         b.awayMs = 10_001;
       },
-      'b was out of touch',
+      'b lost contact with the cluster',
     ],
   ])('goes back when %s', async (_what, happens, words) => {
     await using all = new PolicyCluster(ONE);
@@ -172,11 +172,11 @@ describe('a stage', { timeout: 90_000 }, () => {
     const amend = (text: string) => b.policy.amend(() => Buffer.from(text), OPERATOR, 'CHG-2');
     await expect(amend('rules: 7')).rejects.toBeInstanceOf(PolicyError);
     await expect(b.policy.holder.amend(() => Buffer.from(TWO), OPERATOR)).rejects.toThrow(
-      'changes its policy alone',
+      'cannot change its policy independently',
     );
     expect(await amend(TWO)).toEqual({ hash: hashOf(TWO), isStaged: true });
     await allIn([a, b], 'holding');
-    await expect(amend(NONE)).rejects.toThrow(/^another change of the policy is under way/);
+    await expect(amend(NONE)).rejects.toThrow(/^another policy change is in progress/);
     all.now += 60_000;
     await allIn([a, b], 'completed');
     expect(await amend(NONE)).toEqual({ hash: hashOf(NONE), isStaged: false });

@@ -35,7 +35,7 @@ export class Staging {
     this.#options = options;
     this.#following = following;
     this.#open.use(options.cluster.report(STAGE_REPORT, () => following.trial?.report() ?? null));
-    this.#open.use(options.cluster.watch(() => this.#look()));
+    this.#open.use(options.cluster.watch(() => this.#tick()));
   }
 
   /** Returns the latest rollout, or undefined if there has never been one. */
@@ -43,7 +43,7 @@ export class Staging {
     const { stage } = this.#following.believed.latest;
     if (stage === undefined) return undefined;
     const { activation, plan, step, since, outcome, finding } = stage;
-    const brokers = outcome === undefined ? this.#witnesses(stage) : [];
+    const brokers = outcome === undefined ? this.#brokerReports(stage) : [];
     return {
       id: activation.id,
       policyHash: activation.hash,
@@ -90,17 +90,19 @@ export class Staging {
     await this.#deciding;
   }
 
-  #look(): void {
+  #tick(): void {
     const { cluster, log } = this.#options;
     const { trial, believed } = this.#following;
     const stage = underWay(believed.latest);
     if (stage === undefined || trial?.id !== stage.activation.id) return;
     // A disconnected canary would not learn of a rollback.
     if (stage.brokers.includes(cluster.origin) && cluster.viewAgeMs() > SILENT_MS)
-      this.#following.giveUp(trial, 'was out of touch during the stage');
+      this.#following.giveUp(trial, 'lost contact with the cluster during the stage');
     if (!cluster.isSteward) return;
     this.#deciding ??= this.#decide(believed.latest, stage)
-      .catch((error) => log('warn', 'a staged policy is not taken on or back yet', { error: String(error) }))
+      .catch((error) =>
+        log('warn', 'cannot advance or roll back the staged policy yet', { error: String(error) }),
+      )
       .finally(() => {
         this.#deciding = undefined;
       });
@@ -121,10 +123,10 @@ export class Staging {
   }
 
   #verdict(stage: Stage): Verdict {
-    return judge(stage, this.#witnesses(stage), this.#following.trial?.report().heldMs ?? 0);
+    return judge(stage, this.#brokerReports(stage), this.#following.trial?.report().heldMs ?? 0);
   }
 
-  #witnesses(stage: Stage): readonly Witness[] {
+  #brokerReports(stage: Stage): readonly Witness[] {
     const { cluster } = this.#options;
     return [
       { origin: cluster.origin, isGone: false, report: reportOf(this.#following.trial?.report(), stage) },

@@ -9,10 +9,10 @@ import type { Foreseen, StageReport, Traffic } from './verdict.ts';
 
 const DENIALS: ReadonlySet<Reason> = new Set(['POLICY_DENIED', 'RATE_LIMITED', 'APPROVAL_REQUIRED']);
 /** Outcomes that the caller causes regardless of the policy. */
-const NO_FAILURES: ReadonlySet<Reason> = new Set(['CANCELLED', 'CIPHERTEXT_REJECTED']);
+const IGNORED_REASONS: ReadonlySet<Reason> = new Set(['CANCELLED', 'CIPHERTEXT_REJECTED']);
 const RECENT = { entries: 10_000, ms: 86_400_000, slice: 256 } as const;
 
-const nothing = (): Traffic => ({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 });
+const emptyTraffic = (): Traffic => ({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 });
 
 export class Trial {
   /** The activation's ID. */
@@ -23,7 +23,7 @@ export class Trial {
   readonly #now: () => number;
   #step = 0;
   #since: number;
-  #traffic = nothing();
+  #traffic = emptyTraffic();
 
   /** @param now monotonic milliseconds */
   constructor(id: string, now: () => number) {
@@ -37,13 +37,13 @@ export class Trial {
     if (step === this.#step) return;
     this.#step = step;
     this.#since = this.#now();
-    this.#traffic = nothing();
+    this.#traffic = emptyTraffic();
   }
 
   /** @param reason undefined if the request succeeded */
   count(reason: Reason | undefined, milliseconds: number): void {
     const traffic = this.#traffic;
-    if (reason !== undefined && NO_FAILURES.has(reason)) return;
+    if (reason !== undefined && IGNORED_REASONS.has(reason)) return;
     traffic.requests++;
     if (reason !== undefined) traffic[DENIALS.has(reason) ? 'denied' : 'failed']++;
     else {

@@ -58,7 +58,7 @@ describe('a step', () => {
       '0 of 1000 requests denied at b, 0 of 1000 at the others',
     ],
     ['not yet over', seen('b', {}, early), seen('a'), 'wait', 'held at b for 10m'],
-    ['not yet begun', seen('b', {}, { step: 0 }), seen('a'), 'wait', 'b does not go by the policy yet'],
+    ['not yet begun', seen('b', {}, { step: 0 }), seen('a'), 'wait', 'b does not enforce the policy yet'],
     ['with more denials', seen('b', { denied: 50 }, early), seen('a'), 'back', '50 of 1000 requests denied'],
     ['with two denials', seen('b', { requests: 2, denied: 2 }, early), seen('a'), 'wait', 'held'],
     ['with denials by chance', seen('b', { denied: 125 }), seen('a', { denied: 100 }), 'all', '125'],
@@ -94,7 +94,7 @@ describe('a step', () => {
   });
 
   it('that is the last names who does not get the policy now', () => {
-    expect(judge(stage, [seen('a'), seen('b'), gone('c')], HOLD).why).toContain('not in force at c until');
+    expect(judge(stage, [seen('a'), seen('b'), gone('c')], HOLD).why).toContain('not active at c until');
   });
 
   it('is judged by no report of another stage or of another shape', () => {

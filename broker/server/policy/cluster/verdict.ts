@@ -57,7 +57,7 @@ export type Verdict =
   | { readonly is: 'next'; readonly why: string; readonly brokers: readonly string[] };
 
 /** How long to wait for a running broker that does not send the expected report. */
-const PATIENCE_MS = 120_000;
+const REPORT_TIMEOUT_MS = 120_000;
 /**
  * A rate counts as higher only if it exceeds the expected one by this margin plus three standard deviations, and by at
  * least three requests.
@@ -85,44 +85,44 @@ export function typicalMs({ served, logMs }: Traffic): number {
  * @param waitedMs time since the deciding broker first saw this step
  */
 export function judge(stage: Stage, brokers: readonly Witness[], waitedMs: number): Verdict {
-  const there = brokers.filter(({ isGone }) => !isGone);
-  const lost = stage.brokers.find((origin) => !there.some((one) => one.origin === origin));
+  const liveBrokers = brokers.filter(({ isGone }) => !isGone);
+  const lost = stage.brokers.find((origin) => !liveBrokers.some((one) => one.origin === origin));
   if (lost !== undefined) return { is: 'back', why: `${lost} has stopped or is silent` };
-  const faulty = there.find(({ report }) => report?.fault !== undefined);
+  const faulty = liveBrokers.find(({ report }) => report?.fault !== undefined);
   if (faulty !== undefined) return { is: 'back', why: `${faulty.origin} ${faulty.report?.fault}` };
-  const surprised = there.find(({ report }) => (report?.foreseen?.nowDenied ?? 0) > 0);
+  const surprised = liveBrokers.find(({ report }) => (report?.foreseen?.nowDenied ?? 0) > 0);
   if (surprised !== undefined && !stage.plan.expectsDenials) {
     const { nowDenied, requests } = surprised.report!.foreseen!;
     return {
       is: 'back',
-      why: `a simulation at ${surprised.origin} refuses ${nowDenied} of its last ${requests} requests, which the policy in force allows: say --expect-denials if that is meant`,
+      why: `a simulation at ${surprised.origin} denies ${nowDenied} of its last ${requests} requests, which the active policy allows: pass --expect-denials if that is intended`,
     };
   }
-  const verdict = stage.step === 0 ? prepared(stage, there) : held(stage, there);
+  const verdict = stage.step === 0 ? judgePreparation(stage, liveBrokers) : judgeStep(stage, liveBrokers);
   const away = brokers.filter(({ isGone }) => isGone).map(({ origin }) => origin);
   if (verdict.is === 'all' && away.length > 0)
-    return { is: 'all', why: `${verdict.why}; not in force at ${away.join(', ')} until it is heard again` };
-  const isOverdue = waitedMs > (stage.step === 0 ? 0 : stage.plan.holdMs) + PATIENCE_MS;
-  return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `waited in vain: ${verdict.why}` } : verdict;
+    return { is: 'all', why: `${verdict.why}; not active at ${away.join(', ')} until it reconnects` };
+  const isOverdue = waitedMs > (stage.step === 0 ? 0 : stage.plan.holdMs) + REPORT_TIMEOUT_MS;
+  return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `timed out: ${verdict.why}` } : verdict;
 }
 
-function prepared(stage: Stage, there: readonly Witness[]): Verdict {
-  const late = there.find(({ report }) => report?.foreseen === undefined);
+function judgePreparation(stage: Stage, liveBrokers: readonly Witness[]): Verdict {
+  const late = liveBrokers.find(({ report }) => report?.foreseen === undefined);
   if (late !== undefined)
     return { is: 'wait', why: `${late.origin} has not read and simulated the policy yet` };
-  if (there.length < 2) return { is: 'back', why: 'no other broker is there to compare with' };
-  const { nowDenied, requests } = sumOfForeseen(there);
-  return onward(stage, there, `a simulation refuses ${nowDenied} more of ${requests} recent requests`);
+  if (liveBrokers.length < 2) return { is: 'back', why: 'no other broker is running to compare with' };
+  const { nowDenied, requests } = sumOfSimulations(liveBrokers);
+  return advance(stage, liveBrokers, `a simulation denies ${nowDenied} more of ${requests} recent requests`);
 }
 
-function held(stage: Stage, there: readonly Witness[]): Verdict {
+function judgeStep(stage: Stage, liveBrokers: readonly Witness[]): Verdict {
   const isStaged = ({ origin }: Witness): boolean => stage.brokers.includes(origin);
-  const inStep = there.filter(({ report }) => report?.step === stage.step);
-  const late = there.find((one) => isStaged(one) && !inStep.includes(one));
-  if (late !== undefined) return { is: 'wait', why: `${late.origin} does not go by the policy yet` };
+  const inStep = liveBrokers.filter(({ report }) => report?.step === stage.step);
+  const late = liveBrokers.find((one) => isStaged(one) && !inStep.includes(one));
+  if (late !== undefined) return { is: 'wait', why: `${late.origin} does not enforce the policy yet` };
   const staged = inStep.filter(isStaged);
   const [ours, theirs] = [sumOfTraffic(staged), sumOfTraffic(inStep.filter((one) => !isStaged(one)))];
-  const simulated = sumOfForeseen(staged);
+  const simulated = sumOfSimulations(staged);
   const at = stage.brokers.join(', ');
   const compared = (what: 'denied' | 'failed'): string =>
     `${ours[what]} of ${ours.requests} requests ${what} at ${at}, ${theirs[what]} of ${theirs.requests} at the others`;
@@ -154,16 +154,22 @@ function held(stage: Stage, there: readonly Witness[]): Verdict {
     : 'too few served to compare latency';
   if (isTimed && typicalMs(ours) > 2 * typicalMs(theirs) + LATENCY.slackMs)
     return { is: 'back', why: latency };
-  return onward(stage, there, `${compared('denied')}; ${compared('failed')}; ${latency}`);
+  return advance(stage, liveBrokers, `${compared('denied')}; ${compared('failed')}; ${latency}`);
 }
 
-function onward({ activation, plan, step, brokers }: Stage, there: readonly Witness[], why: string): Verdict {
+function advance(
+  { activation, plan, step, brokers }: Stage,
+  liveBrokers: readonly Witness[],
+  why: string,
+): Verdict {
   const count = plan.steps[step];
   if (count === undefined) return { is: 'all', why };
-  const ready = there.filter(({ report }) => report?.foreseen !== undefined).map(({ origin }) => origin);
+  const ready = liveBrokers
+    .filter(({ report }) => report?.foreseen !== undefined)
+    .map(({ origin }) => origin);
   const first = ready.filter((origin) => origin === activation.origin);
   // Keep one broker on the old policy as the baseline.
-  const length = Math.max(brokers.length, Math.min(count, there.length - 1));
+  const length = Math.max(brokers.length, Math.min(count, liveBrokers.length - 1));
   return { is: 'next', why, brokers: [...new Set([...brokers, ...first, ...ready])].slice(0, length) };
 }
 
@@ -181,7 +187,7 @@ function sumOfTraffic(brokers: readonly Witness[]): Traffic {
   return sum({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 }, brokers, (said) => said.traffic);
 }
 
-function sumOfForeseen(brokers: readonly Witness[]): Foreseen {
+function sumOfSimulations(brokers: readonly Witness[]): Foreseen {
   return sum({ requests: 0, denied: 0, nowDenied: 0 }, brokers, (said) => said.foreseen);
 }
 

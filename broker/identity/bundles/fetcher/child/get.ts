@@ -32,7 +32,9 @@ export async function get(fetch: FetchRequest): Promise<Buffer> {
     if (body.length > maxBytes) throw new Error(`the response is larger than ${maxBytes} bytes`);
     return body;
   }).catch((cause: Error) => {
-    throw cause.name === 'TimeoutError' ? new Error(`no complete response within ${timeoutMs} ms`, { cause }) : cause;
+    throw cause.name === 'TimeoutError'
+      ? new Error(`no complete response within ${timeoutMs} ms`, { cause })
+      : cause;
   });
 }
 
