@@ -1,4 +1,7 @@
-/** What the broker must know of an algorithm beside hsm-adapters/algorithms.ts, and the two forms of ECDSA signatures. */
+/**
+ * Adds the broker's algorithm details to hsm-adapters/algorithms.ts, and converts ECDSA signatures between raw and DER
+ * form.
+ */
 
 import { constants, hash, publicEncrypt } from 'node:crypto';
 import {
@@ -13,20 +16,20 @@ import {
   SCHEMES,
 } from '../../hsm-adapters/algorithms.ts';
 
-/** Which keys an algorithm fits, and how its input is made. */
+/** An algorithm's key purpose and input parameters. */
 interface AlgorithmFacts {
   readonly purpose: KeyPurpose;
-  /** Hash of the message, by node:crypto's name; undefined where the token takes the message itself. */
+  /** The message hash, by its node:crypto name. Undefined if the token takes the unhashed message. */
   readonly hash: HashName | undefined;
   readonly digestBytes: number;
   readonly curve: CurveFacts | undefined;
 }
 
 interface CurveFacts {
-  /** Of the group, for normalising ECDSA signatures; as a number, and as s is written. */
+  /** The group order, used to normalise ECDSA signatures. `orderBytes` is the same value, encoded like s. */
   readonly order: bigint;
   readonly orderBytes: Uint8Array;
-  /** Of r, and of s. */
+  /** Length of r and of s. */
   readonly bytes: number;
 }
 
@@ -64,14 +67,14 @@ export function sha256(bytes: Uint8Array): Buffer {
   return hash('sha256', bytes, 'buffer');
 }
 
-/** SHA-256 in base64url, as digests stand in entries. */
+/** Returns SHA-256 in base64url, the form that audit entries use. */
 export function sha256Text(bytes: Uint8Array): string {
   return hash('sha256', bytes, 'base64url');
 }
 
-/** r‖min(s, n−s): one digest for a signature, whichever of its two forms somebody presents later. */
+/** Returns the low-s form, r‖min(s, n−s), so that both valid forms of a signature have the same digest. */
 export function normaliseEcdsa(signature: Uint8Array, { orderBytes, bytes }: CurveFacts): Uint8Array {
-  // The upper half of the order begins far above any s whose first byte is small: half of them need no arithmetic.
+  // Fast path for about half of all signatures: an s with a small first byte is already below n/2.
   if (bytes !== 66 && signature[bytes]! < 0x7f) return signature;
   const other = Buffer.from(signature);
   let borrow = 0;
@@ -80,11 +83,11 @@ export function normaliseEcdsa(signature: Uint8Array, { orderBytes, bytes }: Cur
     other[bytes + at] = difference & 0xff;
     borrow = difference < 0 ? 1 : 0;
   }
-  // An s beyond the order has no other form.
+  // An s greater than the order has no second form.
   return borrow === 0 && other.compare(signature) < 0 ? other : signature;
 }
 
-/** Ecdsa-Sig-Value (RFC 3279, section 2.2.3) of r‖s. */
+/** Encodes r‖s as an Ecdsa-Sig-Value (RFC 3279, section 2.2.3). */
 export function ecdsaToDer(signature: Uint8Array): Buffer {
   const half = signature.length / 2;
   const body = Buffer.concat([derInteger(signature.subarray(0, half)), derInteger(signature.subarray(half))]);
@@ -101,7 +104,7 @@ function derInteger(value: Uint8Array): Buffer {
   return Buffer.concat([Buffer.from([0x02, padded.length]), padded]);
 }
 
-/** The other way, strictly: minimal DER, nothing after it, numbers that fit. Undefined when it is not that. */
+/** Decodes an Ecdsa-Sig-Value to r‖s. Returns undefined for non-minimal DER, trailing bytes or oversized integers. */
 export function ecdsaFromDer(der: Uint8Array, bytes: number): Buffer | undefined {
   const raw = Buffer.alloc(bytes * 2);
   const input = Buffer.from(der.buffer, der.byteOffset, der.byteLength);

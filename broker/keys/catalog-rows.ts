@@ -1,4 +1,4 @@
-/** Versions of keys as the state has them, and as steps of the journal tell of them. */
+/** Converts state rows to key versions, and finds the keys that journal records affect. */
 
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
 import type { CallOf } from '../state/cluster/call.ts';
@@ -32,7 +32,10 @@ function objectOf({ takenOffAt: _, ...object }: TokenObjectRow): TokenObject {
 /** The arguments of a `KeyRows.restrict` call. */
 export type KeyRestriction = Readonly<Parameters<KeyRows['restrict']>>;
 
-/** The version as it will be once these restrictions are stored. At the broker that received them they apply already. */
+/**
+ * Returns the version with the pending restrictions applied. The broker that received them enforces them before they
+ * are stored.
+ */
 export function restricted(version: KeyVersion, pending: readonly KeyRestriction[]): KeyVersion {
   let now = version;
   for (const [name, number, wanted, at] of pending) {
@@ -44,7 +47,7 @@ export function restricted(version: KeyVersion, pending: readonly KeyRestriction
   return now;
 }
 
-/** The keys that these steps may have changed. */
+/** Returns the names of the keys that these calls may have changed. */
 export function keysNamedIn(calls: readonly CallOf<KeyRows>[]): ReadonlySet<string> {
   return new Set(
     calls.flatMap(({ method, parameters }) => {

@@ -24,7 +24,7 @@ const DOMAIN = Buffer.from('lastmile-ct-v1');
 export const IV_BYTES = 12;
 const TAG_BYTES = 16;
 
-/** Header with its length: what stands in front, and what the associated data repeats. */
+/** Returns the length-prefixed header, which appears in both the ciphertext and the associated data. */
 export function ciphertextHeader(algorithm: Algorithm, key: string, version: number): Buffer {
   const name = Buffer.from(key);
   const header = Buffer.alloc(2 + 5 + name.length);
@@ -43,7 +43,7 @@ export function joinCiphertext(header: Uint8Array, iv: Uint8Array, sealed: Uint8
   return Buffer.concat([MAGIC, header, iv, sealed]);
 }
 
-/** Undefined for anything that is not exactly this format: the caller is told no more than that. */
+/** Returns undefined for any malformed input, so that the caller cannot learn which check failed. */
 export function parseCiphertext(
   bytes: Uint8Array,
 ): (Ciphertext & { readonly header: Uint8Array }) | undefined {

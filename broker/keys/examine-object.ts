@@ -1,4 +1,4 @@
-/** Finds the object of a key version on a token, compares its attributes with the catalog, and proves it by use. */
+/** Finds a key version's object on a token, compares its attributes with the catalog, and self-tests it. */
 
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
@@ -11,9 +11,9 @@ import type { Binding } from './token-keys.ts';
 export type Examined =
   | { readonly finding: undefined; readonly bound: Omit<Binding, 'token'> }
   | {
-      /** What is wrong, in words. */
+      /** Describes the failure. */
       readonly finding: string;
-      /** The token did not answer: nothing was found out about the object. */
+      /** True for a transient token error, which reveals nothing about the object. */
       readonly isTrouble: boolean;
       /** No object has its CKA_ID. */
       readonly isMissing: boolean;
@@ -64,7 +64,7 @@ export async function examineObject(
   }
 }
 
-/** Writes the `key-proof` entry. Where that fails, the operator's log says so. */
+/** Writes the `key-proof` audit entry. A failure to write it goes to the operational log. */
 export async function recordProof(
   token: TokenAdapter,
   version: KeyVersion,

@@ -1,4 +1,6 @@
-/** Objects that were on a token before the broker knew them: found, narrowed where that is wanted, and nobody else's. */
+/**
+ * Finds an existing token object for import, optionally restricts its attributes, and checks that no other key owns it.
+ */
 
 import { createPublicKey } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
@@ -12,13 +14,17 @@ import { everyObject, type KeyCatalog } from './key-catalog.ts';
 import type { NewKeyRequest } from './new-key-request.ts';
 
 export interface ExistingOptions {
-  /** What the object may do beyond its purpose is taken away for good, where it can be modified. */
+  /** Permanently removes the usages that the key's purpose does not need. The object must be modifiable. */
   readonly narrow?: boolean | undefined;
-  /** Hears which object was found and what was changed on it, as soon as it is known: also of an import that then fails. */
+  /** Reports the object and any changes to it immediately, so that a failed import is audited with them too. */
   readonly onFound?: ((detail: { readonly [name: string]: EntryValue }) => void) | undefined;
 }
 
-/** An object that was there before, narrowed if that is wanted. @throws Failure, AdapterError */
+/**
+ * Returns the attributes of an existing object, after narrowing it if requested.
+ *
+ * @throws Failure, AdapterError
+ */
 export async function findExisting(
   catalog: KeyCatalog,
   token: TokenAdapter,
@@ -36,7 +42,7 @@ export async function findExisting(
   };
   let attributes = await read();
   if (narrow) {
-    // For good: not of a key that is in use, and not of one that is for something else.
+    // Narrowing is irreversible, so first reject an object that another key owns or that has a different purpose.
     refuseOwned(catalog, token, attributes);
     const needed = request.purpose === 'encrypt' ? 'decrypt' : 'sign';
     if (!attributes.usages.includes(needed))
@@ -62,7 +68,10 @@ export async function findExisting(
   return attributes;
 }
 
-/** One object, one key: under a second name it would escape the first one's rules, and the log's key its reserve. */
+/**
+ * Throws if the object already belongs to a key. A second name would bypass the first key's rules, or expose the
+ * reserved log key.
+ */
 export function refuseOwned(
   catalog: KeyCatalog,
   token: TokenAdapter,
@@ -80,10 +89,12 @@ export function refuseOwned(
   }
 }
 
-/** SubjectPublicKeyInfo, DER. Whether it is the key that was wrapped shows when that is proven by use. */
+/**
+ * Converts a PEM public key to SubjectPublicKeyInfo DER. The later self-test checks that it matches the wrapped key.
+ */
 export function publicKeyOf(pem: string): Uint8Array {
   try {
-    // A private key would be read as well, and its public half taken: none belongs into a request.
+    // `createPublicKey` also accepts private keys, which must never appear in a request.
     if (!/^-----BEGIN (?:RSA )?PUBLIC KEY-----/.test(pem.trimStart())) throw new Error('not a public key');
     return new Uint8Array(createPublicKey(pem).export({ type: 'spki', format: 'der' }));
   } catch (cause) {
@@ -101,7 +112,7 @@ const WHERE_FROM: Readonly<Record<ObjectAttributes['publicKeyFrom'], string>> = 
 
 const ANOTHER_WAY = `make a copy with fewer flags by the tools of its maker, or a new key with ${commandName('keys create')}`;
 
-/** An object that cannot be narrowed; one that is not there is reported as it is. */
+/** Rethrows, adding a hint if the object cannot be narrowed. */
 function withAnotherWay(error: unknown): never {
   if (!(error instanceof AdapterError) || error.reason !== 'KEY_UNUSABLE') throw error;
   throw new Failure('KEY_UNUSABLE', `${error.message}: ${ANOTHER_WAY}`, {
@@ -110,7 +121,7 @@ function withAnotherWay(error: unknown): never {
   });
 }
 
-/** What an operator can do about an object that may do too much, or be read out. */
+/** Returns a hint for an object that has excess usages or is readable. */
 export function wayOut(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
   if (provenance !== 'bound' || !canBeNarrowed(attributes, purpose)) return '';
   return attributes.modifiable

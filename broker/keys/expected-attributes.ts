@@ -1,4 +1,4 @@
-/** What the object of a key must be on its token. Nothing here asks a token: what was read back is compared. */
+/** Checks a token object's attributes against the requirements for its key. These functions never call a token. */
 
 import { createPublicKey } from 'node:crypto';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
@@ -7,12 +7,12 @@ import { rsaProblem } from '../../policy/names/rsa-floor.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 
-/** What is looked for: the private half of a pair, or the secret key itself. */
+/** Returns the object class to search for. */
 export function kindOf({ purpose, spec }: Pick<KeyVersion, 'purpose' | 'spec'>): 'private' | 'secret' {
   return purpose === 'sign' || spec.type === 'rsa' ? 'private' : 'secret';
 }
 
-/** What of the object is not as the catalog and the templates have it; undefined when all is. */
+/** Describes how the object differs from the catalog and the templates. Returns undefined if it matches. */
 export function differenceFrom(
   version: KeyVersion,
   object: TokenObject,
@@ -20,7 +20,7 @@ export function differenceFrom(
 ): string | undefined {
   if (JSON.stringify(sorted(found.spec)) !== JSON.stringify(sorted(version.spec)))
     return `it is ${specText(found.spec)}, and the catalog says ${specText(version.spec)}`;
-  // Before the flags: which key it is tells an operator more than how it was made.
+  // Check identity before flags, because a wrong key is the more useful diagnosis.
   if (
     found.publicKey.length > 0 &&
     object.publicKey.length > 0 &&
@@ -31,7 +31,7 @@ export function differenceFrom(
   return objectionTo(version, found);
 }
 
-/** What keeps an object from being such a key, whichever key it is; undefined: nothing. */
+/** Returns the reason that the object is unsuitable for this kind of key, or undefined. Does not check its identity. */
 export function objectionTo(
   key: Pick<KeyVersion, 'provenance' | 'purpose' | 'algorithms'>,
   found: ObjectAttributes,
@@ -42,7 +42,7 @@ export function objectionTo(
   if (found.extractable) return 'CKA_EXTRACTABLE is true: it could be taken out of the token';
   const isBound = key.provenance === 'bound';
   const isImported = isBound || key.provenance === 'imported';
-  // What the templates made is as they say. An object that was there before is as its makers left it.
+  // The broker's templates clear these flags. A bound object keeps the values that its creator chose.
   if (!isBound && found.modifiable) return 'CKA_MODIFIABLE is true';
   if (!isBound && found.copyable) return 'CKA_COPYABLE is true';
   if (key.provenance === 'created') {
@@ -63,7 +63,7 @@ export function objectionTo(
   return `the object permits ${left === '' ? 'nothing that is used here' : `${left} alone`}, by CKA_ALLOWED_MECHANISMS or its key type: not ${forbidden.join(', ')}`;
 }
 
-/** Whether what is wrong with an object is what its flags let it do. */
+/** True if the object is readable, extractable or has excess usages, all of which narrowing fixes. */
 export function canBeNarrowed(found: ObjectAttributes, purpose: KeyVersion['purpose']): boolean {
   return !found.sensitive || found.extractable || excessOf(found, purpose).length > 0;
 }
@@ -90,7 +90,7 @@ function sorted(value: object): object {
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** As operators call such a key. */
+/** Describes a key spec for messages. */
 export function specText(spec: KeySpec): string {
   switch (spec.type) {
     case 'ec':

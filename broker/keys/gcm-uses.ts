@@ -1,31 +1,34 @@
-/** Counts how often each AES-GCM key has encrypted, because random IVs run out. */
+/** Enforces the AES-GCM encryption limit for random IVs, and detects repeated IVs. */
 
 import { Failure } from '../common/errors/failure.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
 import type { EncryptionRows, EncryptionStore } from '../state/tables/encryption-rows.ts';
 import { IV_BYTES } from './ciphertext.ts';
 
-/** NIST SP 800-38D, section 8.3: at most 2^32 invocations a key with random 96-bit IVs. */
+/** NIST SP 800-38D, section 8.3: at most 2^32 invocations per key with random 96-bit IVs. */
 export const MAX_ENCRYPTIONS = 2 ** 32;
 export const WARN_ENCRYPTIONS = 2 ** 31;
 const BLOCK = 65_536;
-/** For a key that this broker has not used yet. Every start loses one: a broker that keeps crashing is not to use keys up. */
+/**
+ * Block size for a key that this broker has not used yet. Each restart wastes a block, so it is small enough that a
+ * crash loop does not exhaust keys.
+ */
 const FIRST_BLOCK = 4096;
 
 /**
- * How often each AES-GCM key version has encrypted, over all tokens. Reserved durably in blocks before a token is
- * asked: a crash loses the rest of a block, never a use. Attempts count, whatever came of them.
+ * Counts encryptions per AES-GCM key version, across all tokens. Counts are reserved durably in blocks before the token
+ * is called, so a crash can waste the rest of a block but never undercounts. Failed attempts count too.
  */
 export class EncryptionCounter {
   readonly #store: EncryptionStore;
   readonly #onWarning: (keyId: string, reserved: number) => void;
-  /** Of the blocks that are this broker's: what is in here nobody else uses. */
+  /** Unused counts in the blocks that this broker has reserved. */
   readonly #left = new Map<string, number>();
-  /** Blocks that are being reserved: whoever finds none left waits for the same one. */
+  /** Reservations in progress, shared by concurrent callers. */
   readonly #coming = new Map<string, Promise<void>>();
-  /** Since `mark` was called last. */
+  /** Encryptions since the last `mark`. */
   readonly #taken = new Map<string, { readonly name: string; readonly version: number; count: number }>();
-  /** Have no room for another block. */
+  /** Versions with no capacity for another block. */
   readonly #full = new Set<string>();
   #cluster: Pick<Cluster, 'obstacle'> | undefined;
 
@@ -34,13 +37,16 @@ export class EncryptionCounter {
     this.#onWarning = onWarning;
   }
 
-  /** From now on blocks are reserved before they are needed: no request waits for the database, or needs it while one lasts. */
+  /**
+   * Enables cluster mode, which reserves blocks ahead of use. Requests then do not need the database until the blocks
+   * run out.
+   */
   share(cluster: Pick<Cluster, 'obstacle'>): void {
     this.#cluster = cluster;
     this.#taken.clear();
   }
 
-  /** In a cluster: has a small block in hand for a version that may be asked to encrypt. */
+  /** In a cluster, reserves a small block in advance for a version that may encrypt. */
   expect(name: string, version: number): void {
     const id = `${name}#${version}`;
     if (!this.#left.has(id)) this.#reserveAhead(id, name, version, FIRST_BLOCK);
@@ -51,14 +57,14 @@ export class EncryptionCounter {
   }
 
   /**
-   * Counts one more, from memory as long as a block lasts. Who waited for the store looks again whether the use stands:
-   * `GuardedToken` does.
+   * Counts one encryption, in memory unless the block is exhausted. A caller that waited for the store must recheck
+   * that the use is still allowed, as `GuardedToken` does.
    *
-   * @throws Failure KEY_UNUSABLE when the key has made all the encryptions that it may; what the store throws
+   * @throws Failure KEY_UNUSABLE if the key has reached its limit; errors from the store
    */
   async take(name: string, version: number): Promise<void> {
     const id = `${name}#${version}`;
-    // Again after each block: others who waited for it may have used it up.
+    // Loop, because other waiters may exhaust the new block.
     for (;;) {
       const left = this.#left.get(id) ?? 0;
       if (left > 0) {
@@ -68,7 +74,8 @@ export class EncryptionCounter {
       }
       await this.#nextBlock(id, name, version, BLOCK);
     }
-    // What was made is counted so that one log can put an older state right. In a cluster the journal does that.
+    // A single broker counts actual uses so that the audit log can recover an older state. A cluster relies on the
+    // journal instead.
     if (this.#cluster !== undefined) return;
     const taken = this.#taken.get(id);
     if (taken === undefined) this.#taken.set(id, { name, version, count: 1 });
@@ -77,7 +84,7 @@ export class EncryptionCounter {
 
   #reserveAhead(id: string, name: string, version: number, size: number): void {
     if (this.#cluster?.obstacle !== undefined || this.#coming.has(id) || this.#full.has(id)) return;
-    // Whoever finds nothing left asks again, and is told why it fails.
+    // Ignore a failure here. `take` retries when the block runs out and reports the error.
     void Promise.allSettled([this.#nextBlock(id, name, version, size)]);
   }
 
@@ -104,10 +111,10 @@ export class EncryptionCounter {
   }
 
   /**
-   * Writes how many were made until now, entries of which are among those that the log has by now or follow. Belongs into a
-   * transaction with the mark of how many entries that are.
+   * Stores the number of encryptions so far. Their audit entries are either in the log already or still to come. Call
+   * it in the transaction that records the log's current size.
    *
-   * @returns to be called when the transaction is durable
+   * @returns a function to call once the transaction is durable
    */
   mark(rows: Pick<EncryptionRows, 'addUsed'>): () => void {
     const taken = [...this.#taken.values()];
@@ -123,9 +130,9 @@ export class EncryptionCounter {
 }
 
 /**
- * IVs that key versions have used lately. They are random: one that is zero or comes back means a broken generator,
- * and the token leaves service before a second message is lost with it. The oldest are forgotten, of all keys
- * together.
+ * Remembers recent IVs per key version. IVs are random, so a zero or repeated IV means that the generator is broken,
+ * and the token is removed from service before it exposes a second message. The oldest IVs, across all keys, are
+ * evicted first.
  */
 export class RecentIvs {
   readonly #seen = new Set<string>();
@@ -135,9 +142,9 @@ export class RecentIvs {
     this.#limit = limit;
   }
 
-  /** False when it must not be used. */
+  /** Records the IV. Returns false if it must not be used. */
   admit(keyId: string, iv: Uint8Array): boolean {
-    // Of another length it could not be found again in the ciphertext, which would open today and never after.
+    // The ciphertext format has a fixed IV length, so any other length would make the data undecryptable.
     if (iv.length !== IV_BYTES || iv.every((byte) => byte === 0)) return false;
     const text = `${keyId} ${Buffer.from(iv.buffer, iv.byteOffset, iv.byteLength).toString('latin1')}`;
     if (this.#seen.has(text)) return false;

@@ -1,4 +1,4 @@
-/** Makes keys on tokens, imports and binds them, and puts them into the catalog once they are proven. */
+/** Creates, imports and binds keys on tokens, and adds them to the catalog after a self-test. */
 
 import { randomBytes } from 'node:crypto';
 import {
@@ -37,10 +37,10 @@ import type { UnfinishedObjects } from './unfinished-objects.ts';
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
 /**
- * Makes and binds keys. A key is in the catalog only after its objects are on their tokens, read back and proven
- * by use: a crash in between leaves objects that `removeLeftovers` finds, never a key that is not there.
+ * Adds a key to the catalog only after its objects exist, have been read back and have passed a self-test. A crash can
+ * leave orphaned objects, which `removeLeftovers` finds, but never a catalog entry without objects.
  *
- * One at a time: two creations of one name must not both find it free.
+ * Operations run one at a time, so two creations cannot both find the same name free.
  */
 export class KeyAdministration {
   readonly #catalog: KeyCatalog;
@@ -54,8 +54,8 @@ export class KeyAdministration {
   #work: Promise<unknown> = Promise.resolve();
 
   /**
-   * `logKey`: the name of the key that signs the log's checkpoints. `onLogKey`: it was made or bound; awaited before
-   * anybody hears of it.
+   * @param logKey the name of the key that signs the audit log's checkpoints
+   * @param onLogKey called after that key is created or bound, and awaited before the operation returns
    */
   constructor(
     catalog: KeyCatalog,
@@ -109,11 +109,11 @@ export class KeyAdministration {
   }
 
   /**
-   * The next version of a key, with the settings of the newest one, or another algorithm: made, proven, and used for nothing before it is activated.
+   * Creates and self-tests a key's next version in the `pre-activation` state, with the settings of the newest version.
    *
-   * @param tokens names; empty: those that hold the newest one
-   * @param algorithm empty: the same
-   * @throws Failure as `checkNext` does, or when a token does not make it
+   * @param tokens token names; empty for the tokens that hold the newest version
+   * @param algorithm empty to keep the current algorithm
+   * @throws Failure see `checkNext`; also if a token fails to generate the key
    */
   prepareNext(name: string, tokens: readonly string[], algorithm = ''): Promise<KeyVersion> {
     return this.#inTurn(async () => {
@@ -123,10 +123,11 @@ export class KeyAdministration {
   }
 
   /**
-   * What the next version would be made like, and where, if it was made now.
+   * Returns the settings and tokens that the next version would get, without creating it.
    *
-   * @throws Failure REQUEST_INVALID when there is no such key; CONFLICT when its next version is there already, or one of its
-   *   tokens is gone; TOKEN_UNREACHABLE when one does not serve; OPERATION_UNSUPPORTED when one does not do it any more
+   * @throws Failure REQUEST_INVALID if the key does not exist; CONFLICT if a next version exists or one of its tokens
+   * is gone; TOKEN_UNREACHABLE if a token is not serving; OPERATION_UNSUPPORTED if a token no longer supports the
+   * algorithm
    */
   checkNext(
     name: string,
@@ -140,7 +141,7 @@ export class KeyAdministration {
     return { next, holders };
   }
 
-  /** `checkNext` for the log's key, which has to exist. */
+  /** Like `checkNext`, for the log key, which must exist. */
   checkNextOfLog(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
     const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
     const tokens = tokensFor(next.name, this.#keys, [token]);
@@ -148,12 +149,18 @@ export class KeyAdministration {
     return [next, tokens];
   }
 
-  /** `prepareNext` for the log's key: for its rotation alone, which has a key list signed for it. */
+  /**
+   * Like `prepareNext`, for the log key. Only log key rotation may call it, because that also signs a key list for the
+   * new version.
+   */
   prepareNextOfLog(token: string): Promise<KeyVersion> {
     return this.#inTurn(() => this.#make(...this.checkNextOfLog(token), 'pre-activation'));
   }
 
-  /** Earlier versions are given up for it, and the log is signed with it, before anybody hears of it. */
+  /**
+   * Before returning the new version, marks earlier in-service versions as destroyed and, for the log key, switches the
+   * log's signer.
+   */
   async #settle(making: Promise<KeyVersion>): Promise<KeyVersion> {
     const version = await making;
     await this.#catalog.destroyEarlier(version);
@@ -162,9 +169,9 @@ export class KeyAdministration {
   }
 
   /**
-   * Takes a token that is gone for good off its keys, or off those that are named.
+   * Removes a decommissioned token from the replica lists of the named keys, or of all keys.
    *
-   * @throws Failure REQUEST_INVALID when a configured token has that serial, or no such key has a replica there
+   * @throws Failure REQUEST_INVALID if a configured token has that serial, or a key has no replica on it
    */
   takeOff(tokenSerial: string, names: readonly string[]): Promise<TakenOff> {
     return this.#inTurn(async () => {
@@ -192,12 +199,16 @@ export class KeyAdministration {
     });
   }
 
-  /** @param newKey the name of a key that is to be made or imported */
+  /**
+   * Runs `work` after all earlier operations.
+   *
+   * @param newKey the name of the key being created or imported, if any
+   */
   #inTurn<T>(work: () => Promise<T>, newKey?: string): Promise<T> {
     const shared = this.#shared;
     const result = this.#work.then(async () => {
       if (shared === undefined) return work();
-      // Nothing is made on a token that the catalog could not be told of, or has already.
+      // Catch up first, to avoid generating an object that the catalog already has or cannot record.
       await shared.catchUp();
       if (newKey === this.#place.logKey && this.#place.isLogKeyLost?.()) await shared.requireLost(newKey);
       return work();
@@ -221,7 +232,8 @@ export class KeyAdministration {
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
-    // In the turn in which the request was checked: a version that another broker adds meanwhile is in the way, and not overtaken.
+    // Do not await between validation and this call. A version that another broker adds meanwhile must cause a
+    // conflict, not be skipped.
     const number = await this.#catalog.nextNumber(request.name);
     const named: NewObject = {
       ckaId: randomBytes(16).toString('hex'),
@@ -253,7 +265,7 @@ export class KeyAdministration {
     const { source } = options;
     const check = options.isNext === true ? checkImportedNext : checkNewKey;
     const [token] = tokensFor(options.key, this.#keys, [options.token]) as [TokenAdapter];
-    // Refused before the token is request. How many bits an RSA key has, the object tells.
+    // Validate before calling the token. The real RSA size is read from the object later.
     const request = check(this.#place, options, 2048);
     if (request.name === this.#place.logKey && 'blob' in source)
       throw new Failure(
@@ -325,12 +337,13 @@ export class KeyAdministration {
     provenance: string,
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
-    // In the order in which the state gives them back: the first of several published keys stays the first.
+    // Sort in the order that the store returns, so that the order of published keys survives a restart.
     const made = madeInTurn.toSorted((a, b) => (a.token.info!.serial < b.token.info!.serial ? -1 : 1));
     const identity = { name: request.name, version: number };
-    // Whoever made the log's key by other tools: it was never outside of its token, or it proves nothing against him.
+    // The log key must never have left its token, even if another tool created it. Otherwise its creator could forge
+    // the log.
     const asIfFrom = request.name === this.#place.logKey ? 'created' : provenance;
-    // Before any of them is used: what is not as it should be is not to be.
+    // Check the attributes of every object before using any of them.
     for (const { token, attributes } of made) {
       const difference = objectionTo({ ...request, provenance: asIfFrom }, attributes);
       if (difference !== undefined)
@@ -361,7 +374,7 @@ export class KeyAdministration {
       createdAt,
       provenance,
       verify: request.verify,
-      // How often a key has encrypted elsewhere is not known, so its IVs may be used up.
+      // The key's earlier encryption count is unknown, so it may have reached the AES-GCM limit.
       decryptOnly: request.spec.type === 'aes' && (provenance === 'bound' || provenance === 'imported'),
       rawSigning: request.rawSigning,
       madeWith: objects.length,
@@ -380,7 +393,10 @@ export class KeyAdministration {
     return version;
   }
 
-  /** Ed25519 is another key on each token, and a log is known by one. */
+  /**
+   * Selects the log key's single token. Each token would generate a different Ed25519 key, and a log is identified by
+   * one.
+   */
   #tokenOfLog(names: readonly string[]): TokenAdapter {
     if (names.length > 1)
       throw new Failure(
@@ -397,7 +413,7 @@ export class KeyAdministration {
   }
 }
 
-/** The answer of a cluster's database was lost: the objects may be those of a key that is in use. */
+/** True if the cluster database's response was lost, so the objects may belong to a key that is in use. */
 function mayBeInCatalog(error: unknown): boolean {
   return error instanceof Failure && error.reason === 'STATE_UNAVAILABLE' && error.performed === 'unknown';
 }

@@ -1,4 +1,4 @@
-/** The catalog of keys: their versions, what each may be used for, and the objects that hold it. */
+/** The key catalog lists every key's versions, their permitted uses, and the token objects that hold them. */
 
 import { createPublicKey } from 'node:crypto';
 import type { Algorithm, KeyPurpose, KeySpec } from '../../hsm-adapters/algorithms.ts';
@@ -17,11 +17,11 @@ export type Verification = 'always' | 'sampled' | 'never';
 export interface TokenObject {
   readonly tokenSerial: string;
   readonly ckaId: string;
-  /** SubjectPublicKeyInfo, DER; empty for secret keys. The same object in every copy of the catalog. */
+  /** SubjectPublicKeyInfo DER, or empty for a secret key. Every copy of the catalog shares the same array. */
   readonly publicKey: Uint8Array;
-  /** What proves a secret key by use: a canary ciphertext or a MAC. */
+  /** The reference value for a secret key's self-test: a canary ciphertext or a MAC. */
   readonly proof: Uint8Array;
-  /** A copy of another of the version's objects, bound after the version was made. */
+  /** Set on a copy of another of the version's objects that was bound after the version was created. */
   readonly isRestored?: true;
 }
 
@@ -34,42 +34,42 @@ export interface KeyVersion {
   readonly algorithms: readonly Algorithm[];
   readonly spec: KeySpec;
   readonly state: KeyState;
-  /** RFC 3339; empty: not known. */
+  /** RFC 3339, or empty if unknown. */
   readonly stateSince: string;
-  /** RFC 3339: since when somebody else may have it, whatever has become of it since. Empty: nobody said so. */
+  /** When the version was reported compromised (RFC 3339), or empty. Later state changes keep it. */
   readonly compromisedAt: string;
   readonly createdAt: string;
   readonly provenance: string;
   readonly verify: Verification;
   readonly decryptOnly: boolean;
-  /** It takes bare messages and digests although a rule of typed signing names it. */
+  /** Allows signing raw messages and digests even if a typed signing rule names the key. */
   readonly rawSigning: boolean;
-  /** On how many tokens it was made. */
+  /** The number of tokens that it was created on. */
   readonly madeWith: number;
-  /** Its replicas: at least one, but where it was to be destroyed on a token that was gone for good. */
+  /** The replicas. Empty only if the last token was removed while the version was being destroyed. */
   readonly objects: readonly TokenObject[];
-  /** Replicas on tokens that are gone for good. Nothing is asked of them; their public keys verify what they have signed. */
+  /** Replicas on decommissioned tokens. They are never used, but their public keys still verify old signatures. */
   readonly takenOff: readonly TokenObject[];
 }
 
 /**
- * Which keys exist: names, numbered versions, and the objects that hold them. Durable in the store, asked in memory, so that
- * no use waits for a store to know its key. `KeyAdministration` changes one thing at a time.
+ * Holds key names, versions and objects. Writes go to the store and reads come from memory, so key use never waits for
+ * a lookup. `KeyAdministration` serializes its changes.
  */
 export class KeyCatalog {
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
   readonly #followers: ((key: string | undefined) => void)[] = [];
-  /** How many there were. */
+  /** Counts changes, to detect one that races with a store operation. */
   #changes = 0;
-  /** Keys of which a version is being made that is used at once. */
+  /** Keys with a version under creation that will be activated immediately. */
   readonly #awaited = new Set<string>();
   /** Restrictions that are in effect and not stored yet. They overlay every read of the store. */
   readonly #unstored = new Set<KeyRestriction>();
   #writes = new RestrictionWrites();
   #cluster: Cluster | undefined;
 
-  /** @param rows what the store has */
+  /** @param rows the stored rows */
   constructor(store: KeyStore, rows: readonly KeyVersionRow[]) {
     this.#store = store;
     for (const row of rows) this.#remember(fromRow(row));
@@ -84,7 +84,10 @@ export class KeyCatalog {
     this.#writes = writes;
   }
 
-  /** From now on it goes by other brokers too. Own changes are then read back: another's may have followed before their answer. */
+  /**
+   * Starts following other brokers' changes. Local changes are then reread from the store, because a peer's change may
+   * follow before the write returns.
+   */
   async share(cluster: Cluster | undefined): Promise<void> {
     this.#cluster = cluster;
     cluster?.follow(KeyRows, async (calls) => {
@@ -94,7 +97,7 @@ export class KeyCatalog {
     await this.reload();
   }
 
-  /** What the store has now, of this key or of all. */
+  /** Rereads one key, or all keys, from the store. */
   async reload(name?: string): Promise<void> {
     let versions: readonly KeyVersion[];
     let before: number;
@@ -106,19 +109,19 @@ export class KeyCatalog {
         ...this.#unstored,
       ];
       versions = (await this.#store.all(name)).map((row) => restricted(fromRow(row), pending));
-      // What this broker has changed meanwhile is perhaps not in what was read: a compromised key would be active again.
+      // Reread after a concurrent local change. A stale read could reactivate a compromised key.
     } while (this.#changes !== before);
     if (name === undefined) this.#byName.clear();
     for (const version of versions) this.#remember(version);
     this.#changed(name);
   }
 
-  /** Called after every change of what there is, with the name of the key; undefined: of any of them. */
+  /** Registers a callback for every change. It receives the key's name, or undefined if any key may have changed. */
   follow(follower: (key: string | undefined) => void): void {
     this.#followers.push(follower);
   }
 
-  /** A version of this key is being made, and used as soon as it is there. @returns ends that */
+  /** Marks that a version of this key is being created for immediate use. Returns a function that clears the mark. */
   awaitNext(name: string): () => void {
     this.#awaited.add(name);
     return () => void this.#awaited.delete(name);
@@ -128,7 +131,7 @@ export class KeyCatalog {
     return this.#awaited.has(name);
   }
 
-  /** In place of what was known of the same version. */
+  /** Adds or replaces a version in memory. */
   #remember(version: KeyVersion): void {
     const others = this.versions(version.name).filter((known) => known.version !== version.version);
     this.#byName.set(
@@ -154,7 +157,10 @@ export class KeyCatalog {
     return this.names().flatMap((name) => this.versions(name));
   }
 
-  /** 0: the newest active version, of those for `algorithm` where there is one: who names it is served for as long as one is. */
+  /**
+   * Finds a version by number. Version 0 selects the newest active version, preferring one that supports `algorithm`,
+   * so a caller that names an algorithm is served while any active version has it.
+   */
   find(name: string, version: number, algorithm = ''): KeyVersion | undefined {
     const versions = this.#byName.get(name);
     if (versions === undefined) return undefined;
@@ -165,16 +171,16 @@ export class KeyCatalog {
     return versions.findLast((one) => one.state === 'active' && has(one)) ?? newest;
   }
 
-  /** Of the next version: no other key of that name ever had it, whatever the state has lost. */
+  /** Returns a version number never used under this name, even by versions that a state restore has lost. */
   async nextNumber(name: string): Promise<number> {
     return Math.max(this.versions(name).at(-1)?.version ?? 0, await this.#store.lostVersion(name)) + 1;
   }
 
   /**
-   * Durable when it resolves.
+   * Adds a version. Durable when it resolves.
    *
-   * @throws what the store throws: the version is there already, or one of its objects is another key's, as another broker may
-   *   have said meanwhile
+   * @throws errors from the store if the version exists or another key owns one of its objects, possibly through a
+   * concurrent change at another broker
    */
   async add(version: KeyVersion): Promise<void> {
     const objects = version.objects.map((object) => ({ ...object, takenOffAt: '' }));
@@ -188,7 +194,10 @@ export class KeyCatalog {
     this.#changed(version.name);
   }
 
-  /** The answer may have got lost after the deed. An object has one owner: where these are, it is this version. */
+  /**
+   * True if the insert succeeded although its response was lost. An object has only one owner, so a matching object
+   * identifies this version.
+   */
   async #isStored({ id, objects: [made] }: KeyVersion): Promise<boolean> {
     const rows = await this.#store.all().catch(() => []);
     return rows.some(
@@ -199,8 +208,8 @@ export class KeyCatalog {
   }
 
   /**
-   * Earlier versions that were still in service are lost: nothing is expected of any token for them, and their public keys verify what
-   * they have signed. Durable when it resolves.
+   * Marks earlier versions that are still in service as destroyed, because they are lost. No token is expected to hold
+   * them, and their public keys still verify old signatures. Durable when it resolves.
    */
   async destroyEarlier({ name, version }: KeyVersion): Promise<void> {
     const earlier = this.versions(name).filter((one) => one.version < version && isInService(one.state));
@@ -208,10 +217,11 @@ export class KeyCatalog {
   }
 
   /**
-   * Versions of one key, all of them or none. Durable when it resolves.
+   * Atomically changes the state of several versions of one key. Durable when it resolves.
    *
-   * @param unchanged has to be in the state that it is in here when they change
-   * @returns what they are now; undefined: one of them has changed since it was read, and the catalog has been read again
+   * @param unchanged other versions that must still be in their given states
+   * @returns the updated versions, or undefined if one changed concurrently, in which case the catalog has been
+   * reloaded
    */
   async changeStates(
     versions: readonly KeyVersion[],
@@ -239,7 +249,7 @@ export class KeyCatalog {
     try {
       isDone = await this.#store.changeStates(first.name, changes, at, during);
     } catch (error) {
-      // The answer may have got lost after the deed.
+      // The write may have succeeded even though its response was lost.
       await this.reload();
       isDone = now.every(
         ({ name, version, stateSince }) => this.find(name, version)?.stateSince === stateSince,
@@ -252,7 +262,7 @@ export class KeyCatalog {
       return isDone ? now : undefined;
     }
     for (const version of now) {
-      // A replica may have been bound or taken off since the caller read the version.
+      // A replica may have been added or removed since the caller read the version.
       const { objects, takenOff } = this.find(version.name, version.version) ?? version;
       this.#remember({ ...version, objects, takenOff });
     }
@@ -289,7 +299,10 @@ export class KeyCatalog {
     return this.#cluster === undefined ? applied : this.find(name, version)!;
   }
 
-  /** The token with this serial has a copy of `original`. Durable when it resolves, unless the store refuses: see `KeyRows.addReplica`. */
+  /**
+   * Records that a token holds a copy of `original`. Durable when it resolves, unless the store refuses; see
+   * `KeyRows.addReplica`.
+   */
   async addReplica({ name, version }: KeyVersion, original: TokenObject, tokenSerial: string): Promise<void> {
     const isAdded = await this.#store.addReplica(name, version, original.tokenSerial, tokenSerial);
     if (!isAdded || this.#cluster !== undefined) return this.reload(this.#cluster && name);
@@ -300,10 +313,10 @@ export class KeyCatalog {
   }
 
   /**
-   * Takes a token that is gone for good off the keys that have another replica: one that loses its last keeps it, for
-   * there would be nothing left to say what it was. Durable when it resolves; asked again, it says the same.
+   * Removes a decommissioned token from each version that has another replica. A last replica is kept, because it is
+   * the only record of the key's identity. Idempotent, and durable when it resolves.
    *
-   * @param names of keys; empty: all that have a replica there
+   * @param names key names; empty for all keys with a replica on the token
    */
   async takeOff(tokenSerial: string, names: readonly string[]): Promise<TakenOff> {
     const isThere = ({ objects }: KeyVersion): boolean =>
@@ -312,7 +325,7 @@ export class KeyCatalog {
       (version) => (names.length === 0 || names.includes(version.name)) && isThere(version),
     );
     await this.#store.takeOff(tokenSerial, concerned, new Date().toISOString());
-    // Which replica is the last one the store knows: another broker may have taken one off.
+    // The store decides which replica is the last, because another broker may have removed one.
     await this.reload();
     const now = concerned.map(({ name, version }) => this.find(name, version)!);
     return { taken: now.filter((version) => !isThere(version)), kept: now.filter(isThere) };
@@ -321,23 +334,23 @@ export class KeyCatalog {
 
 export interface TakenOff {
   readonly taken: readonly KeyVersion[];
-  /** The token was the last that had them. */
+  /** Versions whose last replica is on the token. */
   readonly kept: readonly KeyVersion[];
 }
 
-/** Everything that the key ever was on a token: what it has signed verifies with one of them. */
+/** Returns the version's current and removed replicas. Each of its signatures verifies with one of them. */
 export function everyObject(version: KeyVersion): readonly TokenObject[] {
   return version.takenOff.length === 0 ? version.objects : [...version.objects, ...version.takenOff];
 }
 
-/** The objects that the version was made with, whatever was taken off or restored since. */
+/** Returns the objects that the version was created with, ignoring later removals and restores. */
 export function originalObjects(version: KeyVersion): readonly TokenObject[] {
   return everyObject(version).filter(({ isRestored }) => isRestored !== true);
 }
 
 /**
- * What a key may be used for, beside what its object can. Every entry about a change of it has all of it, as `settings`: a
- * state that is older than the log is put right with it.
+ * Returns the usage settings that the token object does not hold. Every audit entry for a key change includes them as
+ * `settings`, so that recovery can update a state that is older than the log.
  */
 export function settingsOf({ version, state, verify, decryptOnly, rawSigning }: KeyVersion): {
   readonly [name: string]: EntryValue;
@@ -345,7 +358,10 @@ export function settingsOf({ version, state, verify, decryptOnly, rawSigning }: 
   return { version, state, verify, decryptOnly, rawSigning };
 }
 
-/** What an approval of a use of this key is bound to, as canonical JSON: another key, or another setting, is another act. */
+/**
+ * Returns the canonical JSON that an approval to use this key is bound to. A different key or setting needs a new
+ * approval.
+ */
 export function catalogEntryOf(version: KeyVersion): string {
   let entry = catalogEntries.get(version);
   if (entry === undefined) {
@@ -355,13 +371,13 @@ export function catalogEntryOf(version: KeyVersion): string {
   return entry;
 }
 
-/** Versions never change: what has changed is another object. */
+/** Safe to cache, because a `KeyVersion` is immutable. */
 const catalogEntries = new WeakMap<KeyVersion, string>();
 
 function makeCatalogEntry(entry: KeyVersion): string {
   const { name, version, purpose, algorithms, spec, provenance, verify, rawSigning, decryptOnly, ...others } =
     entry;
-  // Its name says it, when it was made changes nothing, and what its state allows is looked at in every use.
+  // Omitted: the id repeats the name, the creation time is irrelevant, and every use checks the state.
   const {
     id: _name,
     createdAt: _then,
@@ -370,9 +386,9 @@ function makeCatalogEntry(entry: KeyVersion): string {
     compromisedAt: _lost,
     ...held
   } = others;
-  // The act that people agreed to has become no other, and no wider, when a token is gone or restored: `originalObjects`.
+  // Omitted: removing or restoring a replica neither changes nor widens the approved request. See `originalObjects`.
   const { objects: _here, takenOff: _gone, madeWith: _count, ...rest } = held;
-  // A setting that is added to keys belongs into what people agree to, or to those: until then this does not compile.
+  // Fails to compile until each new `KeyVersion` field is either included in approvals or omitted above.
   rest satisfies Record<string, never>;
   return canonicalize({
     key: name,
@@ -383,10 +399,9 @@ function makeCatalogEntry(entry: KeyVersion): string {
     provenance,
     verify,
     rawSigning,
-    // Only where it is so: what was agreed to before it was in here stays what it was.
+    // Included only when true, so that approvals from before this field existed stay valid.
     ...(decryptOnly ? { decryptOnly } : {}),
-    // In an order of their own: a key that was just made has them in that of its making, and one that was read from the
-    // state in another, and a restart must not make another act of what people have agreed to.
+    // Sort, because creation order and store order can differ and a restart must not invalidate an approval.
     objects: originalObjects(entry)
       .map(({ tokenSerial, ckaId, publicKey }) => ({
         token: tokenSerial,
@@ -404,7 +419,7 @@ export interface PublishedKey {
   readonly kid: string;
 }
 
-/** PEM, JWK (RFC 7517) and thumbprint of a public key. */
+/** Returns a public key's PEM, JWK (RFC 7517) and thumbprint. */
 export function publishKey(spki: Uint8Array, algorithms: readonly Algorithm[]): PublishedKey {
   const key = createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' });
   const jwk = key.export({ format: 'jwk' }) as Record<string, string>;
@@ -427,7 +442,10 @@ export function publishKey(spki: Uint8Array, algorithms: readonly Algorithm[]): 
 
 const KIDS = new WeakMap<Uint8Array, string>();
 
-/** For every JWT: reading a public key costs more than signing. Kept as long as `spki`, which is never changed. */
+/**
+ * Returns the cached thumbprint. Every JWT needs it, and parsing a public key costs more than signing. `spki` must not
+ * be mutated.
+ */
 export function kidOf(spki: Uint8Array): string {
   return KIDS.get(spki) ?? KIDS.set(spki, publishKey(spki, []).kid).get(spki)!;
 }

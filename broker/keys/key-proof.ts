@@ -1,6 +1,7 @@
 /**
- * Proof of a key by use: what is made of a secret key at its creation, and how any key is asked again
- * after every login. Labels and handles prove nothing.
+ * Self-tests a key by using it, because labels and handles do not identify key material.
+ *
+ * A secret key gets a reference value at creation. Every key is tested again after each login.
  */
 
 import { hash as digestNow, randomBytes } from 'node:crypto';
@@ -30,13 +31,13 @@ import type { KeyVersion, TokenObject } from './key-catalog.ts';
 import type { Binding } from './token-keys.ts';
 
 /**
- * What the broker itself has a key do begins with this: challenges of proofs, the associated data of canaries, and
- * what the MAC that proves a MAC key is computed over. Callers are refused messages and associated data that begin
- * so. Of a digest nobody can tell what it is of: there a proof rests on its challenge being fresh.
+ * Prefixes the broker's own inputs: self-test challenges, canary associated data and the MAC test input. Callers may
+ * not send messages or associated data with this prefix. A digest hides its prefix, so there the test relies on a fresh
+ * challenge.
  */
 export const RESERVED_PREFIX = Buffer.from('lastmile-proof-v1\0');
 
-/** What says something of the token at that moment, and nothing of the key. */
+/** Errors that reflect the token's current condition and reveal nothing about the key. */
 const PASSING: ReadonlySet<AdapterReason> = new Set([
   'TOKEN_UNREACHABLE',
   'SESSION_LOST',
@@ -52,7 +53,9 @@ export function isPassing(error: unknown): boolean {
 const PROOF_MS = 10_000;
 const CANARY_BYTES = 32;
 
-/** A canary ciphertext, or a MAC over a reserved input; nothing for key pairs. */
+/**
+ * Creates the self-test reference value: a canary ciphertext, or a MAC over a reserved input. Empty for signing keys.
+ */
 export async function makeProof(
   key: Pick<KeyVersion, 'name' | 'version' | 'purpose' | 'algorithms' | 'spec'>,
   token: TokenAdapter,
@@ -91,12 +94,12 @@ export async function makeProof(
 }
 
 export interface Proving {
-  /** Whose challenge it is. */
+  /** The log origin, included in the challenge. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
 }
 
-/** Has the key used on a token where it is bound. What is wrong, or undefined. */
+/** Self-tests a bound key. Returns a description of the failure, or undefined if it passes. */
 export async function prove(
   { token, object: ref, permitted }: Binding,
   version: KeyVersion,
@@ -150,8 +153,8 @@ export async function prove(
     opened = await token.decrypt(operation, context);
   } catch (error) {
     if (!isPassing(error)) throw error;
-    // Some modules answer a ciphertext that does not open with what they say in trouble. The worker tells them apart by
-    // one that this key is known to open, and this was the first of the key that it has seen.
+    // Some modules return the same error for a bad ciphertext and for a device fault. The worker distinguishes them
+    // with a known-good ciphertext, which it does not have until the key has been used once.
     try {
       await useOnce(token, ref, version, object, encryptions, context);
     } catch (again) {
@@ -164,7 +167,11 @@ export async function prove(
     : 'the canary does not open to what it was made of';
 }
 
-/** Has an encryption key open or make something. @throws AdapterError; Failure when it may not encrypt any more */
+/**
+ * Performs one operation with an encryption key.
+ *
+ * @throws AdapterError; Failure if the key has reached its encryption limit
+ */
 async function useOnce(
   token: TokenAdapter,
   ref: number,
@@ -189,7 +196,7 @@ async function useOnce(
 
 type Named = Pick<KeyVersion, 'name' | 'version'>;
 
-/** What a MAC key's proof is computed over. */
+/** Returns the input for a MAC key's self-test. */
 function macChallenge(version: Named): Buffer {
   return Buffer.concat([RESERVED_PREFIX, Buffer.from(`mac\0${version.name}#${version.version}`)]);
 }
@@ -198,8 +205,8 @@ const CANARY_FORMAT = 1;
 const HASH_BYTES = 32;
 
 /**
- * An encryption key's proof: u8 format (1) · SHA-256 of the plaintext · ciphertext. The plaintext is 32 random bytes
- * that nobody keeps: a module that only knows the key's name cannot make it up.
+ * Encodes an encryption key's reference value: u8 format (1) · SHA-256 of the plaintext · ciphertext. The plaintext is
+ * 32 random bytes and is discarded, so a module that knows only the key's name cannot fake it.
  */
 function joinCanary(plaintext: Uint8Array, ciphertext: Uint8Array): Buffer {
   return Buffer.concat([Uint8Array.of(CANARY_FORMAT), sha256(plaintext), ciphertext]);

@@ -1,8 +1,8 @@
 /**
- * Asks the other brokers what only they know: what their tokens prove, their connections have seen, and their logs say.
+ * Queries peer brokers for their local knowledge: self-test results, connected clients and audit log contents.
  *
- * Questions and answers travel in heartbeats, which are signed, so that nothing is written into the journal for them. A broker
- * answers once it goes by all that the journal had when it saw the question.
+ * Queries and responses travel in signed heartbeats, so they add nothing to the journal. A broker responds only after
+ * it has applied every record that the journal held when it saw the query.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -13,21 +13,21 @@ import { until } from './steward.ts';
 
 interface Topic<Q, A> {
   readonly name: string;
-  /** Ends "… has not said". */
+  /** Describes the query in error messages. Completes "… has not reported". */
   readonly words: string;
   readonly question: z.ZodType<Q>;
   readonly answer: z.ZodType<A>;
 }
 
 interface Asking {
-  /** `listed`: what a broker that is down knows cannot be done without. */
+  /** The brokers that must respond. Use `listed` if the result would be wrong without the brokers that are down. */
   readonly of: 'listed' | 'live';
   readonly limitMs: number;
   readonly signal?: AbortSignal | undefined;
 }
 
 const REPORT = 'keyQuestions';
-/** Of one broker at a time: heartbeats stay small. */
+/** Limit on open queries per broker, which keeps heartbeats small. */
 const AT_ONCE = 8;
 
 const ANSWER = z.union([z.object({ error: z.string() }), z.object({ value: z.unknown() })]);
@@ -41,7 +41,7 @@ export class Questions implements Disposable {
   readonly #cluster: Cluster;
   readonly #answerers = new Map<string, (question: unknown, signal: AbortSignal) => Promise<unknown>>();
   readonly #asks = new Set<Said['asks'][number]>();
-  /** By the id of the question, for as long as it is asked. */
+  /** Keyed by query id. An entry lasts as long as the peer keeps sending the query. */
   readonly #answering = new Map<string, { readonly end: AbortController; answer?: z.infer<typeof ANSWER> }>();
   readonly #read = new WeakMap<object, Said | undefined>();
   readonly #opened = new DisposableStack();
@@ -61,14 +61,14 @@ export class Questions implements Disposable {
   }
 
   /**
-   * @returns the answers, by origin
-   * @throws Failure CONFLICT when one is lacking; STATE_UNAVAILABLE; the reason of `signal`
+   * @returns the responses, keyed by the peer's origin
+   * @throws Failure CONFLICT if a response is missing; STATE_UNAVAILABLE; the abort reason of `signal`
    */
   async ask<Q, A>(topic: Topic<Q, A>, question: Q, asking: Asking): Promise<ReadonlyMap<string, A>> {
     const cluster = this.#cluster;
     const ask = { id: randomUUID(), topic: topic.name, question };
     const answerOf = (peer: Peer) => this.#saidBy(peer)?.answers[ask.id];
-    // One that has no such report yet is starting: it serves nobody, and reads everything before it does.
+    // Skip a live peer that has no report yet. It is still starting, and catches up before it serves requests.
     const asked = () =>
       cluster.peers().filter((peer) => asking.of === 'listed' || (peer.isLive && this.#saidBy(peer)));
     const isOver = (): boolean => {
@@ -83,7 +83,7 @@ export class Questions implements Disposable {
       if (this.#asks.size >= AT_ONCE) cluster.announce();
     }
     asking.signal?.throwIfAborted();
-    // To a broker that is cut off all others seem silent.
+    // Check our own database connection first: without it, every peer appears to be down.
     if (cluster.obstacle !== undefined)
       throw new Failure('STATE_UNAVAILABLE', `the other brokers cannot be asked ${topic.words}`, {
         cause: new Error(cluster.obstacle),

@@ -1,4 +1,6 @@
-/** Keeps this broker's tokens in step with a catalog that other brokers change, and asks what theirs have. */
+/**
+ * Keeps this broker's token bindings consistent with the replicated key catalog, and queries peers about their tokens.
+ */
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
@@ -16,13 +18,13 @@ import { Questions } from './questions.ts';
 
 interface SharedKeysOptions {
   readonly cluster: Cluster;
-  /** Shared already: it has a change before this hears of it. */
+  /** Must already follow the cluster, so that it applies each change before this class is notified. */
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
   readonly encryptions: EncryptionCounter;
-  /** The versions of this key have changed at another broker, and are proven here as far as they can be. */
+  /** Called after another broker changed this key's versions and the local self-tests have finished. */
   readonly onProven: (key: string) => void;
-  /** Whether a compromised version of this key is replaced without anybody being asked. */
+  /** True if a compromised version of this key is replaced automatically. */
   readonly isReplacedAtOnce: (key: string) => boolean;
 }
 
@@ -39,11 +41,11 @@ const REACHES = {
   answer: z.boolean(),
 };
 
-/** Longer than a broker that has died counts as live. */
+/** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
-/** Where it goes on without an answer. */
+/** Timeout for a best-effort query, whose response is not required. */
 const COURTESY_MS = 2000;
-/** The members of a network HSM show a new object one after the other. */
+/** Self-test retry delays. A new object reaches the members of a network HSM one at a time. */
 const LOOK_AGAIN_MS = [1000, 5000, 25_000];
 const SUCCESSOR_MS = 5000;
 
@@ -61,7 +63,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     this.questions.answer(REACHES, (serial) => keys.tokenOf(serial) !== undefined);
     encryptions.share(cluster);
     catalog.follow((key) => this.#expectEncryptions(key));
-    // Also when the database is back: a broker that started without it has no block of any key.
+    // Also reserve encryption blocks when the database returns. A broker that started without it has none.
     let wasInTouch = false;
     const watching = cluster.watch(() => {
       if (!wasInTouch && cluster.obstacle === undefined) this.#expectEncryptions(undefined);
@@ -77,11 +79,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
   }
 
   /**
-   * Puts a version that was just made into the catalog. It is bound only then: another broker may be making another key under the
-   * same number, and until the journal has decided, a use of that one must not reach these objects.
+   * Adds a new version to the catalog, then binds it. Another broker may be creating a different key with the same
+   * number, so these objects must stay unreachable until the journal has picked a winner.
    *
-   * @throws before the catalog has it: AdapterError when it is not proven; Failure CONFLICT when another broker came first,
-   *   STATE_UNAVAILABLE
+   * @throws before the version is in the catalog: AdapterError if the self-test fails; Failure CONFLICT if another
+   * broker won; STATE_UNAVAILABLE
    */
   async adopt(version: KeyVersion): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
@@ -97,7 +99,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     try {
       await catalog.add(version);
     } catch (cause) {
-      // The record that came first was applied before this one was refused.
+      // If another broker's record won, the store applied it before it rejected ours.
       if (!(cause instanceof Failure)) await catalog.reload(version.name);
       if (!(cause instanceof Failure) && catalog.find(version.name, version.version) !== undefined)
         throw new Failure('CONFLICT', `${version.id} was made at another broker at the same time`, { cause });
@@ -108,14 +110,18 @@ export class SharedKeys implements OtherBrokers, Disposable {
         { performed: 'unknown', cause },
       );
     }
-    // Whoever hears that it is made may use it at any broker next.
+    // Give peers time to bind the version: the caller may use it at any broker as soon as this returns.
     await Promise.allSettled([this.#prove(version), this.#ask(version, COURTESY_MS)]);
     return version;
   }
 
-  /** Before a version is activated. @throws Failure CONFLICT when a broker that uses the key now could not go on; STATE_UNAVAILABLE */
+  /**
+   * Checks, before activation, that every broker that uses the key has verified `next`.
+   *
+   * @throws Failure CONFLICT if one has not; STATE_UNAVAILABLE
+   */
   async requireEverywhere(next: KeyVersion): Promise<void> {
-    // Nobody is kept from the successor of a compromised version by a broker that lacks it.
+    // With no active version, as after a compromise, a broker that lacks the successor must not block its activation.
     if (this.#options.catalog.find(next.name, 0) === undefined) return;
     const answers = [...(await this.#ask(next, ANSWER_MS))];
     const lacking = answers.filter(([, { isProven, usesKey }]) => usesKey && !isProven);
@@ -126,7 +132,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
       );
   }
 
-  /** Before a key that is lost here is given up for all. @throws Failure CONFLICT when it is not lost elsewhere; STATE_UNAVAILABLE */
+  /**
+   * Checks that a key that is lost here is lost at every live broker, before it is replaced.
+   *
+   * @throws Failure CONFLICT if a peer still has a token for it; STATE_UNAVAILABLE
+   */
   async requireLost(name: string): Promise<void> {
     for (const version of this.#options.catalog.versions(name).filter(({ state }) => isInService(state)))
       for (const [origin, answer] of await this.#ask(version, ANSWER_MS))
@@ -134,7 +144,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
           throw new Failure('CONFLICT', `${version.id} is not lost: broker ${origin} has a token for it`);
   }
 
-  /** Before a token is taken off its keys. @throws Failure CONFLICT when another broker has it; STATE_UNAVAILABLE */
+  /**
+   * Checks that no live peer has the token, before its replicas are removed.
+   *
+   * @throws Failure CONFLICT if a peer has it; STATE_UNAVAILABLE
+   */
   async requireGone(serial: string): Promise<void> {
     for (const [origin, has] of await this.questions.ask(REACHES, serial, { of: 'live', limitMs: ANSWER_MS }))
       if (has) throw new Failure('CONFLICT', `broker ${origin} has a token with that serial: it is not gone`);
@@ -166,14 +180,14 @@ export class SharedKeys implements OtherBrokers, Disposable {
 
   #follow(calls: readonly CallOf<KeyRows>[]): void {
     const { catalog, keys, onProven, isReplacedAtOnce } = this.#options;
-    // Any key may have changed: after an upgrade, or when this listener has fallen behind.
+    // No calls means that any key may have changed: after an upgrade, or after this listener fell behind.
     for (const one of calls.length === 0 ? catalog.all() : []) {
       if (!isGivenUp(one.state)) void Promise.allSettled([this.#prove(one)]);
       else if (keys.bindings(one.id).length > 0) keys.forget(one);
     }
     for (const name of keysNamedIn(calls)) {
       const versions = catalog.versions(name);
-      // Each `forget` rebuilds all bindings.
+      // Skip unbound versions, because each `forget` rebuilds all bindings.
       for (const one of versions)
         if (isGivenUp(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
       const proofs = versions.filter(({ state }) => !isGivenUp(state)).map((one) => this.#prove(one));
@@ -183,13 +197,16 @@ export class SharedKeys implements OtherBrokers, Disposable {
       if (method === 'insert') this.#lookAgain(parameters[0], LOOK_AGAIN_MS);
       if (method !== 'restrict' || !parameters[2].startsWith('compromised')) continue;
       const [name] = parameters;
-      // As at the broker that was told: workloads are to ask again, and not to give up.
+      // Match the broker that received the compromise report: tell workloads to retry while the successor is created.
       if (catalog.find(name, 0) === undefined && isReplacedAtOnce(name))
         this.#after(SUCCESSOR_MS, catalog.awaitNext(name));
     }
   }
 
-  /** Where nothing is known of it yet. A token that is away proves all its keys when it is back. */
+  /**
+   * Self-tests the version on logged-in tokens that have no result for it. An offline token tests all its keys when it
+   * returns.
+   */
   #prove(version: KeyVersion): Promise<void> {
     const { keys } = this.#options;
     const objects = version.objects.filter(({ tokenSerial }) => {

@@ -1,4 +1,7 @@
-/** What all brokers together know of the uses of a key: each has its own log and its own connections, and is asked when it matters. */
+/**
+ * Aggregates key usage across a cluster. Each broker has its own audit log and connections, so peers are queried on
+ * demand.
+ */
 
 import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
@@ -47,9 +50,9 @@ const OUTSTANDING = {
 };
 
 const ANSWER_MS = 8000;
-/** A whole log may have to be read. */
+/** Long enough for a peer to scan its entire audit log. */
 const COUNT_MS = 3_600_000;
-/** In one answer. */
+/** Limit per response. */
 const MOST_WORKLOADS = 20;
 
 type Sum = z.infer<typeof USES.answer>[number];
@@ -78,9 +81,10 @@ export class SharedUses {
   }
 
   /**
-   * `KeyConsumers.unawareOf` of each other broker that runs. One that does not has no connections, and whom it knew is in the state.
+   * Returns `KeyConsumers.unawareOf` from each live peer. A stopped broker has no connections, and its consumers are in
+   * the replicated state.
    *
-   * @throws as `Questions.ask`
+   * @throws see `Questions.ask`
    */
   async unawareOf(key: string, version: number, since: number) {
     const asking = { of: 'live', limitMs: ANSWER_MS } as const;
@@ -88,10 +92,10 @@ export class SharedUses {
   }
 
   /**
-   * Of these versions, by the logs of the other brokers.
+   * Returns the uses of these versions that the peers' audit logs record.
    *
-   * @param of `live`: where too few do no harm
-   * @throws as `Questions.ask`
+   * @param of pass `live` only if an undercount is harmless
+   * @throws see `Questions.ask`
    */
   async usesElsewhere(
     versions: readonly KeyVersion[],
@@ -101,11 +105,15 @@ export class SharedUses {
     if (key === undefined) return [];
     const question = { key, versions: versions.map(({ version }) => version) };
     const answers = await this.#questions.ask(USES, question, { of, limitMs: ANSWER_MS });
-    // Generations are places in those logs, and mean nothing in this one.
+    // A generation is a position in the peer's log, so it has no meaning here.
     return [...answers.values()].flat().map((sum) => ({ ...sum, key, generation: -1, token: '' }));
   }
 
-  /** By the logs of all brokers, this one too. @throws as `Questions.ask` and `outstandingOf` */
+  /**
+   * Counts outstanding ciphertexts in the audit logs of all brokers, including this one.
+   *
+   * @throws see `Questions.ask` and `outstandingOf`
+   */
   async outstanding({ name, version, purpose }: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
     if (purpose !== 'encrypt') return outstandingInAll([]);
     const others = await this.#questions.ask(
@@ -120,7 +128,7 @@ export class SharedUses {
   }
 }
 
-/** One for each version and operation. */
+/** Returns one total per version and operation. */
 function summed(all: readonly VersionUse[]): Sum[] {
   const groups = Map.groupBy(all, ({ version, operation }) => `${version} ${operation}`);
   return [...groups.values()].map((alike) => ({

@@ -1,9 +1,9 @@
-/** For work that the steward does, and that operators command and watch at any broker. */
+/** Supports work that runs on the cluster leader but that operators can start and monitor at any broker. */
 
 import { z } from 'zod';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 
-/** So many go with a heartbeat. */
+/** Limit per heartbeat. */
 const MOST_NOTES = 32;
 const LONGEST_TEXT = 400;
 
@@ -11,10 +11,10 @@ const NOTES = z.array(
   z.object({ about: z.string(), problem: z.string(), awaited: z.string(), until: z.number().optional() }),
 );
 
-/** What a piece of work waits for, in words. */
+/** Describes why a task is waiting. */
 export type Note = z.infer<typeof NOTES>[number];
 
-/** Resolves after the first look at the database after which it holds, at the limit, or with `signal`. Never rejects. */
+/** Waits until `holds` is true after a database poll, `limitMs` passes, or `signal` aborts. Never rejects. */
 export async function until(
   cluster: Pick<Cluster, 'watch'>,
   holds: () => boolean,
@@ -32,7 +32,7 @@ export async function until(
   await promise;
 }
 
-/** `run` is called whenever this broker has become the steward. */
+/** Calls `run` each time this broker becomes the leader. */
 export function onTakingOver(cluster: Cluster, run: () => void): Disposable {
   let was = false;
   return cluster.watch(() => {
@@ -42,7 +42,7 @@ export function onTakingOver(cluster: Cluster, run: () => void): Disposable {
   });
 }
 
-/** Tells the others what this broker's work waits for while it is the steward, and hears the same of them. */
+/** Publishes why the leader's tasks are waiting, so that every broker can show it. */
 export class StewardNotes implements Disposable {
   readonly #cluster: Cluster;
   readonly #name: string;
@@ -58,7 +58,7 @@ export class StewardNotes implements Disposable {
     );
   }
 
-  /** Of another broker that is the steward. */
+  /** Returns the leader's note on a task, if the leader is another broker. */
   about(what: string): Note | undefined {
     for (const { isLive, reports } of this.#cluster.peers()) {
       if (!this.#read.has(reports)) this.#read.set(reports, NOTES.safeParse(reports[this.#name]).data ?? []);

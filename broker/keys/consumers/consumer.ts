@@ -1,26 +1,26 @@
-/** What is known of one workload and one key. */
+/** Defines the record that the broker keeps for each workload that uses a key. */
 
 import type { ConsumerRow } from '../../state/tables/consumer-rows.ts';
 import type { Looks } from './looks.ts';
 import { LOOK_LASTS_MS, type Statements } from './statements.ts';
 
-/** What is known of a workload and a version: a row of the store that changes in place, as every use of a key touches it. */
+/** One workload's activity on one key version. This store row is mutated in place, because every key use updates it. */
 export interface Trace extends Omit<ConsumerRow, 'stated'> {
-  /** Its workload's. */
+  /** Shared with the workload's `Consumer`. */
   readonly statements: Statements;
   usedAt: number;
   lookedAt: number;
-  /** When it was to be written last. */
+  /** When the row was last queued for writing. */
   writtenAt: number;
 }
 
 export interface Consumer {
   readonly workload: string;
-  /** Milliseconds of the Unix epoch, of any version; 0: never. */
+  /** Last use of any version, in Unix milliseconds; 0 means never. */
   usedAt: number;
   lookedAt: number;
   readonly statements: Statements;
-  /** Of its last request. */
+  /** The client software of the most recent request. */
   client?: string | undefined;
   readonly traces: Map<number, Trace>;
   readonly looks: Looks;
@@ -32,7 +32,10 @@ export function longestAgo(consumers: Iterable<Consumer>): Consumer | undefined 
   return last;
 }
 
-/** Replicas share a SPIFFE ID: what one of them has seen, the others have not. */
+/**
+ * Returns the newest version that all recent connections know. Workload replicas share a SPIFFE ID but fetch keys
+ * separately.
+ */
 export function knownVersion({ traces, looks }: Consumer, now: number): number {
   let known = 0;
   for (const { version, lookedAt: at } of traces.values()) if (at > 0) known = Math.max(known, version);

@@ -1,4 +1,7 @@
-/** Who uses which versions of a key, who would notice another one, and who of them knows it already. */
+/**
+ * Tracks which workloads use each key version, which depend on its public keys, and which have fetched the next
+ * version.
+ */
 
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -7,54 +10,54 @@ import { type Consumer, knownVersion, longestAgo, oldestOf, type Trace } from '.
 import { type HandedLooks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
 import { LOOK_LASTS_MS, Statements } from './statements.ts';
 
-/** As far back as a policy may look. */
+/** The longest lookback that a policy may set. */
 const REMEMBERED_MS = 90 * 86_400_000;
-/** What is only a later time is written so seldom, and what is new soon. */
+/** A timestamp-only change is written at most this often. New information is written after `WRITE_SOON_MS`. */
 const WRITE_AGAIN_MS = 600_000;
 const WRITE_SOON_MS = 5_000;
 const TRY_AGAIN_MS = 15_000;
-/** Written in one step of the store. */
+/** Rows per store write. */
 const BATCH = 200;
 
 export interface ConsumerLimits {
-  /** Workloads of one key, and of all keys together. */
+  /** Maximum workloads per key. `total` is the maximum across all keys. */
   readonly perKey: number;
   readonly total: number;
-  /** Connections of one workload that are told apart for one key. */
+  /** Maximum connections tracked separately per workload and key. */
   readonly connections: number;
 }
 
 const LIMITS: ConsumerLimits = { perKey: 1_024, total: 65_536, connections: 64 };
-/** Of one workload and key: more is of no use to anybody. */
+/** Versions remembered per workload and key. */
 const MOST_VERSIONS = 16;
 
-/** Told apart by identity. */
+/** Compared by object identity. */
 interface Connection {
   readonly client?: string;
-  /** Of the caller of a single request: the connection that it stands for. */
+  /** For a per-request caller, the underlying connection. */
   readonly over?: Connection;
 }
 
 interface KeyUsers {
   readonly consumers: Map<string, Consumer>;
-  /** More than are remembered. */
+  /** True if the key has more consumers than the limits allow tracking. */
   hasOthers: boolean;
-  /** When the last of them looked: a rotation cannot know whether they know the next version. */
+  /** The last fetch by an untracked consumer. A rotation cannot tell whether such consumers know the next version. */
   othersLookedAt: number;
 }
 
 interface KeyConsumer {
   readonly workload: string;
-  /** Milliseconds of the Unix epoch; 0: never. */
+  /** Unix milliseconds; 0 means never. */
   readonly usedAt: number;
-  /** Used, the newest first. */
+  /** The versions it has used, newest first. */
   readonly versions: readonly number[];
-  /** 0: it needs nothing from a rotation: it has no public keys from here, and names no version. */
+  /** When it last fetched public keys or pinned a version. 0 means never, so a rotation need not wait for it. */
   readonly lookedAt: number;
-  /** What all of its connections know that looked within the last hour; 0: none. */
+  /** The newest version known to every connection that fetched in the last hour; 0 means none. */
   readonly knownVersion: number;
   readonly clients: readonly string[];
-  /** Algorithms; undefined: it has stated none. */
+  /** The algorithms it accepts. Undefined if it has declared none. */
   readonly accepts: readonly string[] | undefined;
 }
 
@@ -62,15 +65,15 @@ interface ConsumersOptions {
   readonly store: ConsumerStore;
   readonly cluster?: Cluster | undefined;
   readonly now: () => number;
-  /** Runs it once after so many milliseconds; the result calls it off. */
+  /** Schedules `run` once. Returns a function that cancels it. */
   readonly after: (milliseconds: number, run: () => void) => () => void;
   readonly log: Log;
   readonly limits?: ConsumerLimits | undefined;
 }
 
 /**
- * Kept in memory, and written in the background: no use of a key waits for it. A crash loses what is younger than a few seconds
- * of who is new, and minutes of when.
+ * Tracks consumers in memory and writes them in the background, so key use never waits for the store. A crash loses a
+ * few seconds of new consumers and a few minutes of timestamp updates.
  */
 export class KeyConsumers {
   readonly #options: ConsumersOptions;
@@ -83,7 +86,7 @@ export class KeyConsumers {
   #writing: Promise<void> = Promise.resolve();
   #forgottenAt: number;
 
-  /** @param rows what the store has, the latest first */
+  /** @param rows the stored rows, most recent first */
   constructor(options: ConsumersOptions, rows: readonly ConsumerRow[] = []) {
     this.#options = options;
     this.#limits = options.limits ?? LIMITS;
@@ -93,7 +96,7 @@ export class KeyConsumers {
 
   static async open(options: ConsumersOptions): Promise<KeyConsumers> {
     const { store, cluster, now, limits = LIMITS } = options;
-    // A broker of a cluster starts without its database too, and forgets when it next writes.
+    // A cluster member must be able to start without its database, so it prunes at its next write instead.
     if (cluster === undefined) await store.forget(now() - REMEMBERED_MS);
     const consumers = new KeyConsumers(options, await store.latest(2 * limits.total));
     cluster?.follow(ConsumerRows, async (calls) => {
@@ -105,7 +108,9 @@ export class KeyConsumers {
     return consumers;
   }
 
-  /** What another broker has written. Which versions its connections know, it is asked when that matters. */
+  /**
+   * Merges a row from another broker. Per-connection versions are not replicated; peers are queried for them on demand.
+   */
   #merge({ key, workload, version, usedAt, lookedAt, stated }: ConsumerRow): void {
     const consumer = this.#consumer(key, workload, lookedAt);
     if (consumer === undefined) return;
@@ -127,20 +132,20 @@ export class KeyConsumers {
     consumer.traces.set(row.version, { ...row, statements, writtenAt: this.#options.now() });
     consumer.usedAt = Math.max(consumer.usedAt, row.usedAt);
     consumer.lookedAt = Math.max(consumer.lookedAt, row.lookedAt);
-    // It may have looked again since that was written.
+    // Assume the latest fetch that could have gone unwritten.
     const at = Math.min(this.#options.now(), row.lookedAt + WRITE_AGAIN_MS);
     if (row.lookedAt > 0) consumer.looks.set(row.version, { version: row.version, at, from: 'store' });
   }
 
-  /** Called when somebody learns of a version of a key. */
+  /** Registers a callback that runs when a consumer learns of a key version. */
   follow(follower: (key: string) => void): void {
     this.#followers.push(follower);
   }
 
   /**
-   * A version was used.
+   * Records a use of a version.
    *
-   * @param isNamed the caller named it, for something new: another one would not be used in its place
+   * @param isNamed true if the caller pinned the version for new output, so it would not follow a rotation
    */
   used(workload: string, connection: Connection, key: string, version: number, isNamed: boolean): void {
     const now = this.#options.now();
@@ -155,9 +160,10 @@ export class KeyConsumers {
   }
 
   /**
-   * The caller was told of the versions of a key, and has public keys of them. `version`: the newest of them.
+   * Records that the caller fetched the key's versions and public keys, up to `version`.
    *
-   * @param accepts the algorithms that its request stated, perhaps none; undefined: such a request cannot state any
+   * @param accepts the algorithms that the request declared, possibly none; undefined if this kind of request cannot
+   * declare any
    */
   looked(
     workload: string,
@@ -187,19 +193,19 @@ export class KeyConsumers {
     if (isNews) for (const follower of this.#followers) follower(key);
   }
 
-  /** The same of a key without public keys: it matters to who names its versions, and to nobody else. */
+  /** Like `looked`, for a key with no public keys. Affects only workloads that pin versions. */
   toldOf(workload: string, connection: Connection, key: string, version: number): void {
     const consumer = this.#keys.get(key)?.consumers.get(workload);
     if (consumer !== undefined && consumer.lookedAt > 0) this.looked(workload, connection, key, version);
   }
 
-  /** After `looked` or `toldOf`, where that was a watch. */
+  /** Marks the preceding `looked` or `toldOf` as a watch. */
   watches(workload: string, connection: Connection, key: string, hasCursor: boolean): void {
     const looks = this.#keys.get(key)?.consumers.get(workload)?.looks;
     if (looks !== undefined) noteWatch(looks, connection.over ?? connection, hasCursor);
   }
 
-  /** For `takeOver` of the next broker. */
+  /** Exports the per-connection state for `takeOver` in the next broker process. */
   handOver(): readonly HandedLooks[] {
     return [...this.#keys].flatMap(([key, { consumers }]) =>
       [...consumers].flatMap(([workload, { looks }]) =>
@@ -216,7 +222,7 @@ export class KeyConsumers {
     for (const key of this.#keys.keys()) for (const follower of this.#followers) follower(key);
   }
 
-  /** Whoever used the key last comes first. `hasOthers`: more than are remembered. */
+  /** Returns a key's consumers, most recently active first. `hasOthers` is true if some are untracked. */
   of(key: string): { readonly consumers: readonly KeyConsumer[]; readonly hasOthers: boolean } {
     const users = this.#keys.get(key);
     if (users === undefined) return { consumers: [], hasOthers: false };
@@ -239,8 +245,8 @@ export class KeyConsumers {
   }
 
   /**
-   * SPIFFE IDs of who has looked since then and does not know this version. `hasOthers`: nobody can say, because more have looked
-   * than are remembered.
+   * Returns the SPIFFE IDs of workloads that fetched the key after `since` but do not know `version`. `hasOthers` is
+   * true if untracked workloads also fetched it, so the list may be incomplete.
    */
   unawareOf(
     key: string,
@@ -257,7 +263,10 @@ export class KeyConsumers {
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };
   }
 
-  /** Who has looked within `lookbackMs`, and which algorithms each has stated. `hasOthers`: as in `unawareOf`. */
+  /**
+   * Returns the workloads that fetched the key within `lookbackMs`, with their accepted algorithms. See `unawareOf` for
+   * `hasOthers`.
+   */
   verifiersOf(key: string, lookbackMs: number) {
     const now = this.#options.now();
     const since = now - lookbackMs;
@@ -272,7 +281,7 @@ export class KeyConsumers {
     return { verifiers, hasOthers: (users?.othersLookedAt ?? 0) >= since };
   }
 
-  /** What is not written yet is written now. */
+  /** Flushes pending writes. */
   async close(): Promise<void> {
     this.#callOff?.();
     this.#begin();
@@ -292,9 +301,10 @@ export class KeyConsumers {
   }
 
   /**
-   * Undefined: there is no room. Whoever looks takes the place of somebody who never did, or of who did so longest ago.
+   * Finds or adds a consumer. At capacity, a fetching workload evicts the one with the oldest fetch, if that is stale
+   * or never happened. Returns undefined if there is no capacity.
    *
-   * @param at when it looked; 0: it does not
+   * @param at the time of the fetch; 0 if this is not a fetch
    */
   #consumer(key: string, workload: string, at: number): Consumer | undefined {
     let users = this.#keys.get(key);
@@ -330,7 +340,7 @@ export class KeyConsumers {
     if (users.consumers.delete(workload)) this.#count--;
   }
 
-  /** Notes the client, and has the trace written where something is new or the last write is old. */
+  /** Records the client software, and queues a write if anything is new or the last write is stale. */
   #heard(consumer: Consumer, { client }: Connection, trace: Trace, now: number, isNew: boolean): void {
     const isDue = isNew || now - trace.writtenAt > WRITE_AGAIN_MS;
     if (!isDue && client === consumer.client) return;
@@ -347,14 +357,14 @@ export class KeyConsumers {
     this.#writing = this.#writing.then(() => this.#writeAll());
   };
 
-  /** Never rejects: what the store does not take is kept, and written later. */
+  /** Never rejects. Rows that fail to write are retried later. */
   async #writeAll(): Promise<void> {
     const { store, now, after, log } = this.#options;
     let batch: readonly Trace[] = [];
     try {
       while (this.#unwritten.size > 0) {
         batch = [...this.#unwritten].slice(0, BATCH);
-        // What is heard of them meanwhile is written once more.
+        // Dequeue before writing, so that an update during the write queues the row again.
         for (const trace of batch) this.#unwritten.delete(trace);
         await store.put(
           batch.map(({ writtenAt: _then, statements, ...row }) => ({ ...row, stated: statements.stored })),

@@ -1,31 +1,33 @@
 /**
- * Which version of a key each connection of a workload knows. A connection that is gone holds rotations up for an hour, as its client
- * may live on with old keys. An upgrade ends all connections, so there a watch that comes back takes the place of one that was open.
+ * Tracks the newest key version that each connection of a workload has fetched.
+ *
+ * A closed connection still delays rotations for an hour, because its client may keep running with old keys. An upgrade
+ * closes every connection, so after one a resumed watch replaces a watch from before the upgrade.
  */
 
 import { LOOK_LASTS_MS } from './statements.ts';
 
-/** The newest version that a connection knows, since it looked last. */
+/** The newest version that a connection knows, and the time of its last fetch. */
 interface Look {
   version: number;
   at: number;
-  /** `resumed`: its first watch came with a cursor, and has not taken the place of an earlier connection yet. */
+  /** `resumed` means that its first watch carried a cursor and has not yet replaced an earlier connection. */
   watch?: 'begun' | 'resumed';
-  /** Not seen by this broker: guessed from the rows of the store, or handed over in an upgrade. */
+  /** Set if this process did not see the fetch, but inferred it from stored rows or inherited it in an upgrade. */
   readonly from?: 'store' | 'upgrade';
 }
 
-/** By connection; by version where connections are not told apart: those from the store, or too many. */
+/** Keyed by connection. Entries restored from the store or merged at the connection limit are keyed by version. */
 export type Looks = Map<object | number, Look>;
 
-/** Goes from one version of Lastmile to another, as JSON. */
+/** Passed as JSON between Lastmile versions during an upgrade. */
 export interface HandedLooks {
   readonly key: string;
   readonly workload: string;
   readonly looks: readonly Look[];
 }
 
-/** Puts what the broker before knew exactly in the place of what was guessed. */
+/** Replaces the entries inferred from the store with the previous process's exact ones. */
 export function takeOverLooks(looks: Looks, handed: readonly Look[]): void {
   for (const [connection, { from }] of looks) if (from === 'store') looks.delete(connection);
   for (const look of handed) looks.set({}, { ...look, from: 'upgrade' });
@@ -39,7 +41,10 @@ export function noteWatch(looks: Looks, connection: object, hasCursor: boolean):
   replaceEarlier(looks, look);
 }
 
-/** Nobody can tell which replica has come back: the one that knew most is taken, so that one that knew less is still waited for. */
+/**
+ * The broker cannot tell which replica reconnected. It drops the most up-to-date entry, so rotations still wait for the
+ * others.
+ */
 function replaceEarlier(looks: Looks, look: Look): void {
   if (look.watch !== 'resumed') return;
   const [earlier] = [...looks]
@@ -50,7 +55,10 @@ function replaceEarlier(looks: Looks, look: Look): void {
   look.watch = 'begun';
 }
 
-/** Connections that are too many are one by the version that they know: it counts until the last of them is old. */
+/**
+ * Frees capacity by dropping stale entries, then merging connections by version. A merged entry keeps the latest fetch
+ * time.
+ */
 export function makeRoom(looks: Looks, most: number, now: number): void {
   if (looks.size < most) return;
   for (const [connection, { at }] of looks) if (now - at >= LOOK_LASTS_MS) looks.delete(connection);

@@ -1,12 +1,12 @@
-/** What a version of a key has encrypted and nobody has encrypted anew since: counted from the log, by the digests of ciphertexts. */
+/** Counts a key version's outstanding ciphertexts, those not yet re-encrypted, by matching digests in the audit log. */
 
 import { ENCRYPTING } from '../../../policy/operations.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
-/** The log, asked newest first. */
+/** Reads the audit log, newest entry first. */
 export interface LoggedUses {
-  /** Those whose entries retention has taken away; undefined: none. */
+  /** Counts the ciphertexts whose entries retention has pruned. Undefined if there are none. */
   prunedCiphertexts?(
     key: string,
     version: number,
@@ -23,47 +23,52 @@ export interface LoggedUses {
     signal: AbortSignal,
   ): Promise<{
     readonly entries: readonly { readonly entry: Entry }[];
-    /** Undefined: there are none before these. */
+    /** Undefined on the last page. */
     readonly continueBefore: number | undefined;
   }>;
 }
 
 export interface Outstanding {
-  /** Ciphertexts and wrapped data keys. */
+  /** Includes wrapped data keys. */
   readonly total: number;
-  /** The most first. */
+  /** Highest count first. */
   readonly byWorkload: readonly OutstandingOfWorkload[];
-  /** In a cluster: so many were encrypted anew at another broker than had made them, and are among `total` all the same. */
+  /**
+   * In a cluster, the number re-encrypted at a broker other than the one that created them. `total` still includes
+   * them.
+   */
   readonly movedElsewhere?: number;
 }
 
-/** What the log of one broker of a cluster says. A set of digests is told by its sum modulo 2^256, in hexadecimal. */
+/**
+ * One broker's share of a cluster-wide count. A set of digests is represented by its sum modulo 2^256, in hexadecimal.
+ */
 interface OutstandingPart {
   readonly byWorkload: OutstandingOfWorkload[];
   readonly digests: string;
-  /** Were encrypted anew here, and made elsewhere. */
+  /** Ciphertexts created elsewhere and re-encrypted here. */
   readonly moved: number;
   readonly movedDigests: string;
 }
 
 interface OutstandingOfWorkload {
-  /** SPIFFE ID; empty: all beyond the first thousand of them; `(pruned entries)`: nobody knows any more. */
+  /** A SPIFFE ID. Empty for all workloads beyond the first 1,000, and `(pruned entries)` if the entries were pruned. */
   readonly workload: string;
   readonly ciphertexts: number;
-  /** RFC 3339: when the last of these was made. */
+  /** When the latest one was created (RFC 3339). */
   readonly lastAt: string;
 }
 
 const PAGE = 1000;
 const MAX_WORKLOADS = 1000;
-/** Digests that are held at a time: some 30 MiB. */
+/** Maximum digests in memory, about 30 MiB. */
 const MAX_HELD = 262_144;
 
 /**
- * Memory is bounded whatever the log has: where more was encrypted anew than can be held, the log is read once for each share of
- * the digests. What cannot be told counts as outstanding.
+ * Counts outstanding ciphertexts in bounded memory. If too many were re-encrypted to hold their digests, it partitions
+ * the digests and reads the log once per partition. A ciphertext of unknown status counts as outstanding.
  *
- * @throws what the log throws: where a part of it is missing nobody knows how many there are
+ * @throws errors from the log, because the count is unknown if part of the log is missing
  */
 export async function outstandingOf(
   log: LoggedUses,
@@ -75,7 +80,8 @@ export async function outstandingOf(
   if (version.purpose !== 'encrypt') return { total: 0, byWorkload: [] };
   const count = await countAll(log, version, signal, maxHeld, () => new Count());
   const pruned = log.prunedCiphertexts?.(version.name, version.version);
-  // Where all its ciphertexts were made here, one that was encrypted anew without an entry of its making is a pruned one.
+  // If this broker created all of the version's ciphertexts, one that was re-encrypted but has no creation entry must
+  // have been pruned.
   const { spec, provenance } = version;
   const isAllSeen =
     spec !== undefined && provenance !== undefined && unseenOf({ ...version, spec, provenance }) === '';
@@ -84,7 +90,12 @@ export async function outstandingOf(
   return count.result();
 }
 
-/** For `outstandingInAll`. @param named so many workloads; the others are one @throws as `outstandingOf` */
+/**
+ * Returns this broker's input to `outstandingInAll`.
+ *
+ * @param named how many workloads to list; the rest are merged
+ * @throws see `outstandingOf`
+ */
 export async function partOfOutstanding(
   log: LoggedUses,
   version: Pick<KeyVersion, 'name' | 'version'>,
@@ -104,8 +115,9 @@ export async function partOfOutstanding(
 }
 
 /**
- * What one broker has made, another may have encrypted anew. Where these are the very same ciphertexts, nothing is outstanding.
- * Otherwise none is taken off: one may have been encrypted anew at two brokers, and counts alone would then hide another.
+ * Combines the brokers' counts. One broker may have re-encrypted another's ciphertexts. If the two digest sets match
+ * exactly, none are outstanding. Otherwise nothing is subtracted, because a ciphertext re-encrypted at two brokers
+ * would hide an outstanding one.
  */
 export function outstandingInAll(parts: readonly OutstandingPart[]): Outstanding {
   const all = joined(parts.flatMap(({ byWorkload }) => byWorkload));
@@ -146,7 +158,7 @@ async function countAll<C extends Count>(
   }
 }
 
-/** False: more was encrypted anew than can be held. */
+/** Counts one partition. Returns false if it has more than `maxHeld` re-encrypted ciphertexts. */
 async function countShare(
   log: LoggedUses,
   { name, version }: Pick<KeyVersion, 'name' | 'version'>,
@@ -155,7 +167,7 @@ async function countShare(
   maxHeld: number,
   isInShare: (digest: string) => boolean,
 ): Promise<boolean> {
-  // Newest first: what was encrypted anew is known before the entry that tells of its making.
+  // The log is read newest first, so a re-encryption appears before the entry that created its input.
   const moved = new Map<string, 'making seen' | 'making not seen'>();
   let before: number | undefined;
   do {
@@ -240,7 +252,7 @@ class SummingCount extends Count {
 
 const asNumber = (digest: string): bigint => BigInt(`0x${Buffer.from(digest, 'base64url').toString('hex')}`);
 
-/** Why there may be more that this log does not know, in words; empty: all there is was made through this broker. */
+/** Explains why ciphertexts may exist that this log does not record. Empty if all were created through this broker. */
 export function unseenOf({
   purpose,
   spec,

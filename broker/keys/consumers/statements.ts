@@ -1,27 +1,30 @@
-/** What the replicas of one workload say of themselves: their client software, and the algorithms that they accept for one key. */
+/** Records the client software and accepted algorithms that a workload's replicas declare for one key. */
 
 import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 
-/** A look that is older says nothing of a connection: it may be gone, or have forgotten. */
+/** A fetch is stale after this long: the connection may have closed or dropped its cache. */
 export const LOOK_LASTS_MS = 3_600_000;
-/** Different clients, and different lists of algorithms, that are told apart. */
+/** Maximum distinct clients, and maximum distinct algorithm lists. */
 const MOST = 4;
 
-/** When each text was last heard, in milliseconds of the Unix epoch. */
+/** Maps each value to when it was last seen, in Unix milliseconds. */
 type Heard = Map<string, number>;
 type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
   readonly silentAt: number;
 };
 
-/** Replicas differ during a roll-out: everything that was heard within the last hour holds, and after that the latest. */
+/**
+ * Replicas differ during a rollout, so every declaration from the last hour applies. If there are none, the latest one
+ * applies.
+ */
 export class Statements {
   readonly #clients: Heard = new Map();
-  /** Names of algorithms, sorted and joined by spaces. */
+  /** Each key is a sorted, space-separated list of algorithm names. */
   readonly #lists: Heard = new Map();
-  /** When a replica last took public keys and stated nothing. */
+  /** When a replica last fetched public keys without declaring algorithms. */
   #silentAt = 0;
 
-  /** @returns whether it is new */
+  /** Records a client name. Returns true if it is new. */
   client(name: string, at: number): boolean {
     const isNew = hear(this.#clients, name, at);
     if (this.#clients.size > MOST) this.#clients.delete(newestFirst(this.#clients)[MOST]![0]);
@@ -29,8 +32,9 @@ export class Statements {
   }
 
   /**
-   * @param names JOSE names; none: it states nothing. Those that this broker does not know are left out: no key can have them.
-   * @returns whether it is new
+   * Records a list of accepted algorithms. Returns true if it is new.
+   *
+   * @param names JOSE names, or empty for no declaration. Unknown names are dropped, because no key can use them.
    */
   accept(names: readonly string[], at: number): boolean {
     if (names.length > 0) {
@@ -42,7 +46,7 @@ export class Statements {
     return isNew;
   }
 
-  /** Where there are too many, the two oldest become their intersection: no restriction is lost. */
+  /** At the limit, replaces the two oldest lists with their intersection, so that no restriction is lost. */
   #list(list: string, at: number): boolean {
     const isNew = hear(this.#lists, list, at);
     if (this.#lists.size <= MOST) return isNew;
@@ -55,18 +59,18 @@ export class Statements {
     return isNew;
   }
 
-  /** The one heard last comes first. */
+  /** Most recent first. */
   clients(now: number): readonly string[] {
     return holding(this.#clients, now, 0);
   }
 
-  /** What all replicas accept that have stated something since then; undefined: none has. */
+  /** Returns the algorithms common to all declarations after `since`, or undefined if there are none. */
   accepted(now: number, since = 0): readonly string[] | undefined {
     const lists = holding(this.#lists, now, since);
     return lists.length === 0 ? undefined : intersection(lists);
   }
 
-  /** Whether a replica takes public keys without stating anything. */
+  /** True if a replica fetches public keys without declaring algorithms. */
   hasSilent(now: number): boolean {
     return now - this.#silentAt < LOOK_LASTS_MS || this.#silentAt >= Math.max(...this.#lists.values());
   }
@@ -80,7 +84,7 @@ export class Statements {
     } satisfies Stored);
   }
 
-  /** Adds what `stored` was once; empty: nothing. */
+  /** Merges an earlier value of `stored`. Ignores an empty string. */
   restore(stored: string): void {
     if (stored === '') return;
     const { clients, lists, silentAt } = JSON.parse(stored) as Stored;

@@ -1,4 +1,4 @@
-/** Destroys a version of a key on one token: what is proven to be that key, and nothing else. */
+/** Destroys a key version's object on one token, after a self-test confirms that it is the right key. */
 
 import { AdapterError, type PermittedAlgorithms, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -13,25 +13,26 @@ export interface Held {
 }
 
 interface Circumstances {
-  /** Whose challenge the proof is. */
+  /** The log origin, included in the self-test challenge. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
-  /** Other keys that are on the token: where none is found either, the token has lost sight of its objects. */
+  /**
+   * Other keys expected on the token. If none of them is found either, the token is not listing its objects reliably.
+   */
   readonly others: readonly Held[];
-  /** Called around the deed alone: not where there is nothing to destroy, or nothing that may be. */
+  /** Audits the destroy call. Not called if the object is absent or fails its self-test. */
   readonly recorded: (destroy: () => Promise<void>) => Promise<void>;
 }
 
-/** Bound by nobody else: one destruction at a time. */
+/** An object reference reserved for destruction, which runs one at a time. */
 const REF = 0xffff_fffd;
 
 /**
- * CKA_ID and label are anybody's to give: the object under them is used once, and what was used is destroyed by its handle.
+ * Self-tests the object and destroys it through the same handle, because any token user can assign a CKA_ID or label.
+ * Resolves only after a lookup confirms that the key is gone.
  *
- * Resolves when the key is not there, which has been looked at since.
- *
- * @returns whether it was there
- * @throws Failure CONFLICT when another object has its place, or nothing at all is seen on the token; AdapterError
+ * @returns true if the object existed
+ * @throws Failure CONFLICT if a different object has its CKA_ID or the token shows none of its keys; AdapterError
  */
 export async function destroyObject(
   token: TokenAdapter,
@@ -42,7 +43,7 @@ export async function destroyObject(
   const wasThere = await withObject(token, held, async (permitted) => {
     const binding = { token, object: REF, permitted };
     const finding = await prove(binding, version, object, { origin, encryptions }).catch((error: unknown) => {
-      // Some modules refuse what another key has encrypted, and some open it to something else.
+      // Given another key's ciphertext, some modules return an error and others return the wrong plaintext.
       if (isPassing(error) || !(error instanceof AdapterError)) throw error;
       return error.message;
     });
@@ -63,7 +64,7 @@ export async function destroyObject(
   );
 }
 
-/** False: there is none. */
+/** Binds the object and runs `use`. Returns false if the object does not exist. */
 async function withObject(
   { administration }: TokenAdapter,
   { version, object: { ckaId, publicKey } }: Held,

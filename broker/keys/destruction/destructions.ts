@@ -1,8 +1,9 @@
 /**
- * The end of versions of keys: out of use first, and off their tokens when nobody has taken them back.
+ * Runs scheduled key destruction: disables a version, waits out the cancellation period, then destroys it on its
+ * tokens.
  *
- * Each step begins with a state of the version that the store lets one broker bring about, and is done by looking first whether it is:
- * a broker that ended at any moment, and a token that was away, are made up for.
+ * Each step starts with a conditional state change that only one broker can win, and checks whether its work is already
+ * done. Destruction therefore resumes after a crash or a token outage.
  */
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
@@ -36,11 +37,11 @@ export interface DestructionsOptions extends LossSources {
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly encryptions: EncryptionCounter;
-  /** `keys` of the policy in force. */
+  /** Returns the key's entry under `keys` in the active policy. */
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
   readonly cluster?: Cluster | undefined;
-  /** The broker's own: it does not follow when somebody sets the machine's. */
+  /** The broker's clock, which ignores changes to the system time. */
   readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
   readonly log: Log;
 }
@@ -48,21 +49,21 @@ export interface DestructionsOptions extends LossSources {
 type DestructionRequest = Omit<DestructionRow, 'dueAt' | 'done'>;
 
 interface Destruction extends DestructionRow {
-  /** What it waits for beside the time, in words; empty: nothing. */
+  /** Why it is blocked, apart from the waiting period. Empty if it is not. */
   readonly problem: string;
 }
 
 const WEEK_MS = 7 * 86_400_000;
-/** How often it is looked whether something is due, or a token back. */
+/** How often to check for due destructions and recovered tokens. */
 const LOOK_MS = 15_000;
-/** How long at most one waits whose tries cost the log something. */
+/** Maximum backoff for attempts that read or write the audit log. */
 const LONGEST_REST_MS = 3_600_000;
 
 export class Destructions {
   readonly #options: DestructionsOptions;
   #rows: readonly DestructionRow[] = [];
   readonly #problems = new Map<string, string>();
-  /** What was tried at the log's cost and failed. */
+  /** Backoff state of failed attempts that read or wrote the audit log. */
   readonly #failed = new Map<
     string,
     { readonly error: unknown; readonly restMs: number; readonly until: number }
@@ -77,7 +78,7 @@ export class Destructions {
     this.#options = options;
   }
 
-  /** Goes on with those that are under way. */
+  /** Loads and resumes the pending destructions. */
   static async open(options: DestructionsOptions): Promise<Destructions> {
     const destructions = new Destructions(options);
     destructions.#rows = await options.store.all();
@@ -86,7 +87,7 @@ export class Destructions {
     return destructions;
   }
 
-  /** The steward destroys; the others show what it waits for. */
+  /** Only the leader destroys keys. The other brokers display its progress. */
   #share(cluster: Cluster): void {
     const notes = () => [...this.#problems].map(([about, problem]) => ({ about, problem, awaited: '' }));
     this.#notes = this.#following.use(new StewardNotes(cluster, 'destructions', notes));
@@ -106,9 +107,9 @@ export class Destructions {
   }
 
   /**
-   * Whether it could begin now: nothing is lost with the version but what is abandoned by number.
+   * Checks that destruction can be scheduled, and that `abandoned` equals the number of ciphertexts that would be lost.
    *
-   * @throws Failure as `KeyLifecycle.check`; CONFLICT when another number of ciphertexts is outstanding; what the log throws
+   * @throws Failure see `KeyLifecycle.check`; CONFLICT if the numbers differ; errors from the audit log
    */
   async check(
     { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
@@ -123,13 +124,13 @@ export class Destructions {
   }
 
   /**
-   * Takes the version out of use; from then on the time runs in which it can be taken back. Durable when it resolves.
+   * Disables the version and starts the period in which `resume` can cancel its destruction. Durable when it resolves.
    *
-   * @throws Failure as `KeyLifecycle.check`
+   * @throws Failure see `KeyLifecycle.check`
    */
   async begin(request: DestructionRequest): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
-    // The state first: a row without it is of nothing, and one that is lacking is made up for.
+    // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
     const scheduled = await lifecycle.change('destroy', request.key, request.version);
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done: [] });
     this.#failed.delete(scheduled.id);
@@ -138,7 +139,7 @@ export class Destructions {
     return scheduled;
   }
 
-  /** What is under way on a token comes to its end. */
+  /** Waits for any token operation in progress. */
   async close(): Promise<void> {
     this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
     this.#following.dispose();
@@ -158,19 +159,19 @@ export class Destructions {
     }, ms).unref();
   }
 
-  /** When the next is due, and soon anyway. */
+  /** Schedules the next poll, earlier than usual if a destruction is due. */
   #lookAgain(): void {
     const now = this.#options.clock.now();
     const due = this.#rows.map(({ dueAt }) => dueAt - now).filter((ms) => ms > 0);
     this.#lookAfter(Math.min(LOOK_MS, ...due));
   }
 
-  /** Does what is due. Never rejects: what keeps it is said, and tried again. */
+  /** Runs the due steps. Never rejects: failures are reported and retried. */
   async #look(): Promise<void> {
     const { store, log, cluster } = this.#options;
     if (cluster?.isSteward === false) return;
     try {
-      // A freeze, or who takes it back, may have been at another broker.
+      // Another broker may have received a freeze or a cancellation.
       if (cluster !== undefined && this.#rows.length > 0) await cluster.catchUp();
       await this.#makeUp();
       for (const row of await store.all()) {
@@ -183,7 +184,7 @@ export class Destructions {
     }
   }
 
-  /** A state that was put right from the log knows what is to be destroyed, and not when. */
+  /** Recreates missing rows. State recovered from the audit log shows which versions to destroy, but not when. */
   async #makeUp(): Promise<void> {
     const { store, catalog } = this.#options;
     const known = new Set((await store.all()).map(idOf));
@@ -221,19 +222,18 @@ export class Destructions {
     const { catalog, store, keys, cluster } = this.#options;
     let current = catalog.find(key, version);
     if (!isToEnd(current)) {
-      // Another broker may have changed it.
       await catalog.reload();
       current = catalog.find(key, version);
     }
-    // In this turn: it can be scheduled anew in the next, and that plan is to stay.
+    // Do not await before this call: the version could be rescheduled meanwhile, and the new row must survive.
     if (!isToEnd(current)) return await store[cluster ? 'endUnlessWanted' : 'end'](key, version);
-    // After the version: the store has no plan of an earlier scheduling than that.
+    // Read the row after the version, so that it cannot belong to an earlier scheduling.
     const row = await store.find(key, version);
     if (row === undefined) return;
     if (current.state === 'destroy-scheduled') {
       if (!this.#mayBegin(current, row)) return;
       this.#awaitTurn(current.id);
-      // What was being encrypted when it went out of use may have come into the log since.
+      // Recount, because encryptions in flight when the version was disabled may have been logged since.
       const { total } = await outstandingIn(this.#options, current, this.#closing.signal);
       if (!this.#mayBegin(current, row)) return;
       if (total > row.abandoned) {
@@ -249,7 +249,7 @@ export class Destructions {
     const waiting: unknown[] = [];
     for (const object of current.objects) {
       if (row.done.includes(object.tokenSerial)) continue;
-      // One that is away keeps none of the others from it.
+      // An unreachable token must not block the others.
       await this.#destroyOn(current, object, row).catch((error: unknown) => waiting.push(error));
     }
     if (waiting.length > 0) throw waiting[0];
@@ -258,10 +258,10 @@ export class Destructions {
   }
 
   /**
-   * Whether what this is the plan of may begin now: it was not taken back since, nor scheduled anew. Whoever acts on the answer
-   * does so in the same turn.
+   * True if the destruction is due and has not been cancelled or rescheduled. The caller must act on the result without
+   * awaiting first.
    *
-   * @throws Failure CONFLICT: what keeps it
+   * @throws Failure CONFLICT if a freeze or clock uncertainty blocks it
    */
   #mayBegin({ name, version, state, stateSince }: KeyVersion, { dueAt }: DestructionRow): boolean {
     const { catalog, clock } = this.#options;
@@ -302,7 +302,7 @@ export class Destructions {
         recorded: (destroy) => {
           isOnRecord = true;
           return this.#recorded(row, about, () => {
-            // It was proven and put on record since.
+            // Check again: a freeze may have arrived during the self-test or the audit write.
             refuseFrozen();
             return destroy().catch((error: unknown) => {
               throw toOperatorFailure(error);
@@ -323,19 +323,22 @@ export class Destructions {
       throw new Failure('CONFLICT', `${kind} ${subject} is frozen`);
   }
 
-  /** @throws what it failed of, until it is tried again */
+  /** Rethrows the last error until the backoff has passed. */
   #awaitTurn(what: string): void {
     const last = this.#failed.get(what);
     if (last !== undefined && this.#options.clock.now() < last.until) throw last.error;
   }
 
-  /** Longer after each failure. */
+  /** Doubles the retry delay after each failure. */
   #putOff(what: string, error: unknown): void {
     const restMs = Math.min(2 * (this.#failed.get(what)?.restMs ?? LOOK_MS), LONGEST_REST_MS);
     this.#failed.set(what, { error, restMs, until: this.#options.clock.now() + restMs });
   }
 
-  /** Another key that was proven there since the last login; where none was, all that the catalog has there. */
+  /**
+   * Returns another key verified on the token since the last login or, failing that, all the other keys that the
+   * catalog lists there.
+   */
   #othersOn(tokenSerial: string, { id }: KeyVersion): readonly Held[] {
     const { keys, catalog } = this.#options;
     const { proven } = keys.report(keys.tokenOf(tokenSerial)!);
@@ -349,11 +352,14 @@ export class Destructions {
     return known === undefined ? others : [known];
   }
 
-  /** @returns undefined when it is no longer what it was: it was taken back, or another broker is further */
+  /**
+   * Makes an audited state change. If a cancellation or another broker changed the version first, returns its current
+   * value instead.
+   */
   #bring(version: KeyVersion, state: KeyState, row: DestructionRow): Promise<KeyVersion | undefined> {
     return this.#recorded(row, { version: version.version, state }, async (note) => {
       const { catalog } = this.#options;
-      // The log was waited for: a freeze, or who takes it back, may have come first.
+      // Check again: a freeze or a cancellation may have arrived during the audit write.
       const isOpen = state !== 'destroying' || this.#mayBegin(version, row);
       const changed = isOpen ? await catalog.changeStates([version], state) : undefined;
       const now = changed?.[0] ?? catalog.find(version.name, version.version);
@@ -362,7 +368,7 @@ export class Destructions {
     });
   }
 
-  /** On record as when an operator does it: of the broker itself, for whoever wanted it. */
+  /** Audits a change like an operator's call, with the broker acting on behalf of the requester. */
   #recorded<T>(
     row: DestructionRow,
     more: { readonly [name: string]: EntryValue },

@@ -1,4 +1,4 @@
-/** What would be lost with a version of a key, by the logs of all brokers. */
+/** Uses the audit logs of all brokers to find the data that destroying a key version would lose. */
 
 import type { VersionUses } from '../../audit/entry/version-use.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -10,12 +10,12 @@ import { madeWith } from '../rotation/made-with.ts';
 
 export interface LossSources {
   readonly reader: LoggedUses & VersionUses;
-  /** Undefined: this broker is alone. */
+  /** Undefined outside a cluster. */
   readonly sharedUses?: Pick<SharedUses, 'usesElsewhere' | 'outstanding'> | undefined;
   readonly clock: { readonly now: () => number };
 }
 
-/** @throws what the log throws; Failure when another broker does not say */
+/** @throws errors from the audit log; Failure if a peer does not respond */
 export function outstandingIn(
   { reader, sharedUses }: LossSources,
   version: KeyVersion,
@@ -24,7 +24,11 @@ export function outstandingIn(
   return sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal);
 }
 
-/** @throws Failure CONFLICT when something would be lost beside so many ciphertexts; as `outstandingIn` */
+/**
+ * Checks that destroying the version loses exactly `abandoned` ciphertexts and no valid JWT or certificate.
+ *
+ * @throws Failure CONFLICT otherwise; see also `outstandingIn`
+ */
 export async function refuseLoss(
   current: KeyVersion,
   abandoned: number,
@@ -35,7 +39,7 @@ export async function refuseLoss(
   const id = `${current.name}@${current.version}`;
   const isBelieved = current.compromisedAt === '';
   const elsewhere = isBelieved && sharedUses ? await sharedUses.usesElsewhere([current], 'listed') : [];
-  // Verifiers are told to forget it as soon as it is scheduled.
+  // The public key is withdrawn from verifiers as soon as destruction is scheduled.
   const { expiresAt } = madeWith(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
   if (isBelieved && expiresAt > clock.now())
     throw new Failure(

@@ -1,4 +1,4 @@
-/** Brings versions of keys from one state of NIST SP 800-57 to another, as operators say. */
+/** Applies operators' NIST SP 800-57 state transitions to key versions. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -20,14 +20,15 @@ export type Transition =
   | 'compromise --still-decrypt'
   | 'resume --still-decrypt';
 
-/** How long an activation waits for the proofs of the other tokens once one has proven the version. */
+/** How long an activation waits for the remaining tokens after the first one passes its self-test. */
 const OTHER_PROOFS_MS = 1000;
 
 type NextVersionObjection = (next: KeyVersion, earlier: readonly KeyVersion[]) => string | undefined;
 
 /**
- * NIST SP 800-57 part 1 revision 5, section 7, figure 5, but for one thing: what is suspended reads nothing, and only `resume` brings
- * that back, for who may stop a key need not be who may let it go on.
+ * Follows NIST SP 800-57 part 1 revision 5, section 7, figure 5, with one exception. A suspended version cannot verify
+ * or decrypt, and only `resume` restores that, because permission to stop a key does not imply permission to restart
+ * it.
  */
 export const TRANSITIONS: Readonly<
   Record<Transition, { readonly from: readonly KeyState[]; readonly to: KeyState }>
@@ -43,19 +44,22 @@ export const TRANSITIONS: Readonly<
       'suspended',
       'deactivated',
       'compromised-decrypts',
-      // It has to be said at once, and is then not destroyed before somebody wants that again.
+      // A compromise report cannot wait. It cancels the destruction, which must then be scheduled again.
       'destroy-scheduled',
     ],
     to: 'compromised',
   },
-  // What follows when nobody has taken it back is no operator's to do.
+  // The broker makes the later transitions itself, unless the destruction is cancelled.
   destroy: { from: ['deactivated', 'compromised', 'compromised-decrypts'], to: 'destroy-scheduled' },
-  // Section 7.5: what was protected before may be processed, by whoever knows of the risk.
+  // Section 7.5 allows processing previously protected data if the risk is understood.
   'compromise --still-decrypt': { from: ['active', 'deactivated'], to: 'compromised-decrypts' },
   'resume --still-decrypt': { from: ['compromised'], to: 'compromised-decrypts' },
 };
 
-/** One that was to be destroyed makes nothing new again: it is what it was before, and no more than that. */
+/**
+ * Returns the state after a transition. Cancelling a destruction never reactivates a version: it becomes deactivated or
+ * compromised.
+ */
 export function stateAfter(
   transition: Transition,
   { state, compromisedAt }: Pick<KeyVersion, 'state' | 'compromisedAt'>,
@@ -65,8 +69,8 @@ export function stateAfter(
 }
 
 /**
- * One version at a time, and at once: only an activation waits for a token, which proves the version once more. Owns nothing;
- * of two operators, or brokers, that change the same version, the store takes one.
+ * Changes one version at a time. Only activation waits for a token, to repeat the self-test. This class holds no state;
+ * the store picks one winner among concurrent changes to a version.
  */
 export class KeyLifecycle {
   readonly #catalog: KeyCatalog;
@@ -74,7 +78,7 @@ export class KeyLifecycle {
   readonly #objectionTo: NextVersionObjection;
   readonly #shared: Pick<SharedKeys, 'requireEverywhere'> | undefined;
 
-  /** @param objectionTo what else has to be done before a version is used, in words */
+  /** @param objectionTo returns a reason to block an activation, or undefined */
   constructor(
     catalog: KeyCatalog,
     keys: TokenKeys,
@@ -88,10 +92,12 @@ export class KeyLifecycle {
   }
 
   /**
-   * In force for the next request, for what waits and for open streams when it resolves, and durable.
+   * Applies a transition. When it resolves, the change is durable and applies to new requests, queued requests and open
+   * streams.
    *
-   * @param during the step of a rotation that does this: in a cluster it is not done once that is paused or over
-   * @throws Failure as `check` does; with `performed: yes` for a restriction that is in effect but not stored yet
+   * @param during the rotation step that requests the change; a cluster rejects it if that rotation is paused or
+   * finished
+   * @throws Failure see `check`; with `performed: yes` for a restriction that is in effect but not stored yet
    */
   async change(
     transition: Transition,
@@ -125,10 +131,10 @@ export class KeyLifecycle {
   }
 
   /**
-   * Its objects may have been replaced since they were proven, without a login in between. `check` sees what is found. A token that
-   * hangs counts as one that is away: it must not keep the successor of a compromised version out of use.
+   * Repeats the self-test, because an object can be replaced without a new login. `check` sees the results. A hung
+   * token counts as offline, so that it cannot block the successor of a compromised version.
    *
-   * @throws Failure TOKEN_UNREACHABLE when no token proves it, and none refutes it
+   * @throws Failure TOKEN_UNREACHABLE if no token returns a result
    */
   async #proveAgain(version: KeyVersion): Promise<void> {
     const enough = Promise.withResolvers<void>();
@@ -153,11 +159,11 @@ export class KeyLifecycle {
   }
 
   /**
-   * The version as it is, where it can be changed so now.
+   * Checks that the transition is allowed now, and returns the unchanged version.
    *
-   * @param remaining another version, that has to be active and to remain so; 0: none has to
-   * @throws Failure REQUEST_INVALID when there is no such version; CONFLICT when its state does not lead there, no token has proven
-   *   a version that is to be used, or the other one is not active
+   * @param remaining another version that must be and stay active; 0 for none
+   * @throws Failure REQUEST_INVALID if the version does not exist; CONFLICT if its state forbids the transition, no
+   * token has verified a version being activated, or `remaining` is not active
    */
   check(transition: Transition, name: string, version: number, remaining: number = 0): KeyVersion {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);
@@ -168,7 +174,7 @@ export class KeyLifecycle {
         'REQUEST_INVALID',
         `${name} is the broker's own, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} has retired it`,
       );
-    // A next version that has lost a replica has to make room for another, and is not compromised.
+    // A next version that has lost a replica is not compromised, but must be discarded before it can be replaced.
     const isDiscarded =
       transition === 'deactivate' &&
       current.state === 'pre-activation' &&
@@ -191,7 +197,7 @@ export class KeyLifecycle {
   }
 }
 
-/** It only takes away, whatever has become of the version meanwhile. */
+/** True if the transition only removes permissions, even if the version's state has changed concurrently. */
 function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
   if (transition === 'suspend' || transition === 'deactivate') return state === 'active';
   return transition === 'compromise' || transition === 'compromise --still-decrypt';

@@ -1,4 +1,6 @@
-/** `min_decrypt_version`: versions of a key below it decrypt nothing, whatever their state, until an operator lowers it. */
+/**
+ * Enforces `min_decrypt_version`: lower versions cannot decrypt, in any state, until an operator lowers the minimum.
+ */
 
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -11,7 +13,7 @@ import {
 } from '../../state/tables/min-decrypt-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 
-/** Durable in the store and asked in memory, as the catalog is. */
+/** Like the catalog, writes to the store and reads from memory. */
 export class MinDecryptVersions {
   readonly #store: MinDecryptStore;
   readonly #catalog: Pick<KeyCatalog, 'versions'>;
@@ -20,7 +22,7 @@ export class MinDecryptVersions {
   readonly #writes: RestrictionWrites;
   #isShared = false;
 
-  /** @param rows what the store has */
+  /** @param rows the stored rows */
   constructor(
     store: MinDecryptStore,
     catalog: Pick<KeyCatalog, 'versions'>,
@@ -42,12 +44,12 @@ export class MinDecryptVersions {
     const versions = new MinDecryptVersions(store, catalog, await store.all(), writes);
     versions.#isShared = cluster !== undefined;
     cluster?.follow(MinDecryptRows, async (calls) => {
-      // At first: what has changed since they were read.
+      // The first notification has no calls. Reread every key, in case one changed after the initial read.
       const keys =
         calls.length > 0
           ? calls.map(({ parameters }) => parameters[0]!)
           : (await store.all()).map(({ key }) => key);
-      // Behind a change of this broker's, which would otherwise put back what it has written.
+      // Queue behind any local change, which would otherwise overwrite this value with its own.
       for (const key of keys)
         await versions.#work.inTurn(key, async () => void versions.#byKey.set(key, await store.of(key)));
     });
@@ -58,7 +60,10 @@ export class MinDecryptVersions {
     return this.#byKey.get(key) ?? 1;
   }
 
-  /** Against every use of a version below the minimum: what it encrypted could not be decrypted. */
+  /**
+   * Returns a failure for any use of a version below the minimum. That includes encryption, whose output could not be
+   * decrypted.
+   */
   objection(used: KeyVersion | undefined): Failure | undefined {
     if (used?.purpose !== 'encrypt' || used.version >= this.of(used.name)) return undefined;
     const { name, version } = used;
@@ -69,11 +74,12 @@ export class MinDecryptVersions {
   }
 
   /**
-   * Whether it can be moved to `to` now. Staying where it is counts as either way, so that a command can be run again.
+   * Checks that the minimum can move to `to`. The current value is valid in both directions, which makes the command
+   * idempotent.
    *
-   * @returns what it is now
-   * @throws Failure REQUEST_INVALID when there is no such version of a key that encrypts; CONFLICT when `to` lies the other way, or a
-   *   version below it is active
+   * @returns the current minimum
+   * @throws Failure REQUEST_INVALID if `to` is not a version of an encryption key; CONFLICT if `to` is in the other
+   * direction, or a lower version is active
    */
   check(way: 'raise' | 'lower', key: string, to: number): number {
     const versions = this.#catalog.versions(key);
@@ -91,7 +97,7 @@ export class MinDecryptVersions {
           : `${lastmile`keys min-decrypt-version ${id} --reason '…'`} raises`;
       throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`);
     }
-    // That also keeps a rotation from being rolled back to a version that could not be used.
+    // This also prevents a rotation from rolling back to an unusable version.
     const active = versions.find(({ version, state }) => version < to && state === 'active');
     if (way === 'raise' && active !== undefined) {
       const id = `${key}@${active.version}`;

@@ -1,7 +1,9 @@
 /**
- * The steps by which the log's key is replaced. `Rotations` keeps the row and says when, as for any key. Each step changes the catalog
- * and has `LogSigners` follow, and can be done again. Activating the next version is the point of no return: it is durable before
- * the old version signs the hand-over, so that no such signature exists for a rotation that can be rolled back.
+ * Implements the rotation steps for the audit log's signing key.
+ *
+ * `Rotations` stores and schedules the rotation, as for any key. Each step is idempotent: it changes the catalog, then
+ * syncs `LogSigners`. Activating the next version is irreversible. It is durable before the old version signs the
+ * handover, so a rotation that can still be rolled back never has a handover signature.
  */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
@@ -24,12 +26,12 @@ export interface LogKeyOptions {
   readonly signers: LogSigners;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
-  /** Undefined: this broker is alone. */
+  /** Undefined outside a cluster. */
   readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
   readonly administration: Pick<KeyAdministration, 'checkNextOfLog' | 'prepareNextOfLog'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { now(): number };
-  /** Whether verifiers are served /jwks.json. */
+  /** True if the broker serves /jwks.json. */
   readonly isPublishing: () => boolean;
 }
 
@@ -41,7 +43,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   const rollBack = lastmile`keys rotation roll-back ${key} --reason '…'`;
   const prepared = () => catalog.versions(key).findLast(({ state }) => state === 'pre-activation');
 
-  /** The version in use. @throws Failure CONFLICT when there is none that could sign a key list */
+  /** Returns the active version. Throws Failure CONFLICT if there is none that can sign a key list. */
   const inUse = (): KeyVersion => {
     const version = catalog.find(key, 0);
     if (version !== undefined && !isLost(version, keys)) return version;
@@ -63,7 +65,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   /** Leaves the newest active version as the only one that signs. */
   const retireOthers = async (asker: Asker): Promise<'over'> => {
     const kept = catalog.find(key, 0);
-    // The old version signs the hand-over while it is still active.
+    // The old version must sign the handover while it is still active.
     if (catalog.versions(key).some((one) => one !== kept && one.state === 'active')) await signers.sync(keys);
     for (const version of catalog.versions(key))
       if (version !== kept && isInService(version.state)) await bring(version, 'deactivated', asker);
@@ -100,7 +102,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       const { token = '' } = row;
       let next = prepared();
       if (next === undefined) {
-        // Before the entry: a step that waits is tried again and again.
+        // Check before writing the audit entry, because a blocked step is retried repeatedly.
         inUse();
         administration.checkNextOfLog(token);
         next = await recorded('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>

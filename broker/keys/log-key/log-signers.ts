@@ -1,7 +1,9 @@
 /**
- * Keeps the signers of the log and its key lists in step with the catalog: the active version of the log's key signs, and beside it
- * the next one once a key list announces it. When that is active too, the old one signs the hand-over. All of it follows from
- * catalog and log, so that `sync` finishes what a crash interrupted.
+ * Keeps the audit log's signers and key lists consistent with the catalog.
+ *
+ * The active version of the log key signs. The next version also signs once a key list announces it. When that version
+ * becomes active too, the old one signs the handover. All of this is derived from the catalog and the log, so `sync`
+ * can finish after a crash.
  */
 
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -29,12 +31,12 @@ const SIGN_MS = 5000;
 const RETIRED_PUBLISHED_MS = 2 * STATUS_MAX_AGE_SECONDS * 1000;
 
 /**
- * Nothing of this form is a checkpoint or a key list, which have several lines, nor the challenge of a proof, which has a zero byte:
- * what is signed as a statement can be taken for none of them, whoever chose its words.
+ * Provides domain separation. Checkpoints and key lists contain newlines, and self-test challenges contain a zero byte,
+ * so a signed statement cannot be mistaken for one of them, even with attacker-chosen content.
  */
 const JWS_SIGNING_INPUT = /^[\w-]+\.[\w-]+$/;
 
-/** Verifier key of a log whose checkpoints this object signs, in the form of signed notes. */
+/** Returns the signed-note verifier key for a log whose checkpoints this object signs. */
 export function verifierKeyOf(origin: string, { publicKey }: Pick<TokenObject, 'publicKey'>): string {
   // An Ed25519 SubjectPublicKeyInfo ends in the 32 bytes of the key (RFC 8410, section 4).
   return formatVerifierKey(makeVerifierKey(origin, publicKey.slice(-32)));
@@ -46,11 +48,11 @@ interface Signer extends CheckpointSigner {
 }
 
 export class LogSigners {
-  /** Name of the log's key in the catalog. */
+  /** The log key's name in the catalog. */
   readonly key: string;
-  /** The catalog is that of a cluster: the key may have been replaced without this broker. */
+  /** True in a cluster, where another broker may have replaced the key. */
   isShared = false;
-  /** How the last `sync` ended; undefined: there was none yet. */
+  /** The result of the last `sync`. Undefined before the first. */
   outcome: 'done' | 'failed' | undefined;
   readonly #audit: Sequencer;
   readonly #catalog: KeyCatalog;
@@ -64,12 +66,12 @@ export class LogSigners {
     this.#catalog = catalog;
   }
 
-  /** Of the keys that sign, the active one first; none before the first `sync`. */
+  /** Returns the current signers' verifier keys, active version first. Empty before the first `sync`. */
   verifierKeys(): readonly string[] {
     return this.#signers.map(({ verifierKey }) => verifierKey);
   }
 
-  /** The active version, for what verifiers are told of other keys. */
+  /** Returns a signer that uses the active version to sign published statements about other keys. */
   statements(): StatementSigner | undefined {
     const [signer] = this.#signers;
     if (signer === undefined) return undefined;
@@ -91,9 +93,9 @@ export class LogSigners {
   }
 
   /**
-   * To be called at the start, and after each change of the key's versions.
+   * Call at startup and after each change to the log key's versions.
    *
-   * @throws AuditError when a key list is due and cannot be signed or written; the log has its signers even then
+   * @throws AuditError if a required key list cannot be signed or written; the log's signers are still set
    */
   sync(keys: TokenKeys): Promise<void> {
     this.outcome ??= 'done';
@@ -115,12 +117,12 @@ export class LogSigners {
       .versions(this.key)
       .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
       .map((one) => this.#signerOf(one, keys));
-    // An old bundle that cannot be read holds up a rotation, but not the signing of checkpoints.
+    // An unreadable old bundle blocks a rotation, but must not stop checkpoint signing.
     const lists = await this.#lists().catch((error: unknown) => {
       this.#use([...leaving, active]);
       throw error;
     });
-    // As when an older state had an operator bind the key again, and the wrong one was named.
+    // This can happen if an operator rebinds the wrong key after restoring an older state.
     if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
       this.#use([]);
       await this.#catalog.changeStates([inUse], 'deactivated');
@@ -145,7 +147,8 @@ export class LogSigners {
     }
     const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
     if (old !== undefined && !isGone) {
-      // Both have to sign until a checkpoint covers the list: verifiers need the old key without it, and the new one with it.
+      // Both must sign until a checkpoint covers the list. Verifiers need the old key before they see the list, and the
+      // new key after.
       this.#use([old, active]);
       last = await this.#list(old, { key, retired: [old.verifierKey] });
       await this.#audit.publish();
@@ -155,7 +158,7 @@ export class LogSigners {
     try {
       if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
     } finally {
-      // A next key stops signing before the list that retires it is made, and begins after the list that announces it is durable.
+      // A next key stops signing before its retirement is listed, and starts only after its announcement is durable.
       this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
     }
     if (isGone) return;
@@ -163,7 +166,8 @@ export class LogSigners {
     const isDue = next !== announced;
     if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
     this.#use(wanted);
-    // Whoever asks for the keys from now on finds a checkpoint that they signed, and the list in every new copy.
+    // Publish, so that a client that fetches the keys finds a checkpoint signed by them, and every new copy includes
+    // the list.
     const isSigned =
       checkpoint !== undefined &&
       parseNote(checkpoint.note).signatures.length === wanted.length &&
@@ -172,8 +176,8 @@ export class LogSigners {
   }
 
   /**
-   * The earlier version that this log is still signed with. One that is retired hands over all the same: otherwise verifiers of a
-   * broker that was down would have no way from the key that they know to the next. One that is compromised vouches for nothing.
+   * Returns the earlier version that still signs this broker's log, if any. A retired version still signs a handover,
+   * so that verifiers of a broker that was down can reach the new key. A compromised version never does.
    */
   #behind(
     inUse: KeyVersion,
@@ -192,7 +196,7 @@ export class LogSigners {
     return ['active', 'deactivated'].includes(version.state) && !isLost(version, keys) ? signing : undefined;
   }
 
-  /** Whether the log has a hand-over to this version, which an older catalog may not know. */
+  /** True if the log contains a handover to this version. A restored catalog may not show it. */
   async isHandedTo({ objects }: KeyVersion): Promise<boolean> {
     const vkeys = objects.map((object) => verifierKeyOf(this.#audit.origin, object));
     return (await this.#lists()).some(({ key }) => vkeys.includes(key));
@@ -208,9 +212,10 @@ export class LogSigners {
     return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
   }
 
-  /** Appends a key list over the log as it is now. */
+  /** Appends a key list for the log's current tree. */
   async #list(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
-    // Waits for a checkpoint that the signers before may still be signing: the list's tree is no smaller than that one.
+    // Wait for any checkpoint that the previous signers are still signing, so that the list's tree is at least as
+    // large.
     await this.#audit.publish();
     const { note } = (await this.#audit.reader.getCheckpoint())!;
     const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), ...named });
@@ -223,11 +228,14 @@ export class LogSigners {
     return parseKeyList(list);
   }
 
-  /** Where no list leads from the key of the last checkpoint to this one, that key was lost: an entry says so before this one signs. */
+  /**
+   * If no key list links the last checkpoint's key to this one, that key was lost. Audits the break before this key
+   * signs.
+   */
   async #noteBreak(active: Signer, checkpoint: string): Promise<void> {
     const { verifierKey } = active;
     const known = this.#catalog.versions(this.key).flatMap(everyObject);
-    // The oldest that signed: a next key that signed beside it has not vouched for anything.
+    // Use the oldest signer. A next key that only signed alongside it has not vouched for anything.
     const before =
       known
         .map((object) => verifierKeyOf(this.#audit.origin, object))
@@ -239,13 +247,13 @@ export class LogSigners {
 
   #signerOf(version: KeyVersion, keys: TokenKeys): Signer {
     const { publicKey } = version.objects[0]!;
-    // As the catalog is now: a restore may have brought the key to another serial.
+    // Reread the catalog, because a restore may have moved the key to another token serial.
     const now = (): KeyVersion => this.#catalog.find(this.key, version.version) ?? version;
     return {
       version,
       publicKey,
       verifierKey: verifierKeyOf(this.#audit.origin, { publicKey }),
-      // Verifiers would refuse a checkpoint without the active key.
+      // Verifiers reject a checkpoint without the active key's signature, so only the next key is optional.
       isOptional: () => version.state === 'pre-activation',
       sign: async (data) => {
         const serials = now()
