@@ -1,4 +1,4 @@
-/** What operators ask for when they make or import a key, checked before a token is asked. */
+/** Validates requests to create or import a key, before any token is called. */
 
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import {
@@ -16,36 +16,36 @@ import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
 
-/** What an operator says of a key that is to be, whether it is made or imported. */
+/** Options common to key creation and import. */
 export interface KeyOptions {
   readonly key: string;
-  /** Empty: what its algorithms are for. */
+  /** Empty to infer it from the algorithms. */
   readonly purpose: string;
   readonly algorithms: readonly string[];
-  /** Empty: always. */
+  /** Empty means `always`. */
   readonly verify: string;
-  /** Bare messages and digests are signed although a rule of typed signing names the key. Default no. */
+  /** Allows signing raw messages and digests even if a typed signing rule names the key. Defaults to false. */
   readonly rawSigning?: boolean | undefined;
-  /** 0: not said. */
+  /** 0 means unspecified. */
   readonly modulusBits?: number | undefined;
 }
 
 export interface CreateKeyOptions extends KeyOptions {
-  /** Names; empty: all that serve. */
+  /** Token names; empty for all tokens. */
   readonly tokens: readonly string[];
-  /** 0: 2048. */
+  /** 0 means 2048. */
   readonly modulusBits: number;
 }
 
 export interface ImportKeyOptions extends KeyOptions, ExistingOptions {
-  /** As the next version of the key of that name, used for nothing before it is activated. Default no. */
+  /** Imports it as the named key's next version, which is unused until activated. Defaults to false. */
   readonly isNext?: boolean | undefined;
   readonly token: string;
   readonly source:
     | {
         readonly ckaId: string;
         readonly label?: undefined;
-        /** Of a private key whose public half the token does not show. */
+        /** Needed if the token does not expose the private key's public key. */
         readonly publicKeyPem?: string | undefined;
       }
     | {
@@ -61,7 +61,7 @@ export interface ImportKeyOptions extends KeyOptions, ExistingOptions {
       };
 }
 
-/** `KeyOptions`, read and allowed. */
+/** Parsed and validated `KeyOptions`. */
 export interface NewKeyRequest {
   readonly name: string;
   readonly purpose: KeyPurpose;
@@ -73,17 +73,17 @@ export interface NewKeyRequest {
 
 const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
 
-/** What a request has to fit in with. */
+/** The existing keys that a request is validated against. */
 export interface KeyPlace {
   readonly catalog: Pick<KeyCatalog, 'versions'>;
-  /** Of the key that signs the log's checkpoints: of the broker's own names the one that an operator makes. */
+  /** The name of the key that signs checkpoints. It is the only reserved name that an operator may create. */
   readonly logKey: string;
-  /** Whether that one is there, and lost for good: then another may take its place. */
+  /** True if the log key exists but is permanently lost, which allows replacing it. */
   readonly isLogKeyLost?: (() => boolean) | undefined;
 }
 
 /**
- * Everything that can be refused before a token is asked. `modulusBits`: of an RSA key.
+ * Runs every check that needs no token. `modulusBits` applies to RSA keys.
  *
  * @throws Failure REQUEST_INVALID
  */
@@ -114,9 +114,9 @@ export function checkNewKey(
 }
 
 /**
- * `modelOf` a key that can have another version.
+ * Returns the version to copy settings from (see `modelOf`), after checking that the key can have a next version.
  *
- * @throws Failure REQUEST_INVALID when there is no such key; CONFLICT when its next version is there already
+ * @throws Failure REQUEST_INVALID if the key does not exist or is reserved; CONFLICT if it already has a next version
  */
 export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string, algorithm = ''): KeyVersion {
   const newest = modelOf(catalog.versions(name), algorithm);
@@ -127,9 +127,9 @@ export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string,
 }
 
 /**
- * The version whose settings and tokens the next one gets: the newest. After a switch to another algorithm that was rolled back or
- * given up it is the version in use, so that the other algorithm comes back only where `algorithm` names it; where none is in
- * use, the last that had `algorithm`.
+ * Returns the version whose settings and tokens the next one inherits, normally the newest. After an algorithm switch
+ * was rolled back or abandoned, it returns the active version instead, so the other algorithm is used again only if
+ * `algorithm` names it. With no active version, it uses the last one that had `algorithm`.
  */
 export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
   const newest = versions.at(-1);
@@ -143,9 +143,9 @@ export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVer
 }
 
 /**
- * The next version of a key from an object that is there, or from a blob.
+ * Validates importing an existing object or a wrapped key as a key's next version.
  *
- * @throws Failure as `replaceable` does; REQUEST_INVALID when it is for something else than the key
+ * @throws Failure see `replaceable`; REQUEST_INVALID if its algorithms differ from the key's
  */
 export function checkImportedNext(
   { catalog }: Pick<KeyPlace, 'catalog'>,
@@ -154,7 +154,7 @@ export function checkImportedNext(
 ): NewKeyRequest {
   const { id, name, algorithms, verify, rawSigning, decryptOnly } = replaceable(catalog, options.key);
   const settings = settingsFrom({ ...options, verify: options.verify || verify, rawSigning }, modulusBits);
-  // A key that only decrypts, as after a restore, loses nothing by it.
+  // An imported AES key is decrypt-only. That is acceptable if the key already is, as after a restore.
   if (settings.spec.type === 'aes' && !decryptOnly)
     throw invalid(
       'how often an AES key was used elsewhere is unknown: it would decrypt, and encrypt nothing',
@@ -165,9 +165,9 @@ export function checkImportedNext(
 }
 
 /**
- * What the next version of a key is made like: as the newest one, but for what another algorithm needs otherwise.
+ * Returns the next version's settings: those of `newest`, adjusted if the algorithm changes.
  *
- * @param algorithm empty: the same
+ * @param algorithm empty to keep the current algorithm
  * @throws Failure REQUEST_INVALID
  */
 export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
@@ -176,7 +176,7 @@ export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
   if (algorithm === '' || algorithms.some((one) => one === currentName(algorithm))) return same;
   if (purpose !== 'sign') throw invalid('only a key that signs goes over to another algorithm');
   const modulusBits = spec.type === 'rsa' ? spec.modulusBits : 2048;
-  // What is verified now and then, or never, may have to be verified always.
+  // Reset `verify`, because the new algorithm may not allow `sampled` or `never`.
   return {
     ...same,
     ...settingsFrom({ purpose, algorithms: [algorithm], verify: '', rawSigning }, modulusBits),
@@ -227,7 +227,7 @@ function settingsFrom(options: Omit<KeyOptions, 'key'>, modulusBits: number): Om
   return { purpose, algorithms, spec, verify, rawSigning };
 }
 
-/** Whether an object that is there is one that the algorithm takes: a MAC key may be longer than the hash, not shorter. */
+/** True if an existing object suits the algorithm. A MAC key may be longer than the hash, but not shorter. */
 export function fits(found: KeySpec, needed: KeySpec): boolean {
   switch (needed.type) {
     case 'hmac':
@@ -247,7 +247,7 @@ export function fits(found: KeySpec, needed: KeySpec): boolean {
   }
 }
 
-/** @throws Failure OPERATION_UNSUPPORTED when one of the tokens does not do what the key is for */
+/** @throws Failure OPERATION_UNSUPPORTED if a token lacks one of the key's algorithms */
 export function refuseLacking(
   { algorithms }: Pick<NewKeyRequest, 'algorithms'>,
   tokens: readonly TokenAdapter[],

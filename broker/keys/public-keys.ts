@@ -1,4 +1,4 @@
-/** The public halves of a key: one, or several where it could not be replicated and is another key on each of its tokens. */
+/** Lists a key version's public keys. A version that cannot be replicated has a different key pair on each token. */
 
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from './key-catalog.ts';
 
@@ -9,12 +9,12 @@ export interface SeveralKeys {
   readonly publicKeys: readonly Uint8Array[];
 }
 
-/** A key that could not be replicated is another on each token, all of them published. */
+/** Returns every public key of the version, including those of removed replicas. All of them are published. */
 export function distinctPublicKeys(version: KeyVersion): readonly Uint8Array[] {
   return distinct(everyObject(version));
 }
 
-/** The keys that are another on each of their tokens. */
+/** Returns the versions that have a different key pair on each token. */
 export function severalKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly SeveralKeys[] {
   return catalog.all().flatMap((version) => {
     const publicKeys = distinctPublicKeys(version);
@@ -22,7 +22,7 @@ export function severalKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly Severa
   });
 }
 
-/** Their public keys, each once; nothing of secret keys. */
+/** Returns the objects' distinct public keys, skipping secret keys. */
 export function distinct(objects: readonly Pick<TokenObject, 'publicKey'>[]): readonly Uint8Array[] {
   const found = new Map<string, Uint8Array>();
   for (const { publicKey } of objects) {
@@ -31,7 +31,7 @@ export function distinct(objects: readonly Pick<TokenObject, 'publicKey'>[]): re
   return [...found.values()];
 }
 
-/** Whether a token has the private half of this public key (SubjectPublicKeyInfo, DER), in any version of any key. */
+/** True if any catalog key has this public key (SubjectPublicKeyInfo DER), so that a token holds its private key. */
 export function isOnToken(catalog: Pick<KeyCatalog, 'all'>, publicKey: Uint8Array): boolean {
   const wanted = Buffer.from(publicKey);
   return catalog

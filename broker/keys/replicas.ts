@@ -1,4 +1,4 @@
-/** What has become of each replica of a key: absence has to be told from health, and one kind of absence from another. */
+/** Reports the health of each replica of a key version, distinguishing temporary outages from permanent loss. */
 
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { Failure } from '../common/errors/failure.ts';
@@ -7,29 +7,29 @@ import { isGivenUp } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
 
 type ReplicaState =
-  /** proven on a token that serves */
+  /** Verified on a serving token. */
   | 'live'
-  /** its token serves, and it is not proven there */
+  /** Its token is serving, but the key is not verified there. */
   | 'unusable'
-  /** its token does not serve now */
+  /** Its token is not serving. */
   | 'away'
-  /** no configured token has the serial */
+  /** No configured token has the serial. */
   | 'gone'
-  /** an operator has said that it is gone for good */
+  /** An operator removed the replica permanently. */
   | 'taken-off';
 
 export interface Replica {
   readonly serial: string;
-  /** SubjectPublicKeyInfo, DER; empty for secret keys. */
+  /** SubjectPublicKeyInfo DER, or empty for a secret key. */
   readonly publicKey: Uint8Array;
-  /** Undefined: no configured token is known by that serial. */
+  /** Undefined if no configured token has the serial. */
   readonly token: TokenAdapter | undefined;
   readonly state: ReplicaState;
-  /** In words; empty for one that is live. */
+  /** Explains the state. Empty for a live replica. */
   readonly why: string;
 }
 
-/** In a cluster: the other brokers, which make keys too, and may have tokens that this one lacks. See `SharedKeys`. */
+/** The cluster's other brokers, which also create keys and may have tokens that this one lacks. See `SharedKeys`. */
 export interface OtherBrokers {
   catchUp(): Promise<void>;
   adopt(version: KeyVersion): Promise<KeyVersion>;
@@ -39,7 +39,7 @@ export interface OtherBrokers {
 
 type ProvenKeys = Pick<TokenKeys, 'tokenOf' | 'bindings' | 'report'>;
 
-/** The replicas of a version in the order of the catalog, those that were taken off last. */
+/** Returns a version's replicas in catalog order, with removed ones last. */
 export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Replica[] {
   const bindings = keys.bindings(version.id);
   return [
@@ -67,14 +67,14 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
   ];
 }
 
-/** Whether no waiting brings it back: no configured token has it, or what has its place there is not the key. */
+/** True if the version is permanently lost: no configured token has it, or the object there is a different key. */
 export function isLost(
   version: KeyVersion,
   keys: ProvenKeys & Pick<TokenKeys, 'isRefuted' | 'tokens'>,
 ): boolean {
-  // Its successor is there: no token is looked at for it any more.
+  // Tokens are no longer searched for a destroyed version.
   if (isGivenUp(version.state)) return true;
-  // One that was never logged into, under its name and label of now, may be any token.
+  // A token never logged in to under its current name and label has an unknown serial, so it might hold the key.
   if (keys.tokens.some(({ knownSerial }) => knownSerial === undefined)) return false;
   return replicasOf(version, keys).every(
     ({ state, token }) =>
@@ -92,21 +92,24 @@ function whyAway({ name, state, stranger, knownSerial }: TokenAdapter): string {
 
 type Tokens = Pick<TokenKeys, 'tokenOf' | 'tokens'>;
 
-/** The configured token that has this serial, or that had it before another device took its place. */
+/** Returns the configured token that has this serial, or had it before its device was replaced. */
 function tokenInPlaceOf(serial: string, keys: Tokens): TokenAdapter | undefined {
   return (
     keys.tokenOf(serial) ?? keys.tokens.find(({ devices }) => devices.some((one) => one.serial === serial))
   );
 }
 
-/** The configured tokens that hold the version, or stand in the place of a device that did. */
+/** Returns the configured tokens that hold the version, or that replaced a device that held it. */
 export function placesOf(version: KeyVersion, keys: Tokens): readonly TokenAdapter[] {
   return [
     ...new Set(everyObject(version).flatMap(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) ?? [])),
   ];
 }
 
-/** Those of `placesOf` that are known not to have it: another device is there, or the object is missing or not the key. */
+/**
+ * Returns the tokens from `placesOf` that are known to lack the version: the device was replaced, or the object is
+ * missing or wrong.
+ */
 export function lostOn(
   version: KeyVersion,
   keys: Tokens & Pick<TokenKeys, 'isRefuted'>,
@@ -118,7 +121,11 @@ export function lostOn(
   );
 }
 
-/** The names of the tokens on which the next version is made. @throws Failure CONFLICT when one of them is not configured any more */
+/**
+ * Returns the names of the tokens on which to create the next version.
+ *
+ * @throws Failure CONFLICT if one is no longer configured
+ */
 export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
   const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
   if (gone === undefined) return placesOf(version, keys).map(({ name }) => name);

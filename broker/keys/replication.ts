@@ -1,6 +1,8 @@
 /**
- * Puts one key on several tokens: made on the first, and wrapped for each other one under a key that the other made for this
- * alone. It is never outside of a token in the clear.
+ * Replicates a new key across tokens without exposing it in plaintext.
+ *
+ * The first token generates the key and wraps it for each other token, under a single-use transport key that the
+ * recipient generated.
  */
 
 import {
@@ -12,13 +14,16 @@ import {
 import { isOnePerToken } from '../../hsm-adapters/algorithms.ts';
 import { kindOf } from './expected-attributes.ts';
 
-/** An object as it was read back. */
+/** An object's attributes, as read back from its token. */
 export interface ObjectOnToken {
   readonly token: TokenAdapter;
   readonly attributes: ObjectAttributes;
 }
 
-/** Objects on every token, in the order of `tokens`; `touched` says where something may be left if a later step fails. */
+/**
+ * Creates the object on every token, in order. Appends each token to `touched` first, so that the caller can clean up
+ * after a failure.
+ */
 export async function makeObjects(
   object: NewObject,
   tokens: readonly TokenAdapter[],
@@ -53,7 +58,7 @@ export async function makeObjects(
     return objects;
   } finally {
     for (const { token, transport } of transports) {
-      // Already closed by receiveReplica where that was reached; a dead worker has closed it by dying.
+      // The transport may already be closed, by `receiveReplica` or by the worker's exit.
       await token.administration.closeReplicaTransport(transport).catch((error) => {
         if (!(error instanceof AdapterError)) throw error;
       });
@@ -61,11 +66,11 @@ export async function makeObjects(
   }
 }
 
-/** Of a key that was not made after all. */
+/** Removes the objects of a failed key creation. */
 export async function removeObjects(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
   for (const token of tokens) {
     await token.administration.destroy({ ckaId: object.ckaId, kind: kindOf(object) }).catch((error) => {
-      // What was never made is not there to remove; `UnfinishedObjects` retries anything else.
+      // The object may never have been created. `UnfinishedObjects` retries any other failure.
       if (!(error instanceof AdapterError)) throw error;
     });
   }

@@ -1,4 +1,4 @@
-/** The keys of the catalog as they are on the tokens: found and proven again after every login. */
+/** Binds catalog keys to their token objects, and self-tests them again after every login. */
 
 import { isDeepStrictEqual } from 'node:util';
 import {
@@ -15,31 +15,31 @@ import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';
 import { isGivenUp } from './key-state.ts';
 import { Regions } from './regions/regions.ts';
 
-/** A key version on one token, proven there since the last login. */
+/** A key version on one token, verified since the last login. */
 export interface Binding {
   readonly token: TokenAdapter;
   readonly object: number;
-  /** What the object itself leaves of its algorithms; undefined: all. */
+  /** The algorithms that the object's attributes permit. Undefined means all. */
   readonly permitted: PermittedAlgorithms | undefined;
 }
 
-/** Whether it answers the broker's own requests (proofs, checkpoints): a drained one does. */
+/** True if the token accepts the broker's own requests, such as self-tests and checkpoints. A drained token does. */
 export function isLoggedIn(token: TokenAdapter): boolean {
   return isServing(token) || token.state === 'draining';
 }
 
 interface TokenKeysState {
-  /** Login that the references belong to. */
+  /** The login that the references belong to. */
   generation: number;
-  /** Serialises binding: a newer login waits for the older one to notice. */
+  /** Serializes binding. Work for a new login waits until the previous login's work has stopped. */
   work: Promise<void>;
-  /** Rounds of `proveAll` that have not ended. */
+  /** The number of `proveAll` runs in progress. */
   rounds: number;
   readonly refs: Map<string, Omit<Binding, 'token'>>;
   readonly unusable: Map<string, string>;
-  /** Of the unusable, those whose proof failed for the token's trouble, not for what was found. */
+  /** The unusable keys whose self-test hit a transient token error, and so had no result. */
   readonly unproven: Set<string>;
-  /** The one with which the last round of `proveAgain` ended: the next begins behind it. */
+  /** The key at which the last `proveAgain` stopped. The next run starts after it. */
   endedWith: string | undefined;
 }
 
@@ -50,25 +50,25 @@ interface TokenKeysOptions {
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
   readonly log: Log;
-  /** After every change of what is usable. */
+  /** Called whenever the set of usable keys may have changed. */
   readonly onChange: () => void;
 }
 
-/** How often `proveAgain` is worth its while. */
+/** How often to call `proveAgain`. */
 export const PROVE_AGAIN_MS = 5000;
 let nextRound = 1;
 
 /**
- * Which key is proven on which token. After every login each object is found again, its attributes compared with
- * what the catalog says, and the key proven by use: labels and handles prove nothing. Until then
- * the key is not usable there.
+ * Tracks which key is verified on which token. After every login it finds each object, compares its attributes with the
+ * catalog and self-tests it, because labels and handles do not identify key material. A key is unusable on a token
+ * until it passes.
  */
 export class TokenKeys {
-  /** Set once there is a policy: the new broker of an upgrade proves its keys before that. */
+  /** Replaced once a policy is loaded. In an upgrade, the new broker self-tests its keys before that. */
   regions = new Regions();
   readonly #options: TokenKeysOptions;
   readonly #states = new Map<TokenAdapter, TokenKeysState>();
-  /** What each value of `refs` was proven to be: the catalog does not have a version while it is being adopted. */
+  /** Maps each value of `refs` to its version and object, because a version being adopted is not in the catalog yet. */
   readonly #provenAs = new WeakMap<object, readonly [KeyVersion, TokenObject]>();
   #bindings = new Map<string, readonly Binding[]>();
 
@@ -77,7 +77,7 @@ export class TokenKeys {
     for (const token of options.tokens) this.addToken(token);
   }
 
-  /** One that has been added to `tokens`. */
+  /** Call after adding the token to `tokens`. */
   addToken(token: TokenAdapter): void {
     this.#states.set(token, {
       generation: -1,
@@ -92,9 +92,9 @@ export class TokenKeys {
     this.#changed(token);
   }
 
-  /** One that has been taken out of `tokens`: nothing is bound to it any more. */
+  /** Drops the token's bindings. Call after removing it from `tokens`. */
   removeToken(token: TokenAdapter): void {
-    // Ends the proofs that are under way.
+    // Stops the self-tests in progress.
     this.#states.get(token)!.generation = -1;
     this.#states.delete(token);
     this.#rebuild();
@@ -104,24 +104,24 @@ export class TokenKeys {
     return this.#options.tokens;
   }
 
-  /** Proven bindings of a key version, whatever their token's state. */
+  /** Returns a key version's verified bindings, regardless of token state. */
   bindings(keyId: string): readonly Binding[] {
     return this.#bindings.get(keyId) ?? [];
   }
 
-  /** The configured token that an operator means by this serial, also while it is away. */
+  /** Returns the configured token with this known serial, even if it is offline. */
   tokenOf(serial: string): TokenAdapter | undefined {
     return this.#options.tokens.find((token) => token.knownSerial === serial);
   }
 
-  /** `name#version` of keys proven on this token, and of those that should be and are not, with the reason. */
+  /** Returns the `name#version` of the keys verified on this token, and of the unusable ones with the reason. */
   report(token: TokenAdapter): {
     readonly proven: readonly string[];
     readonly unusable: ReadonlyMap<string, string>;
   } {
     const state = this.#states.get(token);
     return {
-      // When it is asked for: who looks up the reason of each of 10,000 keys would copy 10,000 names each time.
+      // Computed lazily. Otherwise looking up the reason for each of 10,000 keys would copy 10,000 names each time.
       get proven() {
         return state === undefined ? [] : [...state.refs.keys()];
       },
@@ -130,8 +130,8 @@ export class TokenKeys {
   }
 
   /**
-   * Another try for keys whose proof a token's passing trouble ended: otherwise they would be out until its next login.
-   * One that fails for the same leaves the rest of its token for the next time, which begins with those.
+   * Retries self-tests that hit a transient token error, which would otherwise leave those keys unusable until the next
+   * login. Another such error ends the token's run, and the next run starts with the remaining keys.
    */
   proveAgain(): void {
     for (const [token, state] of this.#states) {
@@ -154,7 +154,7 @@ export class TokenKeys {
     }
   }
 
-  /** Finds and proves every key of a token that is logged into. One that is proven already is used meanwhile. */
+  /** Finds and self-tests every key on a logged-in token. Keys that are already verified stay in use meanwhile. */
   proveAll(token: TokenAdapter): Promise<void> {
     const state = this.#states.get(token);
     if (state === undefined) return Promise.resolve();
@@ -165,10 +165,11 @@ export class TokenKeys {
   }
 
   /**
-   * Proves the keys that are in use on `token` in one of its workers, each under the reference that it has, on record.
+   * Runs audited self-tests of the token's usable keys in one of its workers, binding each under its existing
+   * reference.
    *
-   * @param has references that need no proof; each one that is proven is added
-   * @returns what is wrong with the first key that fails
+   * @param has references to skip; each one that passes is added
+   * @returns the first failure, if any
    */
   async proveIn(token: TokenAdapter, worker: TokenAdapter, has: Set<number>): Promise<string | undefined> {
     const refs = this.#states.get(token)?.refs;
@@ -184,7 +185,7 @@ export class TokenKeys {
           : 'it permits other mechanisms than before';
       await recordProof(worker, version, finding, this.#options);
       if (finding === undefined) has.add(bound.object);
-      // Unless it was destroyed meanwhile.
+      // Ignore a key that was destroyed meanwhile.
       else if (refs?.has(key) === true) return `${key}: ${finding}`;
     }
     return undefined;
@@ -194,7 +195,10 @@ export class TokenKeys {
     return (this.#states.get(token)?.rounds ?? 0) > 0;
   }
 
-  /** Finds and proves one object of the catalog now, whatever was known of it. False also where its token does not answer. */
+  /**
+   * Finds and self-tests one catalog object now, ignoring earlier results. Returns false if it fails or the token does
+   * not respond.
+   */
   async proveNow(version: KeyVersion, object: TokenObject): Promise<boolean> {
     const token = this.tokenOf(object.tokenSerial);
     if (token === undefined || !isLoggedIn(token)) return false;
@@ -203,7 +207,7 @@ export class TokenKeys {
     return isProven;
   }
 
-  /** Checks and proves an object that the catalog does not have, on record, and leaves it unused. */
+  /** Runs an audited self-test of an object that is not in the catalog, and leaves it unbound. */
   async examine(token: TokenAdapter, version: KeyVersion, object: TokenObject): Promise<Examined> {
     const examined = await examineObject(token, version, object, this.#options);
     if (examined.finding === undefined) token.administration.release(examined.bound.object);
@@ -211,24 +215,21 @@ export class TokenKeys {
     return examined;
   }
 
-  /** Resolves when everything that a login has started is done. */
+  /** Resolves when all binding work started by logins has finished. */
   async settled(): Promise<void> {
     await Promise.all([...this.#states.values()].map((state) => state.work));
   }
 
   /**
-   * Whether what was found on the token is not the key that the catalog has. Not so where a proof only ended in the
-   * token's passing trouble: nothing was found then, and it is tried again.
+   * True if the token's object is missing or does not match the catalog. False after a transient token error, which is
+   * retried.
    */
   isRefuted(token: TokenAdapter, keyId: string): boolean {
     const state = this.#states.get(token);
     return state?.unusable.has(keyId) === true && !state.unproven.has(keyId);
   }
 
-  /**
-   * The object turned out not to be there, or not to be the key. A binding of an earlier login says nothing of the one
-   * that has been proven since.
-   */
+  /** Drops a binding whose object turned out to be missing or wrong. Ignores a binding from an earlier login. */
   revoke({ token, object }: Binding, keyId: string, why: string): void {
     const state = this.#states.get(token);
     if (state === undefined || state.refs.get(keyId)?.object !== object) return;
@@ -238,7 +239,7 @@ export class TokenKeys {
     this.#rebuild();
   }
 
-  /** Binds and proves a version that has just been created. @throws when it cannot be proven on one of its tokens */
+  /** Binds and self-tests a newly created version. Throws if it fails on any of its tokens. */
   async adopt(version: KeyVersion): Promise<void> {
     for (const object of version.objects) {
       const token = this.tokenOf(object.tokenSerial);
@@ -250,7 +251,7 @@ export class TokenKeys {
       if (why !== undefined)
         throw new AdapterError('KEY_UNUSABLE', `${version.id} on ${token.name}: ${why}`, { performed: 'no' });
     }
-    // What a login has voided meanwhile it did not bind again either: the catalog does not know the version yet.
+    // A concurrent login drops the binding and does not restore it, because the version is not in the catalog yet.
     const voided = version.objects
       .map(({ tokenSerial }) => this.tokenOf(tokenSerial)!)
       .find((token) => !this.#states.get(token)!.refs.has(version.id));
@@ -262,15 +263,15 @@ export class TokenKeys {
   }
 
   /**
-   * Once the catalog has an adopted version: binds it where a token has logged in while the catalog was written. That login
-   * has voided the proof, and did not find the version to prove it again.
+   * Rebinds a newly cataloged version on tokens that logged in during the catalog write. Such a login dropped the
+   * binding and could not find the version.
    */
   async bindVoided(version: KeyVersion): Promise<void> {
     for (const object of version.objects) {
       const token = this.tokenOf(object.tokenSerial);
       const state = token === undefined ? undefined : this.#states.get(token);
       if (token === undefined || state === undefined || state.refs.has(version.id)) continue;
-      // Behind that login's own work, which may have found it after all.
+      // Queue behind that login's own work, which may have found the version after all.
       state.work = state.work.then(async () => {
         if (state.refs.has(version.id) || state.unusable.has(version.id)) return;
         await this.#bindOne(token, state, version, object);
@@ -292,7 +293,7 @@ export class TokenKeys {
   #changed(token: TokenAdapter): void {
     const state = this.#states.get(token);
     if (state === undefined) return;
-    // A drained one too: the log's checkpoints are still signed there, and it may come back any moment.
+    // Include a drained token. It still signs checkpoints, and may return to service at any time.
     if (isLoggedIn(token) && token.loginGeneration !== state.generation) {
       state.generation = token.loginGeneration;
       state.refs.clear();
@@ -310,7 +311,7 @@ export class TokenKeys {
     const { tokens } = this.#options;
     const twin = tokens.slice(0, tokens.indexOf(token)).find(({ info }) => info?.serial === serial);
     if (twin !== undefined) {
-      // Some modules give all their tokens one serial: what is recorded of the one would be believed of the other.
+      // Some modules give all their tokens the same serial, so records about one would be applied to the other.
       const why = `token ${token.name} has the serial of token ${twin.name}: they cannot be told apart`;
       this.#options.log('error', 'a token is not used', { token: token.name, why });
       for (const version of this.#options.catalog.all()) {
@@ -340,7 +341,7 @@ export class TokenKeys {
     const { generation } = state;
     const examined = await examineObject(token, version, object, this.#options, round);
     if (examined.finding === undefined) this.#provenAs.set(examined.bound, [version, object]);
-    // What was found under an earlier login says nothing of this one.
+    // A result from an earlier login does not apply to this one.
     const isCurrent = state.generation === generation;
     if (isCurrent) this.#note(token, state, version.id, examined);
     await recordProof(token, version, examined.finding, this.#options);
@@ -350,12 +351,12 @@ export class TokenKeys {
   #note(token: TokenAdapter, state: TokenKeysState, key: string, examined: Examined): void {
     state.unproven.delete(key);
     if (examined.finding === undefined) {
-      // A reference that this one replaces is not released: requests may be on their way with it. It ends with the login.
+      // Do not release the replaced reference, because requests in flight may use it. It ends with the login.
       state.refs.set(key, examined.bound);
       state.unusable.delete(key);
       return;
     }
-    // The token's trouble does not undo an earlier proof.
+    // A transient token error does not undo an earlier successful self-test.
     if (examined.isTrouble && state.refs.has(key)) return;
     if (examined.isTrouble) state.unproven.add(key);
     state.unusable.set(key, examined.finding);

@@ -1,4 +1,7 @@
-/** Key sets (RFC 7517) and OpenID Connect discovery documents, made of the catalog and the policy: the same for everybody. */
+/**
+ * Builds JWK Sets (RFC 7517) and OpenID Connect discovery documents from the catalog and the policy. All callers get
+ * the same documents.
+ */
 
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { PolicySet, Publication } from '../../../policy/decision.ts';
@@ -7,24 +10,27 @@ import { type KeyVersion, publishKey } from '../key-catalog.ts';
 import { isWithdrawn, type KeyState } from '../key-state.ts';
 import { distinctPublicKeys } from '../public-keys.ts';
 
-/** One public key that the policy has published, whatever its state. */
+/** A public key that the policy publishes, in any state. */
 export interface PublishedKey {
   readonly kid: string;
   readonly jwk: object;
   readonly version: KeyVersion;
   readonly publication: Publication;
   readonly state: KeyState;
-  /** RFC 3339; empty: not known. */
+  /** RFC 3339, or empty if unknown. */
   readonly since: string;
 }
 
-/** Verifiers go on with the next key before it signs, and with the last one for as long as what it signed may live. */
+/**
+ * True if verifiers should accept the key. They need the next key before it signs, and old keys while their signatures
+ * may be valid.
+ */
 export const isVerifying = ({ state }: Pick<PublishedKey, 'state'>): boolean => !isWithdrawn(state);
 
 /**
- * Keys that do not sign have nothing for verifiers: they are left out, also where they have a public half.
+ * Returns the signing keys that the policy publishes. Other keys are omitted even if they have a public key.
  *
- * @param versions all of the catalog: a key that is compromised under one name is so under each
+ * @param versions the whole catalog, because a key compromised under one name is compromised under all of them
  */
 export function publishedKeys(
   versions: readonly KeyVersion[],
@@ -39,7 +45,7 @@ export function publishedKeys(
     const publication = version.purpose === 'sign' ? policy.keyTerms(version.name)?.publication : undefined;
     if (publication === undefined) return [];
     return verifyingKeysOf(version).map((key) => {
-      // Also once it is destroyed: what somebody else signed with it is believed no more for that.
+      // Keep reporting a compromise after destruction, which does not make an attacker's signatures trustworthy.
       const lostAt = compromised.get(key.kid);
       const [state, since] =
         lostAt === undefined ? [version.state, version.stateSince] : (['compromised', lostAt] as const);
@@ -53,10 +59,10 @@ interface VerifyingKey {
   readonly jwk: object;
 }
 
-/** Versions never change: what has changed is another object. */
+/** Safe to cache, because a `KeyVersion` is immutable. */
 const verifyingKeys = new WeakMap<KeyVersion, readonly VerifyingKey[]>();
 
-/** Several where it is another key on each of its tokens. */
+/** Returns several keys if the version has a different key pair on each token. */
 function verifyingKeysOf(version: KeyVersion): readonly VerifyingKey[] {
   let keys = verifyingKeys.get(version);
   if (keys === undefined) {
@@ -67,8 +73,8 @@ function verifyingKeysOf(version: KeyVersion): readonly VerifyingKey[] {
 }
 
 /**
- * A public key as verifiers take it. `alg` is there where it can be one alone: an RSA key may have several, and Ed25519 has
- * two names in use (RFC 9864), of which libraries refuse tokens with the other one.
+ * Returns the JWK for verifiers. `alg` is set only if it is unambiguous: an RSA key may have several algorithms, and
+ * Ed25519 has two names (RFC 9864), and libraries reject a JWT that uses the other one.
  */
 export function verifyingKey(spki: Uint8Array, algorithms: readonly Algorithm[]): VerifyingKey {
   const { kid, jwk } = publishKey(spki, algorithms[0] === 'Ed25519' ? [] : algorithms);
@@ -80,9 +86,10 @@ export function keySet(path: string, maxAgeSeconds: number, keys: readonly objec
 }
 
 /**
- * Key set and discovery of a path of the policy: also of one that has no key, which is another answer than none.
+ * Returns the JWK Set and discovery document for a published path. A path with no keys gets an empty set, which differs
+ * from not found.
  *
- * @param verifying the keys of that path which verifiers are to accept
+ * @param verifying the path's keys that verifiers should accept
  */
 export function keySetDocuments(
   origin: string,
@@ -100,8 +107,8 @@ export function keySetDocuments(
 }
 
 /**
- * The members of OpenID Connect Discovery 1.0, section 3, that speak of verifying: for verifiers that find keys by the issuer.
- * Nobody signs in here, so that there are no endpoints to name.
+ * Returns the verification-related members of OpenID Connect Discovery 1.0, section 3, for verifiers that find keys by
+ * issuer. The broker has no login endpoints to list.
  */
 function discovery(
   issuer: string,

@@ -1,9 +1,8 @@
 /**
- * The list of published keys and their states, as a JWT signed by the key of the log: for verifiers who have a key and want to
- * know what has become of it. It names keys by their thumbprints alone.
+ * Issues the key status list, a JWT signed by the log key that gives the state of each published key by thumbprint.
  *
- * Lists are numbered by the entry that tells of each: numbers grow over restarts, and over a state that was put back from a
- * copy. What a list says is true, or was a few seconds ago: one that cannot be replaced is withdrawn, for none is better.
+ * A list's number is the leaf index of its audit entry, so numbers increase across restarts and state restores. A list
+ * is never more than a few seconds out of date: if it cannot be replaced, it is withdrawn.
  */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
@@ -16,31 +15,33 @@ import type { KeyVersion } from '../key-catalog.ts';
 import type { KeyState } from '../key-state.ts';
 import { isVerifying, type PublishedKey, verifyingKey } from './key-set.ts';
 
-/** A list is good for so long, another is signed after half of it, and caches ask again soon. */
+/** A list's lifetime. It is renewed halfway through, and cached only briefly. */
 const LIST_MS = 3_600_000;
 const RENEW_MS = LIST_MS / 2;
 export const STATUS_MAX_AGE_SECONDS = 60;
 const RETRY_MS = 5_000;
-/** How long a list is served that is not true any more, while the next one is signed. */
+/** How long an outdated list is still served while its replacement is signed. */
 const UNTRUE_MS = 10_000;
 
 interface KeyStatus {
-  /** RFC 7638. */
+  /** RFC 7638 thumbprint. */
   readonly kid: string;
-  /** Left out where the key has several. */
+  /** Omitted if the key has several algorithms. */
   readonly alg?: string;
   readonly status: KeyState;
-  /** Seconds of the Unix epoch. Left out where nobody knows. */
+  /** Unix seconds. Omitted if unknown. */
   readonly since?: number;
 }
 
-/** The key of the log, for statements that are no checkpoints. */
+/** Signs statements other than checkpoints with the log key. */
 export interface StatementSigner {
-  /** SubjectPublicKeyInfo of an Ed25519 key, DER. */
+  /** Ed25519 SubjectPublicKeyInfo DER. */
   readonly publicKey: Uint8Array;
-  /** Published beside it, in the same form: the next key, and the one before while lists that it signed may be in caches. */
+  /**
+   * Also published, in the same encoding: the next key, and the previous key while lists that it signed may be cached.
+   */
   readonly otherKeys?: readonly Uint8Array[];
-  /** @param input a JWS signing input, and nothing else */
+  /** @param input must be a JWS signing input */
   sign(input: string): Promise<Uint8Array>;
 }
 
@@ -48,25 +49,27 @@ export interface KeyStatusListOptions {
   /** Undefined while the log has no key. */
   readonly signer: () => StatementSigner | undefined;
   readonly audit: Pick<AuditLog, 'append'>;
-  /** Added to the leaf indexes of a log that follows another, whose lists verifiers have seen. */
+  /** Added to leaf indexes if this log succeeds another, so that numbers stay above those that verifiers have seen. */
   readonly numberFloor?: number;
-  /** In a cluster, in place of that: a verifier is served by any broker, and places in their logs cannot be compared. */
+  /**
+   * Replaces leaf indexes in a cluster, where a verifier may reach any broker and the logs' indexes are not comparable.
+   */
   readonly sharedNumber?: (() => number | undefined) | undefined;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly now: () => number;
-  /** @returns what calls it off */
+  /** Schedules `body`. Returns a function that cancels it. */
   readonly after: (milliseconds: number, body: () => void) => () => void;
   readonly log: Log;
-  /** There is another list, or none any more. */
+  /** Called when the list is replaced or withdrawn. */
   readonly onChange: () => void;
 }
 
-/** One for each public key, also of versions that are withdrawn. */
+/** Returns one status per public key, including withdrawn versions. */
 export function keyStatuses(published: readonly PublishedKey[]): readonly KeyStatus[] {
   const found = new Map<string, PublishedKey>();
   for (const key of published) {
     const known = found.get(key.kid);
-    // Bound under two names, it is destroyed when both are.
+    // A key bound under two names counts as destroyed only when both are.
     if (known === undefined || !isVerifying(known)) found.set(key.kid, key);
   }
   return [...found.values()].map(({ kid, version: { algorithms }, state, since }) => {
@@ -80,7 +83,10 @@ export function keyStatuses(published: readonly PublishedKey[]): readonly KeySta
   });
 }
 
-/** When the last of these came into its state, in milliseconds of the Unix epoch: the same at all brokers, and above any leaf index. */
+/**
+ * Returns the time of the latest state change, in Unix milliseconds. It is the same at all brokers and exceeds any leaf
+ * index.
+ */
 export function lastChangeOf(versions: readonly Pick<KeyVersion, 'stateSince'>[]): number {
   return versions.reduce((last, { stateSince }) => Math.max(last, Date.parse(stateSince) || 0), 0);
 }
@@ -90,11 +96,11 @@ export class KeyStatusList {
   #issuer = '';
   #statuses: readonly KeyStatus[] = [];
   #document: StaticDocument | undefined;
-  /** It says what is to be told. */
+  /** True if the served list matches the current statuses. */
   #isTrue = false;
-  /** What a list was last made of, whatever came of it. */
+  /** The inputs of the last signing attempt, successful or not. */
   #tried = '';
-  /** An entry that tells of a list which was not signed: the next try is the same list. */
+  /** The audit entry of a list that failed to sign. A retry reuses it. */
   #entry: { readonly keys: string; readonly leafIndex: number } | undefined;
   #isIssuing = false;
   #isClosed = false;
@@ -106,22 +112,22 @@ export class KeyStatusList {
     this.#options = options;
   }
 
-  /** Undefined: there is none that may be believed. */
+  /** Undefined if there is no valid list. */
   get document(): StaticDocument | undefined {
     return this.#document;
   }
 
-  /** Why there is none, or no newer one; empty: nothing is wrong. */
+  /** Why the list is missing or outdated. Empty if it is current. */
   get problem(): string {
     return this.#problem;
   }
 
-  /** What is to be told from now on. A list that says it follows, and `onChange` with it. */
+  /** Sets the statuses. If they changed, signs a new list in the background and calls `onChange`. */
   tell(issuer: string, statuses: readonly KeyStatus[]): void {
     this.#issuer = issuer;
     this.#statuses = statuses;
     if (this.#subject() === this.#tried) return;
-    // The first change counts: those that come after it must not keep alive what was untrue before them.
+    // Only the first change starts the timer, so that later changes cannot extend an outdated list's life.
     if (this.#isTrue) this.#endAfter(UNTRUE_MS);
     this.#isTrue = false;
     void this.#issue();
@@ -142,14 +148,16 @@ export class KeyStatusList {
     });
   }
 
-  /** Another key of the log makes another list, as verifiers soon find that key alone. */
+  /**
+   * Returns the inputs that require a new list. They include the log key, because verifiers soon see only the new one.
+   */
   #subject(): string {
     const logKey = this.#options.signer()?.publicKey ?? new Uint8Array();
-    // So does another shared number: a verifier who is served by two brokers in turn is not to see it fall.
+    // Include the shared number, so that a verifier that alternates between brokers never sees it decrease.
     return `${sha256Text(logKey)} ${this.#options.sharedNumber?.() ?? ''} ${JSON.stringify(this.#statuses)}`;
   }
 
-  /** One at a time: what changes meanwhile is told again after `onChange`. */
+  /** Runs one at a time. `onChange` causes any concurrent change to be submitted again. */
   async #issue(): Promise<void> {
     if (this.#isIssuing) return;
     this.#isIssuing = true;
@@ -179,14 +187,14 @@ export class KeyStatusList {
     const logKey = signer();
     if (logKey === undefined) throw new Error('the log has no key');
     const { publicKey } = logKey;
-    // In the turn of the statuses.
+    // Read before any await, so that the number matches the statuses.
     const shared = this.#options.sharedNumber?.();
     const leafIndex = await this.#number(statuses);
     const number = shared ?? (this.#options.numberFloor ?? 0) + leafIndex;
     const iat = Math.floor(now() / 1000);
     const claims = { iss: this.#issuer, iat, exp: iat + LIST_MS / 1000, number, keys: statuses };
-    // `EdDSA`: the name that all libraries know. The explicit type keeps it from being taken for any other JWT (RFC 8725,
-    // section 3.11).
+    // All libraries know the name `EdDSA`. The explicit `typ` prevents confusion with other JWTs (RFC 8725, section
+    // 3.11).
     const { kid } = verifyingKey(publicKey, ['Ed25519']);
     const input = [{ alg: 'EdDSA', typ: 'key-status+jwt', kid }, claims]
       .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))
@@ -204,7 +212,7 @@ export class KeyStatusList {
     };
   }
 
-  /** The leaf index of the entry that tells of it. */
+  /** Audits the list and returns the entry's leaf index. */
   async #number(statuses: readonly KeyStatus[]): Promise<number> {
     const keys = JSON.stringify(statuses);
     if (this.#entry?.keys === keys) return this.#entry.leafIndex;
@@ -213,7 +221,7 @@ export class KeyStatusList {
       subject: 'lastmile',
       operation: 'log.key-status',
       decision: 'allow',
-      // Of the member `keys`, as it stands in the list.
+      // The digest covers the `keys` claim exactly as the list serializes it.
       detail: { keys: statuses.length, sha256: sha256Text(Buffer.from(keys)) },
     });
     this.#entry = { keys, leafIndex };

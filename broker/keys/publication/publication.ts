@@ -1,8 +1,8 @@
 /**
- * What verifiers are told now: made again with every change of catalog and policy, and handed on whole.
+ * Rebuilds the documents for verifiers after each catalog or policy change, and publishes them atomically.
  *
- * While all of it is as it should be, the broker vouches for what is served. Where something cannot be made, nothing is vouched
- * for, and whoever serves it stops when its max-age has passed.
+ * The broker periodically confirms that the served documents are current. If it cannot rebuild them, it stops
+ * confirming, and the server stops serving them when their max-age passes.
  */
 
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -28,19 +28,19 @@ const VOUCH_MS = 2_000;
 interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
   readonly catalog: Pick<KeyCatalog, 'all' | 'follow'>;
   readonly policy: () => Pick<PolicySet, 'keyTerms' | 'publications'>;
-  /** In a cluster: a key may have been withdrawn long ago, and this broker would not know. */
+  /** True if the local replica of the cluster state is so stale that it may have missed a key's withdrawal. */
   readonly isStale?: () => boolean;
 }
 
-/** Whoever serves the documents. */
+/** The server for the documents. */
 interface Outlet {
-  /** In place of all before. Resolves when nothing older is served any more. @throws when they are too long */
+  /** Replaces all documents. Resolves when the old ones are no longer served. Throws if they are too large. */
   publish(documents: readonly StaticDocument[]): Promise<void>;
-  /** What was published last still holds. */
+  /** Confirms that the last published documents are still current. */
   vouch(): void;
 }
 
-/** A key set as operators see it. */
+/** Summarizes a JWK Set for operators. */
 interface ShownKeySet {
   readonly url: string;
   readonly keys: number;
@@ -53,12 +53,12 @@ export class Publication {
   #outlet: Outlet | undefined;
   #published = '';
   #keys: readonly PublishedKey[] = [];
-  /** Where verifiers find each key, by its name. */
+  /** JWK Set URLs, by key name. */
   #places: ReadonlyMap<string, string> = new Map();
-  /** What verifiers are to accept, by the path of the policy. */
+  /** The keys that verifiers should accept, by published path. */
   #verifying: ReadonlyMap<string, readonly PublishedKey[]> = new Map();
   #logKeys: readonly Uint8Array[] = [];
-  /** While something is published. */
+  /** Set while the policy publishes anything. */
   #list: KeyStatusList | undefined;
   #isAwaited = false;
   #callOff: (() => void) | undefined;
@@ -70,9 +70,9 @@ export class Publication {
   }
 
   /**
-   * From now on everything is handed to `outlet`. Resolves when it serves what holds now.
+   * Starts publishing to `outlet`. Resolves when it serves the current documents.
    *
-   * @param origin `https://keys.example.org`, where it is served
+   * @param origin the public origin, such as `https://keys.example.org`
    */
   async open(origin: string, outlet: Outlet): Promise<void> {
     this.#origin = origin;
@@ -81,7 +81,7 @@ export class Publication {
     await this.#make();
   }
 
-  /** Something that it tells of may be another now. What comes in one turn of the event loop is looked at once. */
+  /** Schedules a rebuild. Calls within one turn of the event loop are coalesced. */
   changed(): void {
     if (this.#outlet === undefined || this.#isAwaited) return;
     this.#isAwaited = true;
@@ -91,7 +91,7 @@ export class Publication {
     });
   }
 
-  /** Where verifiers find this key; empty: nowhere. */
+  /** Returns the URL of the key's JWK Set, or an empty string if it is not published. */
   placeOf(key: string): string {
     return this.#places.get(key) ?? '';
   }
@@ -104,7 +104,7 @@ export class Publication {
     }));
   }
 
-  /** Names of keys that a pattern has published, and that have nothing for verifiers: they do not sign. */
+  /** Keys that match a publish pattern but are omitted because they are not signing keys. */
   get leftOut(): readonly string[] {
     const { catalog, policy } = this.#options;
     const others = catalog.all().filter(({ purpose }) => purpose !== 'sign');
@@ -112,7 +112,7 @@ export class Publication {
     return [...names].filter((name) => policy().keyTerms(name)?.publication !== undefined);
   }
 
-  /** Why verifiers are not told all that they should be, or cannot use it. */
+  /** Reports publishing failures, and keys whose algorithms a verifier does not accept. */
   get warnings(): readonly string[] {
     const found = [this.#problem, this.#list?.problem ?? ''].filter((problem) => problem !== '');
     const refused = new Set<string>();
@@ -142,7 +142,7 @@ export class Publication {
 
   #vouchLater(): void {
     this.#callOff = this.#options.after(VOUCH_MS, () => {
-      // The log tells nobody when it gets another key.
+      // Poll for a new log key, because the log sends no notification.
       const isOfThisLog = this.#logKeys.join() === this.#keysOfLog().join();
       if (this.#problem === '' && isOfThisLog && this.#options.isStale?.() !== true) this.#outlet?.vouch();
       else void this.#make();

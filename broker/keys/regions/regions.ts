@@ -1,12 +1,12 @@
-/** Where this broker and its tokens stand, and which of them may have a key. */
+/** Enforces key residency, and prefers tokens in the broker's own region. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
 
 export class Regions {
-  /** Undefined: nor has any token one. */
+  /** The broker's region. If undefined, no token has a region either. */
   readonly own: string | undefined;
-  /** By the policy in force. */
+  /** Returns the key's `residency` in the active policy. */
   readonly residencyOf: (key: string) => string | undefined;
 
   constructor(own?: string, residencyOf: Regions['residencyOf'] = () => undefined) {
@@ -14,13 +14,16 @@ export class Regions {
     this.residencyOf = residencyOf;
   }
 
-  /** A token without a region may stand anywhere, and so has no key that is pinned. */
+  /**
+   * True if the token may hold the key. A token with no region could be anywhere, so it may hold no key with a
+   * residency.
+   */
   admits(key: string, { region }: TokenAdapter): boolean {
     const residency = this.residencyOf(key);
     return residency === undefined || residency === region;
   }
 
-  /** Those of this broker's region, where there is any among them. */
+  /** Returns the entries in this broker's region, or all entries if there are none. */
   nearest<T extends { readonly token: TokenAdapter }>(all: readonly T[]): readonly T[] {
     if (this.own === undefined) return all;
     const near = all.filter(({ token }) => token.region === this.own);
@@ -28,9 +31,10 @@ export class Regions {
   }
 
   /**
-   * Those of these tokens that a version of the key is put on.
+   * Returns the tokens that satisfy the key's residency.
    *
-   * @param areNamed by an operator, who is told of one that is elsewhere; otherwise such a one is left out
+   * @param areNamed true if an operator named the tokens, in which case one in another region is an error instead of
+   * being skipped
    * @throws Failure CONFLICT
    */
   homes(key: string, tokens: readonly TokenAdapter[], areNamed: boolean): readonly TokenAdapter[] {

@@ -1,13 +1,14 @@
-/** Chooses the tokens that a new version of a key is made on. */
+/** Selects the tokens on which a new key version is created. */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Regions } from './regions.ts';
 
 /**
- * @param names as an operator has given them
- * @param usual the names where there are none; empty: all
- * @throws Failure REQUEST_INVALID for an unknown name; CONFLICT for the key's residency; TOKEN_UNREACHABLE when one does not serve
+ * @param names the token names that the operator gave
+ * @param usual the default if `names` is empty; an empty default means all tokens
+ * @throws Failure REQUEST_INVALID for an unknown name; CONFLICT for a residency violation; TOKEN_UNREACHABLE if a token
+ * is not serving
  */
 export function tokensFor(
   key: string,
@@ -21,7 +22,7 @@ export function tokensFor(
       throw new Failure('REQUEST_INVALID', `there is no token ${JSON.stringify(name.slice(0, 64))}`);
     return token;
   });
-  // Always a copy: tokens can be added while a key is made.
+  // This is always a copy, because tokens can be added while a key is being created.
   const chosen = regions.homes(key, named.length === 0 ? tokens : named, names.length > 0);
   const away = chosen.find((token) => !isServing(token) || token.info === undefined);
   if (away !== undefined)

@@ -1,4 +1,4 @@
-/** Who has stated that they do not accept an algorithm. Checked when a switch is asked for, and again at activation, days later. */
+/** Checks that verifiers accept a key's new algorithm, both when the switch is requested and again at activation. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -9,14 +9,14 @@ import { LOOKBACK_MS } from './awareness.ts';
 
 type Algorithm = KeyVersion['algorithms'][number];
 
-/** Workloads that a refusal names; all are counted. */
+/** Maximum workloads named in a message. The rest are counted. */
 const NAMED = 3;
 
 export function some(names: readonly string[]): string {
   return `${names.slice(0, NAMED).join(', ')}${names.length > NAMED ? ` and ${names.length - NAMED} more` : ''}`;
 }
 
-/** In words; undefined: every audience under `verifiers` takes it. */
+/** Returns a message if an audience under `verifiers` does not accept the algorithm. */
 export function audienceAgainst(next: Algorithm, terms: KeyTerms | undefined): string | undefined {
   const one = terms?.publication?.verifiers?.find(({ algorithms }) => !algorithms.includes(next));
   return (
@@ -25,7 +25,7 @@ export function audienceAgainst(next: Algorithm, terms: KeyTerms | undefined): s
   );
 }
 
-/** In words that a command has to follow; undefined: no workload has stated only other algorithms. */
+/** Returns a message if a workload has declared only other algorithms. The caller appends the override command. */
 export function workloadsAgainst(
   next: Algorithm,
   key: string,
@@ -38,14 +38,15 @@ export function workloadsAgainst(
   return `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or go on without them`;
 }
 
-/** The algorithm of `next` that the version in use lacks; undefined: there is none, or no version is in use. */
+/** Returns the algorithm of `next` that the active version lacks. Undefined if there is none, or no active version. */
 export function switchesTo(next: KeyVersion, catalog: Pick<KeyCatalog, 'find'>): Algorithm | undefined {
   return next.algorithms.find((one) => catalog.find(next.name, 0)?.algorithms.includes(one) === false);
 }
 
 /**
- * @param consumers undefined: an operator has overruled the workloads
- * @throws Failure CONFLICT when activating `next` would switch to an algorithm that somebody does not accept
+ * @param consumers undefined if an operator has overridden the workload check
+ * @throws Failure CONFLICT if activating `next` would switch to an algorithm that an audience or workload does not
+ * accept
  */
 export function requireAccepted(
   next: KeyVersion,

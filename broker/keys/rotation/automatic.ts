@@ -1,4 +1,4 @@
-/** Which keys the policy wants replaced by now: by age or by number of uses, inside its windows. */
+/** Starts automatic key rotations when the policy's age or use limit is reached, within its rotation windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { givesWay } from '../../state/tables/rotation-rows.ts';
@@ -8,12 +8,13 @@ import { AUTOMATIC } from './plan.ts';
 import type { Rotations, RotationsOptions } from './rotations.ts';
 
 /**
- * A key that is due after a restore has probably rotated since the backup. Its ciphertexts open under that version's number alone,
- * which another rotation would take before an operator has bound it.
+ * Holds off automatic rotation after a restore. A key that is due has probably rotated since the backup, and its
+ * ciphertexts decrypt only under that version number. A new rotation would take the number before an operator could
+ * rebind it.
  */
 const AFTER_RESTORE_MS = 7 * 86_400_000;
 
-/** Begins them, for as long as `isToGoOn`. Never rejects: what cannot begin is tried again. */
+/** Starts the due rotations while `isToGoOn` returns true. Never rejects: the next check retries failures. */
 export async function beginDue(
   rotations: Pick<Rotations, 'of' | 'begin'>,
   options: RotationsOptions,
@@ -23,7 +24,7 @@ export async function beginDue(
   for (const key of catalog.names()) {
     if (!isToGoOn()) return;
     const before = rotations.of(key);
-    // A `keep` runs to its end: taken over again and again, it would never deactivate anything.
+    // Let a `keep` period finish. If each new rotation superseded it, no version would ever be deactivated.
     if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
     try {
       const reason = await whyDue(key, options);
@@ -34,7 +35,11 @@ export async function beginDue(
   }
 }
 
-/** The reason for the log; undefined: not now. @throws AuditError when its uses cannot be counted */
+/**
+ * Returns the reason to audit, or undefined if the key is not due.
+ *
+ * @throws AuditError if its uses cannot be counted
+ */
 async function whyDue(
   key: string,
   {

@@ -1,4 +1,4 @@
-/** For whom a rotation waits after the overlap: workloads that would notice the next version, and do not know it. */
+/** Delays activation after the overlap until the workloads that depend on a key have fetched its next version. */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -9,7 +9,7 @@ import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 import { dueAt } from './step.ts';
 
-/** Where the policy says nothing else. */
+/** The default if the policy sets no lookback. */
 export const LOOKBACK_MS = 7 * 86_400_000;
 const NAMED = 3;
 
@@ -21,9 +21,9 @@ interface AwarenessOptions {
   readonly clock: { readonly now: () => number };
 }
 
-/** The next version is not used yet, because of somebody who does not know it. */
+/** Activation is blocked because a workload has not fetched the next version. */
 export class Unaware extends Failure {
-  /** It goes on when an operator says so. */
+  /** True if the wait limit has passed, so an operator must resume the rotation. */
   readonly isStopped: boolean;
 
   constructor(message: string, isStopped: boolean) {
@@ -32,7 +32,7 @@ export class Unaware extends Failure {
   }
 }
 
-/** @throws Unaware; Failure when another broker does not say */
+/** @throws Unaware; Failure if a peer does not respond */
 export async function waitForConsumers(row: RotationRow, options: AwarenessOptions): Promise<void> {
   const since = lookbackStart(row, options);
   if (since === undefined) return;
@@ -42,20 +42,22 @@ export async function waitForConsumers(row: RotationRow, options: AwarenessOptio
   if (awaited !== '') throw new Unaware(awaited, hasStopped(row, options.clock.now()));
 }
 
-/** Workloads that fetched the key since then count. Undefined: this rotation waits for none. */
+/**
+ * Returns the time after which a workload's fetch makes it count, or undefined if this rotation waits for no workloads.
+ */
 function lookbackStart(
   { key, waitMs }: RotationRow,
   { catalog, terms, clock }: AwarenessOptions,
 ): number | undefined {
-  // Nobody has to get used to what takes the place of none.
+  // With no active version, there is nothing for consumers to migrate from.
   if (waitMs === undefined || catalog.find(key, 0) === undefined) return undefined;
   return clock.now() - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
 }
 
 /**
- * Says which workloads hold up the activation, until when, and which command proceeds without them. Empty: none does.
+ * Describes which workloads block the activation, until when, and how to continue without them. Empty if none does.
  *
- * @param elsewhere the answers of the cluster's other brokers
+ * @param elsewhere the responses of the cluster's other brokers
  */
 export function awaitedConsumers(
   row: RotationRow,
@@ -85,13 +87,13 @@ export function awaitedConsumers(
   return `${what}, and may until ${until}, when the rotation ${goesOn ? 'goes on' : 'stops'}; resuming does not end this wait, ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
 }
 
-/** What an operator resumes after that time goes on without those who do not know the next version. */
+/** Sets the pause flag. Resuming after the wait limit also stops waiting for workloads. */
 export function pausedOrResumed(row: RotationRow, isPaused: boolean, now: number): RotationRow {
   const isWaitOver = !isPaused && hasStopped(row, now);
   return { ...row, isPaused, ...(isWaitOver ? { waitMs: undefined } : {}) };
 }
 
-/** Whether the time is over in which they were to learn of it. */
+/** True if the wait limit for workloads has passed. */
 function hasStopped(row: RotationRow, now: number): boolean {
   return row.step === 'activate' && row.waitMs !== undefined && now >= dueAt(row) + row.waitMs;
 }

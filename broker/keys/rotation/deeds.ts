@@ -1,4 +1,7 @@
-/** What each step of a rotation does to the key. `Rotations` says when, and keeps the row. */
+/**
+ * Implements the key rotation steps: prepare, activate and deactivate. `Rotations` schedules them and stores the
+ * progress.
+ */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
 import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
@@ -22,45 +25,45 @@ import { replacedBy, type Step } from './step.ts';
 
 export interface DeedOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
-  /** `keys` of the policy in force. */
+  /** Returns the key's entry under `keys` in the active policy. */
   readonly terms: (key: string) => KeyTerms | undefined;
   readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  /** People have to agree to the activation of this key's versions, and nobody to their import. */
+  /** True if activating this key's versions needs approval but importing them does not. */
   readonly isImportUnchecked: (key: string) => boolean;
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
-  /** Undefined: this broker is alone. */
+  /** Undefined outside a cluster. */
   readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'usesElsewhere'> | undefined;
-  /** When a backup was last restored as a new log, in milliseconds of the Unix epoch. */
+  /** When a backup was last restored as a new log, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
-  /** The broker's own: it does not follow when somebody sets the machine's. */
+  /** The broker's clock, which ignores changes to the system time. */
   readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
 }
 
-/** A wait that is part of the plan. */
+/** An expected wait, as opposed to a failure. */
 export interface Wait {
   readonly awaited: string;
-  /** Milliseconds of the Unix epoch; absent: not known. */
+  /** Unix milliseconds. Absent if unknown. */
   readonly until?: number;
 }
 
-/** The row with its next step, a wait, or the end of the rotation. */
+/** The row for the next step, a wait, or the end of the rotation. */
 type Outcome = RotationRow | Wait | 'over';
 
-/** What takes the place of `planOf` and `DEEDS` for the key that signs the log. */
+/** Replaces `planOf` and `DEEDS` for the log key. */
 export interface LogKeySteps extends Record<keyof typeof DEEDS, (row: RotationRow) => Promise<Outcome>> {
   readonly key: string;
-  /** @throws Failure when it cannot be replaced so */
+  /** @throws Failure if the key cannot be rotated as requested */
   plan(request: RotationRequest): RotationRow;
-  /** Retires the next version. @throws Failure CONFLICT when there is no way back any more */
+  /** Retires the next version. Throws Failure CONFLICT if rollback is no longer possible. */
   rollBack(row: Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'>): Promise<void>;
 }
 
-/** Each can be done again, and throws what keeps it from being done. */
+/** Each step is idempotent and throws if it is blocked. */
 export const DEEDS: Record<
   Exclude<Step, 'queued'>,
   (row: RotationRow, options: DeedOptions) => Promise<Outcome>
@@ -69,14 +72,14 @@ export const DEEDS: Record<
     const { catalog, clock, terms, keySetAges } = options;
     const next = await prepareNext(row, options);
     const since = clock.now();
-    // Nobody has to get used to what takes the place of none.
+    // With no active version, there is nothing for verifiers to migrate from.
     const published = catalog.find(row.key, 0) === undefined ? undefined : terms(row.key)?.publication;
     const cachedUntil =
       published === undefined ? 0 : await keySetAges.handOut(published.as, published.maxAgeMs, since);
     return {
       ...row,
       version: next.version,
-      // Of one that an operator prepared, in case it has to be made again.
+      // Remember the algorithm of a version that an operator prepared, in case it must be recreated.
       algorithm: switchesTo(next, catalog) ?? row.algorithm,
       step: 'activate',
       since,
@@ -88,7 +91,7 @@ export const DEEDS: Record<
     const { catalog, clock, terms } = options;
     const next = catalog.find(row.key, row.version);
     if (next !== undefined && next.state !== 'active') {
-      // Who agreed to a rotation, or to a policy that rotates, has not agreed to a key that somebody brought.
+      // Approving a rotation, or a policy that rotates, does not approve an imported key.
       if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
         throw new Failure(
           'CONFLICT',
@@ -115,12 +118,13 @@ export const DEEDS: Record<
     let first: Required<Wait> | undefined;
     for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
       const made = madeWith(earlier, uses);
-      // Nobody knows how long what it made lives: an operator ends it.
+      // Its output has an unknown lifetime, so an operator must deactivate it.
       if (row.keepMs === undefined && !made.isAllExpiring) continue;
-      // Whatever `keep` says: once it is deactivated, renewalInfo tells all its holders to renew at once.
+      // A CA version ignores `keep`, because after deactivation renewalInfo tells all its certificate holders to renew
+      // at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
       if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
-        // Never the last one: the next may be given up meanwhile.
+        // Require the new version to stay active. It could be revoked concurrently, leaving none.
         await bring('deactivate', earlier, row, options, row.version);
       else if (first === undefined || made.expiresAt < first.until)
         first = {
@@ -132,13 +136,13 @@ export const DEEDS: Record<
   },
 };
 
-/** One that is prepared already, by an operator or by this very plan, is the next one. */
+/** Creates the next version, or reuses one that an operator or an earlier attempt prepared. */
 async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<KeyVersion> {
   const { catalog, administration } = options;
   const { key, algorithm } = row;
   try {
     const { holders } = administration.checkNext(key, [], algorithm);
-    // It may be the very token that the key was stolen from.
+    // The frozen token may be the one that the key was stolen from.
     const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
     if (frozen !== undefined)
       throw new Failure(
@@ -155,7 +159,11 @@ async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<
   }
 }
 
-/** @param remaining a version that has to stay active; 0: none */
+/**
+ * Applies and audits a state transition.
+ *
+ * @param remaining a version that must stay active; 0 for none
+ */
 export async function bring(
   transition: Transition,
   { name, version }: KeyVersion,
@@ -166,15 +174,15 @@ export async function bring(
   const method = `${transition[0]!.toUpperCase()}${transition.slice(1)}`;
   const { to: state } = TRANSITIONS[transition];
   const { lifecycle } = options;
-  // What is not tried is not on record: it would be as often as it is looked at.
+  // Check before auditing, or a blocked step would write an entry on every retry.
   lifecycle.check(transition, name, version, remaining);
   await recorded(`Admin.${method}KeyVersion`, row, { version, state }, options, () =>
-    // A rotation that is paused is rolled back too.
+    // Rollback suspends the version, and must work on a paused rotation too.
     lifecycle.change(transition, name, version, remaining, transition === 'suspend' ? undefined : row),
   );
 }
 
-/** On record as when an operator does it: of the broker itself, for whoever began the rotation. */
+/** Audits a change like an operator's call, with the broker acting on behalf of the rotation's requester. */
 export function recorded(
   operation: string,
   row: Pick<RotationRow, 'key' | 'by' | 'reason'>,

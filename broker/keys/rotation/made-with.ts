@@ -1,26 +1,26 @@
-/** What a version of a key has made, by the sums of the log. */
+/** Summarizes a key version's output from the audit log's usage totals. */
 
 import { operationsReturning } from '../../../policy/operations.ts';
 import type { VersionUse } from '../../audit/entry/version-use.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
-/** Operations that leave nothing behind. */
+/** Operations that produce no lasting output. */
 const READING = operationsReturning('verdict', 'plaintext');
-/** The broker's own. An issuer signs CRLs for as long as it is active: they must not be what keeps it so. */
+/** The broker's own operations. An issuer signs CRLs while it is active, so they must not keep it active. */
 const UPKEEP: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
 
 export interface Made {
-  /** Signatures, ciphertexts, data keys and MACs, and attempts that may have made one. */
+  /** Signatures, ciphertexts, data keys and MACs, including attempts that may have produced one. */
   readonly count: number;
-  /** Milliseconds of the Unix epoch at which its last JWT or certificate expires; 0: there is none. */
+  /** When its last JWT or certificate expires, in Unix milliseconds; 0 if there is none. */
   readonly expiresAt: number;
-  /** It has made JWTs or certificates and nothing else, here or elsewhere: after `expiresAt` nothing of it lives. */
+  /** True if it has only ever signed JWTs or certificates, so that none of its output outlives `expiresAt`. */
   readonly isAllExpiring: boolean;
-  /** Milliseconds of the Unix epoch: when a caller last named it to make something; 0: never. */
+  /** When a caller last pinned it for new output, in Unix milliseconds; 0 means never. */
   readonly pinnedAt: number;
 }
 
-/** @param uses of all versions of its key */
+/** @param uses the uses of all versions of the key */
 export function madeWith({ version, provenance }: KeyVersion, uses: readonly VersionUse[]): Made {
   let [count, unexpiring, expiresAt, pinnedAt] = [0, 0, 0, 0];
   for (const use of uses) {
@@ -28,7 +28,7 @@ export function madeWith({ version, provenance }: KeyVersion, uses: readonly Ver
     count += use.uses;
     unexpiring += use.unexpiring;
     expiresAt = Math.max(expiresAt, use.expiresAt);
-    // A request to encrypt anew names the version that opens.
+    // A re-encrypt request pins the version that decrypts, not the one that encrypts.
     if (use.pinnedAt !== '' && use.operation !== 're-encrypt')
       pinnedAt = Math.max(pinnedAt, Date.parse(use.pinnedAt));
   }

@@ -1,4 +1,6 @@
-/** The plan of a rotation: for how long the next version of a key is handed out before it is used, and who is waited for. */
+/**
+ * Plans a key rotation: how long the next version is published before activation, and how long to wait for workloads.
+ */
 
 import type { KeyTerms } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
@@ -8,33 +10,36 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog } from '../key-catalog.ts';
 
-/** After the overlap, where the policy says nothing else. */
+/** Default limit on waiting for workloads after the overlap. */
 const WAIT_LIMIT_MS = 24 * 3_600_000;
-/** Verifiers read keys anew once a day or more often, as a rule. */
+/** Verifiers typically refresh their keys at least daily. */
 export const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
 
-/** `by` of the rotations that the policy wants. */
+/** The `by` value of rotations that the policy starts. */
 export const AUTOMATIC = 'lastmile';
 
-/** A version that was given up, by whom, and why. */
+/** A compromised or lost version, with the reporter and the reason. */
 export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'> {
-  /** Until then: what was out of use before is not brought into use by this. */
+  /** True if it was active until now. Losing an inactive version must not put a key back in use. */
   readonly wasActive: boolean;
-  /** No token has the version in use: the overlap is this at most, in milliseconds, and neither a workload nor a plan is waited for. */
+  /**
+   * Set if no token has the active version. Caps the overlap, in milliseconds, and skips waiting for workloads or a
+   * bulk plan.
+   */
   readonly hurryMs?: number | undefined;
 }
 
 export interface RotationRequest
   extends Pick<RotationRow, 'key' | 'by' | 'reason' | 'overruleWorkloads' | 'token'> {
-  /** Undefined: as the policy says; a day for keys that sign, no time for others. */
+  /** Defaults to the policy's value, or else to a day for signing keys and 0 for others. */
   readonly overlapMs?: number | undefined;
-  /** Undefined: as the policy says; as long as what the one before has made lives. */
+  /** Defaults to the policy's value, or else to the lifetime of the previous version's output. */
   readonly keepMs?: number | undefined;
-  /** Of the next version; undefined or empty: the same. */
+  /** The next version's algorithm. Undefined or empty keeps the current one. */
   readonly algorithm?: string;
-  /** It is for nobody who does not know the next version. */
+  /** Do not wait for workloads to fetch the next version. */
   readonly isUrgent?: boolean | undefined;
-  /** By Admin.RotateLogKey: no other request replaces the log's key. */
+  /** Set only by Admin.RotateLogKey, the one request that may rotate the log key. */
   readonly isOfLog?: true;
 }
 
@@ -44,8 +49,9 @@ interface PlanOptions {
 }
 
 /**
- * @param before the rotation that this one takes over from, whose `keepMs` is not forgotten
- * @throws Failure REQUEST_INVALID when there is no such key, or verifiers may not have its next version by then
+ * @param before the rotation that this one supersedes, whose `keepMs` is the fallback
+ * @throws Failure REQUEST_INVALID if the key does not exist, or the overlap is shorter than verifiers may cache its
+ * keys
  */
 export function planOf(
   request: RotationRequest,
@@ -72,7 +78,7 @@ export function planOf(
   };
 }
 
-/** What takes the place of a version that was given up is used at once, whoever knows it. */
+/** Settings that activate the successor of a compromised or lost version immediately, without waiting for workloads. */
 export const URGENT = {
   overlapMs: 0,
   keepMs: undefined,
@@ -82,7 +88,7 @@ export const URGENT = {
   plan: '',
 } as const;
 
-/** The rotation from its beginning. A bulk plan has to give it another turn: the token may now be one that the plan avoids. */
+/** Restarts a rotation. One in a bulk plan is queued again, because its token may now be one that the plan avoids. */
 export function restarted(row: RotationRow, since: number, hurryMs: LostVersion['hurryMs']): RotationRow {
   const again = { ...row, version: 0, step: 'prepare', since };
   if (hurryMs !== undefined)
@@ -90,7 +96,7 @@ export function restarted(row: RotationRow, since: number, hurryMs: LostVersion[
   return row.plan === '' ? again : { ...again, step: 'queued' };
 }
 
-/** Milliseconds. @throws Failure REQUEST_INVALID */
+/** Returns the overlap in milliseconds. Throws Failure REQUEST_INVALID. */
 function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: PlanOptions): number {
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
@@ -103,7 +109,8 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const { publication, rotation } = terms(key) ?? {};
   const shortest = publication?.maxAgeMs ?? 0;
   if (overlapMs === undefined) {
-    // Nobody has to get used to a version that takes the place of none. One that is suspended may come back.
+    // No overlap is needed if there is no version to migrate from. A suspended version counts, because it may be
+    // resumed.
     if (!versions.some(({ state }) => state === 'active' || state === 'suspended')) return 0;
     const usual = newest.purpose === 'sign' ? Math.max(OVERLAP_OF_SIGNATURES_MS, shortest) : 0;
     return rotation?.overlapMs ?? usual;

@@ -1,7 +1,4 @@
-/**
- * Rotations of keys: plans that are durable before anything is done, and go on where they were when the broker has ended at
- * any moment.
- */
+/** Schedules and runs key rotations. Each rotation is stored before its first step and resumes after a crash. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -25,20 +22,20 @@ export interface RotationsOptions extends DeedOptions {
   /** Retries a pause that could not be stored. */
   readonly writes?: RestrictionWrites | undefined;
   readonly logKey?: LogKeySteps | undefined;
-  /** What is planned for this key, or what it waits for, may be something else now. */
+  /** Called when a key's rotation, or its reason for waiting, may have changed. */
   readonly onChange?: ((key: string) => void) | undefined;
-  /** It waits for an operator. Told again after a restart. */
+  /** Called once when a rotation stops to wait for an operator, and again after a restart. */
   readonly onStopped?: (rotation: Pick<RotationRow, 'key' | 'version'>) => void;
-  /** By the id of a bulk plan. */
+  /** Takes a bulk plan's id. */
   readonly isPlanPaused?: (plan: string) => boolean;
   readonly log: Log;
 }
 
-/** A token that was away is back, or a log can be written again, without anybody who would tell. */
+/** Retry interval for blocked steps, because no event signals that a token or the audit log has recovered. */
 const RETRY_MS = 15_000;
-/** How often it is looked whether the policy wants a key replaced: windows are whole minutes. */
+/** How often to check for automatic rotations. Under a minute, because windows have one-minute resolution. */
 const POLICY_MS = 55_000;
-/** Timers of Node hold 2^31 ms at the most. */
+/** Node timers cannot exceed 2^31 ms. */
 const LONGEST_WAIT_MS = 24 * 3_600_000;
 
 export class Rotations {
@@ -46,12 +43,12 @@ export class Rotations {
   readonly #rows = new Map<string, RotationRow>();
   readonly #problems = new Map<string, string>();
   readonly #waits = new WeakMap<RotationRow, Wait>();
-  /** Of which somebody was told. */
+  /** Rotations already reported to `onStopped`. */
   readonly #stopped = new WeakSet<RotationRow>();
   readonly #timers = new Map<string, NodeJS.Timeout>();
-  /** One step of a key at a time. */
+  /** Serializes the steps of each key. */
   readonly #work = new SerialWork();
-  /** Next versions that nobody waits for, one at a time: the successor of a compromised key stands behind one, not hundreds. */
+  /** Serializes non-urgent key generation, so that a compromised key's successor waits behind at most one other key. */
   readonly #background = new SerialWork();
   #shared: SharedRotations | undefined;
   #policyTimer: NodeJS.Timeout | undefined;
@@ -61,7 +58,7 @@ export class Rotations {
     this.#options = options;
   }
 
-  /** Goes on with those that are under way. */
+  /** Loads and resumes the stored rotations. */
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
     await rotations.#takeOver();
@@ -90,7 +87,7 @@ export class Rotations {
     });
   }
 
-  /** Goes on as the store says, with these keys or with all. */
+  /** Reloads and resumes the rotations of these keys, or of all keys. */
   async #takeOver(keys?: readonly string[]): Promise<void> {
     const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
     const stored = new Map(rows.map((row) => [row.key, row]));
@@ -104,7 +101,7 @@ export class Rotations {
     }
   }
 
-  /** Runs a change that a bulk plan makes in the store to the rotations of these keys, while none of them takes a step. */
+  /** Runs a bulk plan's store change while no step of these keys' rotations is running. */
   async changedInStore<T>(keys: readonly string[], change: () => Promise<T>): Promise<T> {
     const { promise: changed, resolve: release } = Promise.withResolvers<void>();
     const hold = (key: string) =>
@@ -118,12 +115,12 @@ export class Rotations {
     try {
       return await change();
     } finally {
-      // Also after a failure: the answer may have got lost after the deed.
+      // Reload after a failure too: the write may have succeeded even though its response was lost.
       await this.#takeOver(keys).finally(release);
     }
   }
 
-  /** Gives a queued key its turn. Resolves when its next version is made, or what it waits for is known. */
+  /** Starts a queued rotation. Resolves when the next version exists or the step is blocked. */
   async release(key: string): Promise<void> {
     await this.#work.inTurn(key, async () => {
       const row = this.#rows.get(key);
@@ -143,8 +140,8 @@ export class Rotations {
   }
 
   /**
-   * The workloads that would hold up the activation if it were due now, as a sentence; empty if there are none. It covers the
-   * overlap, during which `problem` is still empty. In a cluster it names this broker's callers only.
+   * Describes the workloads that would block activation if it were due now; empty if there are none. This covers the
+   * overlap, when `problem` is still empty. In a cluster it names only this broker's callers.
    */
   consumersAwaitedBy({ key, version, step, isPaused }: Rotation): string {
     const { catalog, logKey } = this.#options;
@@ -154,10 +151,10 @@ export class Rotations {
   }
 
   /**
-   * Durable when it resolves, and its first step is done, or what it waits for is known.
+   * Starts a rotation. Resolves when it is durable and its first step is done or blocked.
    *
-   * @throws Failure REQUEST_INVALID when there is no such key, or verifiers may not have its next version by then; CONFLICT
-   *   when it rotates already
+   * @throws Failure REQUEST_INVALID if the key does not exist or the overlap is too short; CONFLICT if it is already
+   * rotating
    */
   async begin(request: RotationRequest): Promise<Rotation> {
     const { store, clock, logKey } = this.#options;
@@ -171,14 +168,14 @@ export class Rotations {
       try {
         isBegun = await store.begin(row);
       } finally {
-        // The answer may have got lost after the deed.
+        // The write may have succeeded even though its response was lost.
         if (!isBegun || this.#shared !== undefined) await this.#takeOver([key]);
       }
       if (!isBegun) throw rotatesAlready(this.#rows.get(key) ?? row);
       if (this.#shared === undefined) this.#remember(key, row);
     });
     await this.#attend(key);
-    // Where nothing had to be waited for, it is over.
+    // A rotation with no waits has already finished, and its row is gone.
     const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
     return this.#described(this.#rows.get(row.key) ?? { ...row, version });
   }
@@ -197,9 +194,10 @@ export class Rotations {
   }
 
   /**
-   * A version was given up. Where it was the last one in use, the next one is used at once, whatever was planned, and made where there
-   * is none; where it was the next one itself, another is made. Resolves when that is done, or it is known what it waits for; never
-   * rejects: the version is given up, whatever becomes of this.
+   * Replaces a compromised or lost version. If it was the last active one, activates the next version immediately,
+   * creating it if needed and overriding any plan. If it was the next version, creates another.
+   *
+   * Resolves when that is done or blocked. Never rejects, because the version is out of use regardless.
    */
   async replaceLost(request: LostVersion): Promise<void> {
     const { version, wasActive, hurryMs, ...lost } = request;
@@ -210,7 +208,7 @@ export class Rotations {
         const planned = this.#rows.get(key);
         const isUrgent = wasActive && catalog.find(key, 0) === undefined && !isReservedKeyName(key);
         if (!isUrgent && planned?.version !== version) return false;
-        // That of the lost one, also where a newer version with another was rolled back.
+        // Use the lost version's algorithm, even if a newer version with another was rolled back.
         const algorithm = catalog.find(key, version)?.algorithms[0] ?? '';
         const again = { version: 0, step: 'prepare', since: clock.now() };
         const row: RotationRow =
@@ -229,9 +227,9 @@ export class Rotations {
   }
 
   /**
-   * Resuming resolves when the due steps are done, or it is known what they wait for.
+   * Pauses or resumes a rotation. Resuming resolves when the due steps are done or blocked.
    *
-   * @throws Failure CONFLICT when the key does not rotate
+   * @throws Failure CONFLICT if the key is not rotating
    */
   async pause(key: string, isPaused: boolean): Promise<Rotation> {
     const changed = await this.#work.inTurn(key, async () => {
@@ -264,9 +262,10 @@ export class Rotations {
   }
 
   /**
-   * Ends the rotation. Where the next version is in use already it is suspended, and the one before is used again.
+   * Rolls back and ends a rotation. If the next version is already active, suspends it so that the previous one is used
+   * again.
    *
-   * @throws Failure CONFLICT when the key does not rotate, or the one before is not active any more
+   * @throws Failure CONFLICT if the key is not rotating, or no earlier version is active
    */
   rollBack(key: string): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
@@ -290,7 +289,7 @@ export class Rotations {
     });
   }
 
-  /** Steps that are under way come to their end. */
+  /** Waits for running steps to finish. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.#shared?.[Symbol.dispose]();
@@ -333,7 +332,7 @@ export class Rotations {
     this.#timers.set(key, timer.unref());
   }
 
-  /** `goOn`, by whichever broker is the steward. */
+  /** Runs the due steps, or waits for the leader to run them. */
   async #attend(key: string): Promise<void> {
     await this.#shared?.attended(() => {
       const now = this.of(key);
@@ -347,7 +346,7 @@ export class Rotations {
     await this.#goOn(key);
   }
 
-  /** Does what is due. Never rejects: what keeps it is said, and tried again. */
+  /** Runs the due steps. Never rejects: failures are reported and retried. */
   #goOn(key: string): Promise<void> {
     return this.#work.inTurn(key, async () => {
       for (;;) {
@@ -363,7 +362,7 @@ export class Rotations {
           return;
         }
         try {
-          // Nobody knows whether the time has passed that was to be waited for.
+          // With an uncertain clock, the waiting period may not really have passed.
           if (isTimed && !Number.isFinite(clock.doubtMs()))
             throw new Failure('CONFLICT', 'the clock is in doubt');
           const outcome = await (key === logKey?.key ? logKey : DEEDS)[step](row, this.#options);
@@ -371,7 +370,7 @@ export class Rotations {
           else if ('step' in outcome) await this.#change(outcome, row);
           else return this.#wait(row, outcome);
         } catch (error) {
-          // Another broker has changed it under the step.
+          // Another broker changed the rotation during the step.
           if (this.#rows.get(key) !== row) continue;
           const isSayable = error instanceof Failure || error instanceof AuditError;
           const problem = isSayable
@@ -402,18 +401,21 @@ export class Rotations {
     this.#wake(row.key, leftMs > 0 ? leftMs : RETRY_MS);
   }
 
-  /** @param before in a cluster: what it has to be still */
+  /** @param before in a cluster, the row that must still be stored for the write to succeed */
   async #change(row: RotationRow, before?: RotationRow): Promise<void> {
     await this.#written(row.key, row, await this.#options.store.change(row, this.#shared && before));
   }
 
-  /** @param inactive in a cluster: a version that must not have been activated meanwhile */
+  /** @param inactive in a cluster, a version that must not have been activated meanwhile */
   async #end(row: RotationRow, inactive = 0): Promise<void> {
     const isEnded = await this.#options.store.end(row.key, this.#shared && row, this.#shared && inactive);
     await this.#written(row.key, undefined, isEnded);
   }
 
-  /** In a cluster it is read back: another broker's change may have followed before the answer. */
+  /**
+   * Updates memory after a write. A cluster rereads the row, because a peer's change may have followed before the write
+   * returned.
+   */
   async #written(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
     if (this.#shared !== undefined) await this.#takeOver([key]);
     else if (isDone) this.#remember(key, row);
@@ -429,7 +431,7 @@ export class Rotations {
   }
 }
 
-/** For the operator's log: what is an internal error to others. */
+/** Formats an error for the operational log, revealing the cause that callers see only as an internal error. */
 function told(error: unknown): string {
   return String(error instanceof Failure && error.reason === 'INTERNAL' ? error.cause : error);
 }

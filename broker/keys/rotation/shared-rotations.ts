@@ -1,22 +1,22 @@
-/** Rotations in a cluster: the steward takes the steps, and every broker knows how far they are and what they wait for. */
+/** Coordinates rotations in a cluster. The leader runs the steps, and every broker can report their progress. */
 
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
 import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows.ts';
 import { type Note, onTakingOver, StewardNotes, until } from '../cluster/steward.ts';
 
-/** Long enough for a steward that has died to be succeeded. */
+/** Long enough for another broker to take over from a crashed leader. */
 const ATTEND_MS = 8000;
 
 interface Driven {
-  /** Goes on as the store says, with these keys or with all. */
+  /** Reloads and resumes the rotations of these keys, or of all keys. */
   readonly takeOver: (keys?: readonly string[]) => Promise<void>;
   readonly wakeAll: () => void;
-  /** Those that wait for something else than their time; those with a problem first. */
+  /** Returns the rotations that wait for something other than their due time, blocked ones first. */
   readonly waiting: () => readonly (readonly [RotationRow, Omit<Note, 'about'>])[];
 }
 
-/** What was said of one step is not shown for the next. */
+/** Includes the step, so that one step's note is not shown for the next. */
 const about = ({ key, step, since }: RotationRow): string => `${key} ${step} ${since}`;
 
 export class SharedRotations implements Disposable {
@@ -40,13 +40,13 @@ export class SharedRotations implements Disposable {
     this.#opened.use(following);
   }
 
-  /** What the steward says of it; undefined: this broker is the steward. */
+  /** Returns the leader's note on a rotation, or undefined if this broker is the leader. */
   noteOf(row: RotationRow): Omit<Note, 'about'> | undefined {
     if (this.#cluster.isSteward) return undefined;
     return this.#notes.about(about(row)) ?? { problem: '', awaited: '' };
   }
 
-  /** Resolves when the steward has done what is due, has said what keeps it, or takes long. */
+  /** Waits until the leader has run the due steps or reported them blocked, or until a timeout. */
   attended(isDone: () => boolean): Promise<void> {
     const cluster = this.#cluster;
     return until(cluster, () => isDone() || cluster.isSteward || cluster.obstacle !== undefined, ATTEND_MS);

@@ -1,4 +1,4 @@
-/** What a rotation does next, and when. */
+/** Defines a key rotation's state: its next step, and when that is due. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -6,18 +6,18 @@ import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /**
- * What is done next, in this order. Each is done by looking first whether it is: a broker that ended between the deed and its
- * record does it once. `queued`: a bulk plan has the key, and has not given it its turn.
+ * The steps, in order. Each checks whether it is already done, so a crash before its completion is stored does not
+ * repeat it. `queued` means that a bulk plan has not started the key yet.
  */
 export type Step = 'queued' | 'prepare' | 'activate' | 'deactivate';
 
 export interface Rotation extends RotationRow {
   readonly step: Step;
-  /** Milliseconds of the Unix epoch: when the step is due. */
+  /** When the step is due, in Unix milliseconds. */
   readonly dueAt: number;
-  /** What it waits for beside that, in words; empty: nothing. */
+  /** Why the step is blocked. Empty if it is not. */
   readonly problem: string;
-  /** What it waits for as planned, in words: no reason for a warning. */
+  /** Describes an expected wait, which causes no warning. */
   readonly awaited: string;
   readonly isOver: boolean;
 }
@@ -35,8 +35,8 @@ export function dueAt({ step, since, overlapMs, keepMs = 0 }: RotationRow): numb
 }
 
 /**
- * The active versions that this one takes the place of. Who names an algorithm that it does not have would be left with none: what
- * has it stays active until an operator ends that.
+ * Returns the active versions that `next` replaces. A version with an algorithm that `next` lacks stays active until an
+ * operator deactivates it, so that callers of that algorithm keep working.
  */
 export function replacedBy(next: number, versions: readonly KeyVersion[]): readonly KeyVersion[] {
   const has = versions.find(({ version }) => version === next)?.algorithms ?? [];

@@ -1,16 +1,15 @@
-/** Lets another token take the place of the known one, by the word of an operator. */
+/** Lets an operator accept a replacement device for a configured token. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { deviceText } from '../../../hsm-adapters/firmware.ts';
 import { Failure } from '../../common/errors/failure.ts';
 
 /**
- * An operator says that the token that stands where the known one did may take its place. Durable when it resolves; then
- * it is logged into.
+ * Accepts the unrecognised device in a token's place. Durable when it resolves; the login follows.
  *
- * @param serial of the one that the operator has seen: what stands there may have changed since
- * @param device all that the operator has seen of it, as `deviceText` writes it; needed where the serial is the known one
- * @throws Failure REQUEST_INVALID; CONFLICT when `device` is not what is there
+ * @param serial the serial that the operator saw, because the device may have changed since
+ * @param device the full description that the operator saw, in `deviceText` form; required if the serial is unchanged
+ * @throws Failure REQUEST_INVALID; CONFLICT if `device` does not match
  */
 export async function acceptToken(
   tokens: readonly TokenAdapter[],

@@ -1,15 +1,17 @@
-/** How long a plan takes: key generation as the log has measured it on these tokens, and the overlaps. */
+/** Estimates a bulk rotation's duration from the overlaps and the key generation times in the audit log. */
 
 import type { KeyVersion } from '../../key-catalog.ts';
 import type { PlanSources } from './sources.ts';
 
-/** Entries of each operation that are looked at; two make a measurement. */
+/** Audit entries read per operation. Each measurement needs two. */
 const ENTRIES = 400;
 
-/** Milliseconds that making, replicating and proving a version like this one takes; undefined: none like it was measured. */
+/**
+ * Returns the milliseconds to generate, replicate and self-test a similar version, or undefined if none was measured.
+ */
 export type MakingTime = (like: KeyVersion) => number | undefined;
 
-/** The mean time between the two entries of the latest versions that were made, by type of key and number of tokens. */
+/** Measures the mean time between the start and end entries of recent key generations, by key type and token count. */
 export async function makingTimes(
   { reader, catalog }: Pick<PlanSources, 'reader' | 'catalog'>,
   signal: AbortSignal,
@@ -32,7 +34,7 @@ export async function makingTimes(
       ];
       if (made === undefined || begun === undefined) continue;
       const { sum, count } = measured.get(kindOf(made)) ?? { sum: 0, count: 0 };
-      // Keys are made one at a time: until the one before was done, this one only waited.
+      // Keys are generated one at a time, so exclude the time spent waiting for the previous one.
       measured.set(kindOf(made), {
         sum: sum + Math.max(0, end - Math.max(begun, lastEnd)),
         count: count + 1,
@@ -51,10 +53,10 @@ function kindOf({ spec, madeWith }: KeyVersion): string {
 }
 
 /**
- * When the last next version is in use if nobody is waited for, milliseconds of the Unix epoch.
+ * Returns when the last new version becomes active, in Unix milliseconds, assuming no wait for workloads or operators.
  *
- * @param underWay when those go into use that are made already
- * @param atMost keys in their overlap at a time; 0: any number
+ * @param underWay the activation times of versions that already exist
+ * @param atMost maximum keys in their overlap at once; 0 for no limit
  */
 export function endOf(
   queued: readonly { readonly makingMs: number; readonly overlapMs: number }[],

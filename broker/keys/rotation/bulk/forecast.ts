@@ -1,4 +1,4 @@
-/** What a bulk plan would do, before it begins: which keys, in which order, and what each will wait for. Changes nothing. */
+/** Dry-runs a bulk rotation: lists the keys, their order, and what each would wait for. */
 
 import { isReservedKeyName } from '../../../../policy/names/key-name.ts';
 import type { VersionUse } from '../../../audit/entry/version-use.ts';
@@ -15,26 +15,29 @@ import { planOf, type RotationRequest } from '../plan.ts';
 import { affectedToken, type Selection } from './selectors.ts';
 import { obstacleTo, type PlanSources } from './sources.ts';
 
-/** In the order in which they are begun; the last is not. */
+/** In start order. `left-out` keys are never started. */
 const OUTLOOKS = ['by-itself', 'waits', 'needs-person', 'left-out'] as const;
 
 export interface Foreseen {
-  /** The affected one. */
+  /** The affected version. */
   readonly version: KeyVersion;
   readonly outlook: (typeof OUTLOOKS)[number];
-  /** In words that are the same for all keys with the same cause, so that hundreds can be told in one line. */
+  /** Identical for all keys with the same cause, so that the output can group them. */
   readonly why: string;
-  /** Undefined: it is left out. */
+  /** Undefined if the key is left out. */
   readonly rotation?: RotationRow | undefined;
 }
 
 export interface Question {
   readonly selection: Selection;
-  /** Also keys of which nobody can tell whether they are affected. */
+  /** Include keys for which it is unknown whether they are affected. */
   readonly withUnknown: boolean;
-  /** Also keys that a plan with the same selectors has replaced. */
+  /** Include keys that a plan with the same selectors has already rotated. */
   readonly isAgain: boolean;
-  /** The rotation of one key, and whose agreement it needs, in words. @throws Failure when it cannot be had */
+  /**
+   * Returns one key's rotation request and a description of the approval that it needs. Throws Failure if it is not
+   * allowed.
+   */
   readonly requestFor: (key: string) => RotationRequest & { readonly agreement?: string | undefined };
 }
 
@@ -44,8 +47,8 @@ interface Knowledge extends PlanSources {
 }
 
 /**
- * Every affected version that can still make something is in the result, also where the plan cannot replace it. Least waiting
- * first; among equals the riskiest: short of replicas, then most used, then oldest.
+ * Returns every affected version that can still produce output, including those that the plan cannot replace. Sorts by
+ * least waiting, then by risk: most missing replicas, most used, oldest.
  */
 export async function forecast(
   question: Question,
@@ -77,7 +80,7 @@ export async function forecast(
         ],
       });
     }
-    // Workloads are served between two keys.
+    // Yield between keys, so that workload requests are served.
     await new Promise(setImmediate);
   }
   return ranked
@@ -85,7 +88,7 @@ export async function forecast(
     .map(({ one }) => one);
 }
 
-/** @param planned what the last plan with the same selectors was to replace of this key */
+/** @param planned the version of this key that the last plan with the same selectors targeted */
 function* foresee(
   key: string,
   uses: readonly VersionUse[],
@@ -124,7 +127,7 @@ function* foresee(
       : `plan ${rotation.plan} has it: ${lastmile`rotate status ${rotation.plan}`}`;
   };
   const inUse = catalog.find(key, 0);
-  // Where the version in use is affected, its line tells of the next one.
+  // If the active version is affected, its line also covers the next version.
   const isNextListed = inUse === undefined || isAffected(inUse) === false;
   for (const version of catalog.versions(key)) {
     const { state } = version;

@@ -1,4 +1,7 @@
-/** How far a bulk plan is. Nothing of it is stored: the catalog and the rotations say it, so that no crash can make it wrong. */
+/**
+ * Derives a bulk rotation's progress from the catalog and the rotations. It is not stored, so a crash cannot make it
+ * wrong.
+ */
 
 import { lastmile } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
@@ -9,22 +12,22 @@ import { affectedToken } from './selectors.ts';
 import { flawOf, type PlanSources } from './sources.ts';
 
 interface KeyProgress extends PlanKey {
-  /** `not-replaced`: its rotation was rolled back or cancelled, or what took its place is no better. */
+  /** `not-replaced` means that the rotation was rolled back or cancelled, or that the new version is unsuitable too. */
   readonly state: 'queued' | 'under-way' | 'waits' | 'replaced' | 'not-replaced';
   readonly why: string;
-  /** Until the next version is in use. */
+  /** Set until the next version is active. */
   readonly rotation?: Rotation;
 }
 
 export interface Progress extends PlanTerms {
   readonly keys: readonly KeyProgress[];
-  /** Keys that it has yet to replace. */
+  /** The number of keys still to rotate. */
   readonly open: number;
-  /** Milliseconds of the Unix epoch at which they are replaced if nobody is waited for. */
+  /** Estimated completion in Unix milliseconds, assuming no wait for workloads or operators. */
   readonly endsAt: number;
 }
 
-/** @param obstacles what keeps queued keys from their turn, by key */
+/** @param obstacles why each queued key cannot start, by key name */
 export function progressOf(
   plan: PlanRow,
   obstacles: ReadonlyMap<string, string>,
@@ -43,7 +46,8 @@ export function progressOf(
           state: 'not-replaced',
           why: inUse === undefined ? 'no version is in use' : 'rolled back or cancelled',
         };
-      // The successor of a compromised or lost version is made at once, on whatever tokens there are.
+      // The successor of a compromised or lost version is created immediately on any available token, so it may be
+      // affected too.
       const flaw = flawOf(inUse, plan.algorithm, isAffected, history);
       if (flaw === undefined) return { ...one, state: 'replaced', why: '' };
       return {
@@ -68,12 +72,12 @@ export function progressOf(
   return { ...plan, keys, open: open.length, endsAt: endOf(toMake, made, plan.atMost, clock.now()) };
 }
 
-/** It cannot be done by its deadline any more. */
+/** True if the plan can no longer meet its deadline. */
 export function isLate({ open, deadline, endsAt }: Progress): boolean {
   return open > 0 && deadline > 0 && endsAt > deadline;
 }
 
-/** For `lastmile status`. */
+/** Returns the plan's warnings for `lastmile status`. */
 export function warningsOf(plan: Progress): readonly string[] {
   const { id, keys, open, deadline } = plan;
   const waiting = keys.filter(({ state }) => state === 'waits');

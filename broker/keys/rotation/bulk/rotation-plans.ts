@@ -1,6 +1,8 @@
 /**
- * Bulk plans at work. Every key of a plan has its rotation on disk from the start, `queued`; this gives them their turns, one
- * key generation at a time. A broker that ends at any moment goes on with those that are still queued.
+ * Runs bulk rotation plans.
+ *
+ * Every key's rotation is stored as `queued` when the plan starts. This class releases them, one key generation at a
+ * time, and resumes with the queued ones after a crash.
  */
 
 import { lastmile } from '../../../common/command-hint.ts';
@@ -25,18 +27,18 @@ import { obstacleTo, type PlanSources } from './sources.ts';
 
 export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
-  /** Every broker looks what keys wait for; the steward gives them their turns. */
+  /** Every broker checks what blocks each key, but only the leader starts rotations. */
   readonly cluster?: Cluster | undefined;
   /** Retries a pause that could not be stored. */
   readonly writes?: RestrictionWrites | undefined;
-  /** Leaf index of the software generation in force. */
+  /** Returns the leaf index of the active runtime manifest. */
   readonly generation: () => number;
-  /** It cannot keep its deadline. Told again after a restart. */
+  /** Called once when a plan can no longer meet its deadline, and again after a restart. */
   readonly onLate: (plan: Progress) => void;
   readonly log: Log;
 }
 
-/** While a plan is open: tokens come back and deadlines pass without anybody who would tell. */
+/** Poll interval while a plan is open, because no event signals a recovered token or a missed deadline. */
 const LOOK_MS = 2_000;
 const MEASURE_MS = 60_000;
 
@@ -49,7 +51,7 @@ export class RotationPlans {
   readonly #late = new Set<string>();
   #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
   #measured: { readonly at: number; readonly value: MakingTime } = { at: 0, value: () => undefined };
-  /** Why no key gets its turn; empty: they do. */
+  /** Why no key can be started. Empty if there is no problem. */
   #problem = '';
   readonly #work = new SerialWork();
   readonly #closing = new AbortController();
@@ -61,7 +63,7 @@ export class RotationPlans {
     this.#options = options;
   }
 
-  /** Knows which plans are paused, and asks for no rotation before `wake`. */
+  /** Loads the plans and their pause flags. Does not call `rotations` until `wake`. */
   static async open(options: RotationPlansOptions): Promise<RotationPlans> {
     const plans = new RotationPlans(options);
     await plans.#reload();
@@ -73,12 +75,12 @@ export class RotationPlans {
     return this.#plans.get(id)?.isPaused === true;
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   ids(): readonly string[] {
     return [...this.#plans.keys()];
   }
 
-  /** @throws Failure REQUEST_INVALID when there is no such plan */
+  /** @throws Failure REQUEST_INVALID if the plan does not exist */
   progress(id: string): Progress {
     return progressOf(
       this.#planOf(id),
@@ -93,7 +95,7 @@ export class RotationPlans {
     return [...(this.#problem === '' ? [] : [this.#problem]), ...this.#open().flatMap(warningsOf)];
   }
 
-  /** @throws AuditError when the log cannot be read; the reason of `signal` */
+  /** @throws AuditError if the log cannot be read; the abort reason of `signal` */
   async forecast(
     question: Question,
     signal: AbortSignal,
@@ -106,7 +108,11 @@ export class RotationPlans {
     return { makingTime: await this.#measure(signal), keys: await forecast(question, known, signal) };
   }
 
-  /** Durable when it resolves. @returns the keys that the plan has taken: the others have begun to rotate meanwhile */
+  /**
+   * Stores a plan. Durable when it resolves.
+   *
+   * @returns the keys that joined the plan; the others started rotating in the meantime
+   */
   add(
     plan: PlanTerms,
     keys: readonly (PlanKey & { readonly rotation: RotationRow })[],
@@ -118,7 +124,11 @@ export class RotationPlans {
     return this.#changeRotations(keys, () => this.#options.store.add(plan, queued));
   }
 
-  /** Steps that are under way come to their end; no other begins. @throws Failure REQUEST_INVALID */
+  /**
+   * Lets running steps finish and starts no more.
+   *
+   * @throws Failure REQUEST_INVALID
+   */
   async pause(id: string): Promise<void> {
     const { store, cluster, writes = new RestrictionWrites() } = this.#options;
     const plan = this.#planOf(id);
@@ -140,7 +150,11 @@ export class RotationPlans {
     });
   }
 
-  /** Keys that were paused one by one stay so. @throws Failure REQUEST_INVALID */
+  /**
+   * Keys that were paused individually stay paused.
+   *
+   * @throws Failure REQUEST_INVALID
+   */
   async resume(id: string): Promise<void> {
     await this.#changeRotations(this.#planOf(id).keys, async () => {
       await this.#options.store.pause(id, false);
@@ -148,12 +162,16 @@ export class RotationPlans {
     });
   }
 
-  /** Every key stays as it is now: no further version is made, used or deactivated. @throws Failure REQUEST_INVALID */
+  /**
+   * Leaves every key as it is: no more versions are created, activated or deactivated.
+   *
+   * @throws Failure REQUEST_INVALID
+   */
   async cancel(id: string): Promise<void> {
     await this.#changeRotations(this.#planOf(id).keys, () => this.#options.store.cancel(id));
   }
 
-  /** Somebody may have a turn now. */
+  /** Schedules a check for queued keys that can start. */
   wake(afterMs = 0): void {
     if (this.#closing.signal.aborted || this.#isAwaited) return;
     clearTimeout(this.#timer);
@@ -194,7 +212,7 @@ export class RotationPlans {
     );
   }
 
-  /** One after the other: an older answer of the store never takes the place of a newer one. */
+  /** Serialized, so that an older read never overwrites a newer one. */
   #reload(): Promise<void> {
     return this.#work.inTurn('store', async () => {
       const stored = await this.#options.store.all();
@@ -207,7 +225,7 @@ export class RotationPlans {
     });
   }
 
-  /** One key of each plan; a rotation that changes wakes this again. Never rejects. */
+  /** Starts one key from each plan. Any rotation change schedules another run. Never rejects. */
   async #giveTurns(): Promise<void> {
     const { rotations, onLate, clock, log, cluster } = this.#options;
     const { signal } = this.#closing;
@@ -234,7 +252,7 @@ export class RotationPlans {
     if (open.length > 0) this.wake(LOOK_MS);
   }
 
-  /** A key that waits for somebody takes no place from the others. */
+  /** Returns the next key to start. Blocked keys do not count towards `atMost`. */
   #nextOf({ keys, atMost, selectors }: Progress, history: FirmwareHistory): string | undefined {
     const isAffected = affectedToken(selectors);
     let next: string | undefined;
@@ -256,7 +274,11 @@ export class RotationPlans {
       : next;
   }
 
-  /** Brings up to date what `progress` knows of the tokens that versions were made on. @throws as `forecast` does */
+  /**
+   * Refreshes the firmware history that `progress` uses.
+   *
+   * @throws see `forecast`
+   */
   async readHistory(signal: AbortSignal): Promise<FirmwareHistory> {
     const generation = this.#options.generation();
     if (this.#history?.generation !== generation)

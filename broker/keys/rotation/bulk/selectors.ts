@@ -1,4 +1,4 @@
-/** Selectors of a bulk plan, as operators write them: which versions of keys are affected. */
+/** Parses and evaluates the selectors that choose a bulk rotation's key versions. */
 
 import { ALGORITHMS, currentName } from '../../../../hsm-adapters/algorithms.ts';
 import { firmwareIs, isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
@@ -14,7 +14,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { everyObject, type KeyVersion } from '../../key-catalog.ts';
 import type { TokenFacts } from '../../tokens/firmware-history.ts';
 
-/** Undefined: nobody can tell, as of firmware `7.8` whether it is before 7.8.4. */
+/** Undefined means unknown, such as whether firmware `7.8` is before 7.8.4. */
 type Answer = boolean | undefined;
 
 interface Candidate {
@@ -25,20 +25,20 @@ interface Candidate {
 
 interface Condition {
   readonly holds: (candidate: Candidate) => Answer;
-  /** It is about the past of a version, so that it does not hold for the next one. */
+  /** Set if the condition tests a version's history, and so will not match its successor. */
   readonly isOfPast?: true;
 }
 
-/** Serials of the configured tokens by their names; undefined: it was never seen. */
+/** Token serials by configured name. Undefined for a token that was never reached. */
 type Serials = ReadonlyMap<string, string | undefined>;
 
 const MAX_BYTES = 4096;
 const FORMS =
   'a pattern of names, algorithm=NAME, token=NAME, age>365d, made-before=TIME, or born-on: or used-on: followed by firmware<7.8.4, module=sha256:HEX or serial=SERIAL';
 
-/** A version is selected when one of the patterns of names, if there are any, and all other selectors hold for it. */
+/** Selects a version if it matches one of the name patterns, if there are any, and all other selectors. */
 export class Selection {
-  /** Sorted, each once: equal for equal selections. */
+  /** Sorted and deduplicated, so that equal selections compare equal. */
   readonly texts: readonly string[];
   readonly #names: Pattern[] = [];
   readonly #conditions: Condition[] = [];
@@ -55,7 +55,7 @@ export class Selection {
     }
   }
 
-  /** False: it selects the next version of a key as it did the one before. */
+  /** False if the selection would also match a key's next version. */
   get isOfPast(): boolean {
     return this.#conditions.some(({ isOfPast }) => isOfPast);
   }
@@ -70,7 +70,10 @@ export class Selection {
   }
 }
 
-/** Whether a token is what `born-on:` or `used-on:` of these selectors want to get away from. Undefined: there are no such. */
+/**
+ * Returns a test for tokens that match the `born-on:` and `used-on:` selectors, or undefined if there are no such
+ * selectors.
+ */
 export function affectedToken(texts: readonly string[]): ((facts: TokenFacts) => boolean) | undefined {
   const tests = texts.flatMap((text) => tokenTest(/^(?:born|used)-on:(.*)$/.exec(text)?.[1] ?? '') ?? []);
   return tests.length === 0 ? undefined : (facts) => tests.every((test) => test(facts) === true);

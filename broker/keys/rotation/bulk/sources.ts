@@ -1,4 +1,6 @@
-/** What bulk plans ask: the catalog, the tokens, the policy and the log. They change keys through `Rotations` alone. */
+/**
+ * Defines the inputs of bulk rotation plans and checks what blocks a key. Plans change keys only through `Rotations`.
+ */
 
 import type { KeyTerms } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
@@ -22,13 +24,13 @@ export interface PlanSources {
   readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly terms: (key: string) => KeyTerms | undefined;
-  /** Whether a certificate profile issues with this version. */
+  /** True if a certificate profile issues with this version. */
   readonly isIssuer: (version: KeyVersion) => boolean;
   readonly reader: Pick<LogReader, 'queryPage' | 'versionUses'>;
   readonly clock: { readonly now: () => number };
 }
 
-/** Why a version is not what a plan is to put into use; undefined: it is. `algorithm`: empty where any will do. */
+/** Returns why a version is unsuitable as the plan's replacement, or undefined. An empty `algorithm` accepts any. */
 export function flawOf(
   version: KeyVersion,
   algorithm: string,
@@ -41,7 +43,7 @@ export function flawOf(
     : `not for ${algorithm}`;
 }
 
-/** Why the next version cannot be made now, or would be as affected as the one that it replaces; undefined: it can. */
+/** Returns why the next version cannot be created now, or would be affected too. Undefined if nothing blocks it. */
 export function obstacleTo(
   { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
   isAffected: ReturnType<typeof affectedToken>,
@@ -49,7 +51,7 @@ export function obstacleTo(
   { catalog, administration, freezes }: PlanSources,
 ): string | undefined {
   const versions = catalog.versions(key);
-  // A compromised version wants a successor. One that an operator has suspended or deactivated does not.
+  // A compromised version needs a successor. One that an operator suspended or deactivated does not.
   if (
     catalog.find(key, 0) === undefined &&
     versions.findLast(({ state }) => state !== 'pre-activation')?.compromisedAt === ''
@@ -68,7 +70,7 @@ export function obstacleTo(
     const frozen = holders.find(({ name }) => freezes.isFrozen('token', name));
     if (frozen !== undefined) return `token ${frozen.name}, which is frozen`;
     if (isAffected === undefined) return undefined;
-    // By the log, and not by what the token says: that is what the next plan will go by.
+    // Use the audit log instead of the token's own report, because the next plan will use the log.
     const unfit = holders.filter(({ knownSerial = '' }) => {
       const facts = history.latest(knownSerial);
       return facts === undefined || isAffected(facts);

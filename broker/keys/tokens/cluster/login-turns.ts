@@ -1,23 +1,28 @@
-/** Lets the brokers of a cluster log in to a token one after the other, and none after the token has refused a PIN. */
+/** Protects a token's PIN retries across a cluster: brokers log in one at a time, and all stop after a rejected PIN. */
 
 import type { Hindrance, PinFlags } from '../../../../hsm-adapters/supervisor/ledger.ts';
 import { holdsLoginsOf } from '../../../state/tables/serial-rows.ts';
 import { type SerialView, unlessAway } from './serial-view.ts';
 
-/** Longer than a supervisor lets a worker start, unless it is told otherwise. It is for one that ends without a word. */
+/** Frees a turn whose worker never reports back. Longer than the supervisor's default worker start timeout. */
 const TURN_MS = 60_000;
 
 /**
- * Above the broker's own ledger, which goes by the source of a PIN. Across machines a source says nothing: one path may hold two PINs,
- * and two paths one. Nor may brokers compare digests, from which a PIN can be guessed. So every PIN counts as the one that was refused.
+ * Adds a cluster-wide login lock above the broker's own ledger, which identifies PINs by source.
+ *
+ * Sources are not comparable across machines: one path may hold two PINs, and two paths the same PIN. Brokers must not
+ * share PIN digests either, because those allow guessing. So one rejection blocks every PIN.
  */
 export class LoginTurns {
   readonly #view: SerialView;
-  /** By serial: this broker has asked for the turn, or has it. */
+  /** The serials for which this broker has requested or holds the turn. */
   readonly #busy = new Map<string, NodeJS.Timeout>();
-  /** By serial: what its own ledger does not tell of a turn. That it was not used, for its answer was lost; or that the PIN was accepted in it. */
+  /**
+   * Turn outcomes that the local ledger cannot show, by serial: the turn was unused because its response was lost, or
+   * the PIN was accepted during it.
+   */
   readonly #known = new Map<string, { readonly number: number; readonly outcome: 'harmless' | 'accepted' }>();
-  /** By serial: the end of a turn that is on its way to the journal. */
+  /** Pending journal writes that end a turn, by serial. */
   readonly #ending = new Map<string, Promise<unknown>>();
 
   constructor(view: SerialView) {
@@ -25,9 +30,9 @@ export class LoginTurns {
   }
 
   /**
-   * Undefined: the login may begin, and `end` has to follow.
+   * Takes the login turn. If it returns undefined, the login may start and the caller must call `end`.
    *
-   * @throws Error when the token's flags decide and are not fresh: the next worker reads them again
+   * @throws Error if the decision depends on stale token flags; the next worker rereads them
    */
   async take(serial: string, pin: string, flags: PinFlags): Promise<Hindrance | undefined> {
     const hindrance = this.#busy.has(serial)
@@ -41,7 +46,7 @@ export class LoginTurns {
     await this.settle(serial);
     const { cluster, steps, own } = this.#view;
     const last = this.#view.turn(serial);
-    // The record of a turn may have come before the heartbeat of the broker that has just started.
+    // A turn's record can arrive before the first heartbeat of a broker that has just started.
     if (last.isOpen && !this.#view.isLive(last.origin)) await unlessAway(cluster.catchUp());
     if (this.#busy.has(serial)) return waitFor('another login of this broker');
     const [turn, plan] = [this.#view.turn(serial), this.#view.plan(serial)];
@@ -51,7 +56,8 @@ export class LoginTurns {
       return waitFor('the end of a change of its PIN');
     const wasAccepted = own.lastLogin(serial, pin)?.outcome === 'accepted';
     if (cluster.obstacle !== undefined) {
-      // This PIN was right, and the token itself says that nobody has sent a wrong one since.
+      // Without the database, log in only if this PIN was accepted before and the token reports no failed attempt
+      // since.
       if (!wasAccepted || !flags.isUncounted || plan.step !== 'none')
         return waitFor(`the shared database (${cluster.obstacle})`);
       requireFresh(flags);
@@ -64,7 +70,8 @@ export class LoginTurns {
     const unknown = turn.unknown + Number(turn.isOpen);
     if (unknown > 0) {
       requireFresh(flags);
-      // Where flags prove nothing, one broker whose PIN was right goes on: its login resets the count, or is the last.
+      // If the flags are inconclusive, allow one broker whose PIN was accepted before. Its login resets the retry
+      // counter or is the last attempt.
       if (!flags.isUncounted && (flags.isCounted || !wasAccepted || unknown > 1))
         return {
           isPassing: false,
@@ -94,14 +101,14 @@ export class LoginTurns {
     this.#busy.delete(serial);
   }
 
-  /** Once the broker's own ledger has all that it will get of the login. */
+  /** Ends the turn. Call it after the local ledger has recorded everything that it will learn about the login. */
   async end(serial: string, isAccepted: boolean): Promise<void> {
     this.#vacate(serial);
     if (isAccepted) this.#known.set(serial, { number: this.#view.turn(serial).number, outcome: 'accepted' });
     await this.settle(serial);
   }
 
-  /** Ends a turn of this broker in which nobody logs in, by what its own ledger has: also one from before a crash. */
+  /** Closes this broker's idle turn with the outcome from the local ledger. Also closes a turn left open by a crash. */
   async settle(serial: string): Promise<void> {
     const { cluster, steps, own } = this.#view;
     await this.#ending.get(serial);
@@ -123,26 +130,30 @@ export class LoginTurns {
     await unlessAway(ending);
   }
 
-  /** It holds here from now on, over a restart too. */
+  /** Records a rejected PIN for the cluster. It applies here immediately and survives a restart. */
   async refuse(serial: string, pin: string): Promise<void> {
     const { cluster, steps } = this.#view;
     if (this.#view.turn(serial).refusedAt === '')
       await unlessAway(steps.putRefusal(serial, cluster.origin, pin));
   }
 
-  /** Tells all of a PIN that was refused while this broker was alone, and that it would send. */
+  /** Reports to the cluster that this broker's PIN was rejected while it ran standalone. */
   async bringIn(serial: string, pin: string): Promise<void> {
     if (this.#view.own.lastLogin(serial, pin)?.outcome === 'rejected') await this.refuse(serial, pin);
   }
 
-  /** Why no broker logs in, for operators; undefined: no PIN was refused. */
+  /** Explains to operators why logins are blocked. Undefined if no PIN was rejected. */
   refusal(serial: string): string | undefined {
     const { refusedAt, refusedPin } = this.#view.turn(serial);
     if (refusedAt === '') return undefined;
     return `the token rejected the PIN of ${refusedPin} at ${refusedAt}, and no broker logs in: correct it wherever it is wrong`;
   }
 
-  /** At all brokers. @throws Failure STATE_UNAVAILABLE */
+  /**
+   * Unblocks logins at all brokers.
+   *
+   * @throws Failure STATE_UNAVAILABLE
+   */
   async unblock(serial: string): Promise<void> {
     const { cluster, steps } = this.#view;
     await cluster.catchUp();
@@ -151,7 +162,10 @@ export class LoginTurns {
     await steps.unblock(serial, origin === cluster.origin || this.#view.isLive(origin) ? 0 : number);
   }
 
-  /** Clears this broker's own ledger where an operator has unblocked the token anywhere. Not under a login, whose record would go too. */
+  /**
+   * Clears the local ledger after an operator unblocked the token at any broker. Waits out a login in progress, whose
+   * record would be erased too.
+   */
   followUnblocks(serial: string): void {
     const { unblocks } = this.#view.turn(serial);
     if (unblocks === this.#view.followed(serial).unblocks || this.#busy.has(serial)) return;

@@ -1,6 +1,8 @@
 /**
- * A change of a PIN as a plan that all brokers of the token join. Each does to its own `PinChanges` what an operator does among brokers
- * that share nothing: hold there, change here, release there.
+ * Coordinates a PIN change across all brokers that share a token.
+ *
+ * Each broker drives its own `PinChanges` through the steps that an operator would run on standalone brokers: hold
+ * logins at the others, change the PIN at one, then release the others.
  */
 
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
@@ -14,7 +16,7 @@ import type { SwappingToken } from '../workers/swapping-token.ts';
 import { type SerialView, unlessAway } from './serial-view.ts';
 import { brokersWith, type TokenReport } from './token-reports.ts';
 
-/** For brokers that are live to say that they hold their logins: one of theirs may be under way. */
+/** How long live brokers have to confirm their hold. One of them may be in the middle of a login. */
 const JOIN_MS = 8000;
 const MAX_PROBLEM = 400;
 
@@ -22,7 +24,7 @@ interface PinPlansOptions {
   readonly view: SerialView;
   readonly changes: PinChanges;
   readonly pins: PinsInForce;
-  /** Forgets refused PINs, at all brokers. */
+  /** Clears rejected PINs at all brokers. */
   readonly clearLogins: (token: SwappingToken, serial: string) => Promise<void>;
   readonly log: Log;
 }
@@ -30,7 +32,7 @@ interface PinPlansOptions {
 export class PinPlans {
   readonly #options: PinPlansOptions;
   readonly #view: SerialView;
-  /** By serial, as are the next three. */
+  /** This field and the next three are keyed by serial. */
   readonly #turns = new SerialWork();
   readonly #following = new Set<string>();
   readonly #joined = new Map<string, number>();
@@ -42,10 +44,11 @@ export class PinPlans {
   }
 
   /**
-   * Durable when it resolves: every other broker holds its logins, and this one changes the PIN.
+   * Starts a PIN change at this broker. When it resolves, the plan is durable and every other broker has suspended its
+   * logins.
    *
-   * @param othersHold the operator's word that brokers which are silent will not log in without the database
-   * @throws Failure CONFLICT, which names those that have not joined; STATE_UNAVAILABLE
+   * @param othersHold the operator's assurance that unresponsive brokers will not log in without the database
+   * @throws Failure CONFLICT, naming the brokers that have not joined; STATE_UNAVAILABLE
    */
   change(token: SwappingToken, othersHold: boolean): Promise<void> {
     const { cluster, steps } = this.#view;
@@ -82,14 +85,22 @@ export class PinPlans {
     if (objections.length > 0) throw conflict(token, objections.join('; '));
   }
 
-  /** Asked before C_SetPIN: whether the others still hold their logins for it. @throws Failure STATE_UNAVAILABLE */
+  /**
+   * Checks, just before C_SetPIN, that the other brokers still hold their logins.
+   *
+   * @throws Failure STATE_UNAVAILABLE
+   */
   async mayChange(serial: string): Promise<boolean> {
     const { cluster, steps } = this.#view;
     const { changer, step, number } = this.#view.plan(serial);
     return changer === cluster.origin && step !== 'none' && (await steps.beginChange(serial, number));
   }
 
-  /** Here at once, and at the others as soon as the database can be had. @throws Failure CONFLICT */
+  /**
+   * Holds logins here immediately, and at other brokers once the database is reachable.
+   *
+   * @throws Failure CONFLICT
+   */
   hold(token: SwappingToken): Promise<void> {
     return this.#command(token, async (serial) => {
       const { step, changer } = this.#view.plan(serial);
@@ -99,7 +110,11 @@ export class PinPlans {
     });
   }
 
-  /** Ends a hold or a plan at all brokers. Where there is none it says which PIN this broker has. @throws Failure */
+  /**
+   * Ends a hold or a plan at all brokers. If there is none, only selects this broker's PIN.
+   *
+   * @throws Failure
+   */
   release(token: SwappingToken, use: 'pin' | 'next_pin'): Promise<void> {
     const { cluster, steps } = this.#view;
     return this.#command(token, async (serial) => {
@@ -109,7 +124,7 @@ export class PinPlans {
         const { number, step, changes, changer, isHeld } = this.#view.plan(serial);
         if (step !== 'none' && this.#view.isLive(changer))
           throw conflict(token, `${changer} is changing its PIN: say it there`);
-        // First: afterwards it could be the refusal of a broker that has followed.
+        // Clear first. Clearing after the release could erase a new rejection at a broker that has already resumed.
         await this.#options.clearLogins(token, serial);
         const isOpen = step !== 'none' || isHeld;
         if (isOpen && !(await steps.release(serial, { number, step, changes }, use === 'next_pin')))
@@ -129,7 +144,7 @@ export class PinPlans {
     await this.#turns.inTurn(serial, () => act(serial).finally(() => this.#follow(token, serial)));
   }
 
-  /** Does what the plan of this serial asks of this broker, unless that is under way. */
+  /** Runs this broker's part of the serial's plan, unless that is already running. */
   look(token: SwappingToken, serial: string): void {
     if (this.#following.has(serial)) return;
     this.#following.add(serial);
@@ -138,7 +153,7 @@ export class PinPlans {
     );
   }
 
-  /** Never rejects: the next look tries again. */
+  /** Never rejects: the next poll retries. */
   async #follow(token: SwappingToken, serial: string): Promise<void> {
     const problem = await unlessAway(this.#step(token, serial)).catch((error: unknown) =>
       error instanceof Error ? error.message : String(error),
@@ -149,13 +164,14 @@ export class PinPlans {
     else this.#problems.set(serial, problem);
   }
 
-  /** @returns what keeps this broker from going along */
+  /** @returns why this broker cannot follow the plan, if it cannot */
   async #step(token: SwappingToken, serial: string): Promise<string | undefined> {
     const { cluster, steps } = this.#view;
     await this.#conclude(token, serial);
     const plan = this.#view.plan(serial);
     if (holdsLoginsOf(plan, cluster.origin)) {
-      // Nothing has happened at the token, and logins are not to stay held for a broker that is gone. The steward may not have it.
+      // Cancel the plan of a dead broker that has not touched the token yet. Any broker may do so, because the leader
+      // may not have this token.
       if (plan.step === 'joining' && cluster.obstacle === undefined && !this.#view.isLive(plan.changer))
         await steps.endPlan(serial, { number: plan.number, step: plan.step }, false, '');
       return await this.#join(token, serial, plan);
@@ -169,12 +185,12 @@ export class PinPlans {
     return undefined;
   }
 
-  /** Ends this broker's own plan by what its row says, whatever has interrupted it. */
+  /** Finishes this broker's own plan from its local row, even after an interruption. */
   async #conclude(token: SwappingToken, serial: string): Promise<void> {
     const { cluster, steps } = this.#view;
     const [{ changer, step, number, rowNumber }, row] = [this.#view.plan(serial), this.#rowOf(token)];
     if (changer !== cluster.origin || step === 'none' || row.step === 'changing') return;
-    // A state that was lost knows nothing of what happened at the token: that is for an operator to say.
+    // If the local state was lost, only an operator can tell which PIN the token has.
     if (step === 'changing' && row.number <= rowNumber) return;
     await steps.endPlan(serial, { number, step }, step === 'changing' && hasChanged(row), row.next);
   }
@@ -199,7 +215,10 @@ export class PinPlans {
     if (!isHeld) await this.#options.changes.hold(token);
   }
 
-  /** After a change. Where it is not sure which PIN is the new one, logins stay held: a guess may cost an attempt. */
+  /**
+   * Selects the PIN to use after a change. If that is uncertain, logins stay held, because a wrong guess costs a PIN
+   * retry.
+   */
   async #chooseNext(token: SwappingToken, serial: string, plan: PinPlan): Promise<string | undefined> {
     const { changes, changer } = plan;
     const missed = changes - this.#view.followed(serial).changes;
@@ -207,7 +226,7 @@ export class PinPlans {
     const { config } = token.current;
     const hasSent = this.#view.own.lastLogin(serial, pinName(this.#options.pins.pinOf(config))) !== undefined;
     const isOwn = changer === this.#view.cluster.origin && this.#rowOf(token).number > plan.rowNumber;
-    // A source that it has never sent, with no other beside it, was configured for the token as it is now.
+    // If the only configured PIN source has never been sent, assume that it was set up for the token's current PIN.
     if (isOwn || (!hasSent && config.nextPin === undefined)) {
       this.#view.noteFollowed(serial, { changes });
       return undefined;
@@ -237,7 +256,7 @@ export class PinPlans {
     };
   }
 
-  /** The other brokers that have no worker with the PIN of the last change, and whether any of them is about to. */
+  /** Lists the peers that have no worker with the latest PIN, and whether any is about to start one. */
   behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean } {
     const { cluster } = this.#view;
     const plan = this.#view.plan(serial);
@@ -254,7 +273,7 @@ export class PinPlans {
     return { lines, isAwaited: cluster.obstacle === undefined && (isUnderWay || isEnding) };
   }
 
-  /** For `status`. */
+  /** Returns warnings for `lastmile status`. */
   warnings(serial: string): readonly string[] {
     const { step, changer } = this.#view.plan(serial);
     const problem = this.#problems.get(serial);

@@ -1,4 +1,6 @@
-/** What a cluster says of a serial, as this broker goes by it: its copy, and its own restrictions that the journal still lacks. */
+/**
+ * Reads a token's cluster-wide state: the local replica plus this broker's restrictions that are still in the outbox.
+ */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
@@ -13,11 +15,11 @@ import {
 import { type Followed, FollowedRows } from '../../../state/tables/token-cursor-rows.ts';
 import { TokenRows } from '../../../state/tables/token-rows.ts';
 
-/** Reads in the same turn of the event loop: what is decided by it is done before anything can change. */
+/** Reads are synchronous, so a caller can act on them before the state changes. */
 export class SerialView {
   readonly cluster: Cluster;
   readonly steps: SerialStore;
-  /** This broker's own logins and drains, and the findings of all. */
+  /** This broker's logins and drains, and the findings of all brokers. */
   readonly own: TokenRows;
   readonly #copy: SerialRows;
   readonly #followed: FollowedRows;
@@ -62,7 +64,10 @@ export class SerialView {
     return this.#followed.find(serial) !== undefined;
   }
 
-  /** What was unblocked before this broker had the device was not said of its logins. */
+  /**
+   * Returns the cluster state that this broker has applied. Unblocks from before it had the device do not apply to its
+   * logins.
+   */
   followed(serial: string): Followed {
     return (
       this.#followed.find(serial) ?? {
@@ -83,7 +88,7 @@ export class SerialView {
     return this.cluster.peers().some((peer) => peer.origin === origin && peer.isLive);
   }
 
-  /** Resolves after the next look at the database, and after a second in any case. */
+  /** Resolves after the next database poll, or after one second. */
   async nextLook(): Promise<void> {
     const { promise, resolve } = Promise.withResolvers<void>();
     using waiting = new DisposableStack();
@@ -93,7 +98,10 @@ export class SerialView {
   }
 }
 
-/** Undefined in place of the outcome where the database cannot be had: a restriction is kept then, anything else is tried again. */
+/**
+ * Returns undefined if the database is unavailable. A restriction then stays in the outbox; the caller retries anything
+ * else.
+ */
 export async function unlessAway<T>(step: Promise<T>): Promise<T | undefined> {
   try {
     return await step;

@@ -1,4 +1,4 @@
-/** Has the tokens of one broker go by its cluster. */
+/** Connects a broker's tokens to the cluster's shared token state. */
 
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
@@ -11,7 +11,7 @@ import { PinPlans } from './pin-plans.ts';
 import { SerialView } from './serial-view.ts';
 import { SharedTokens } from './shared-tokens.ts';
 
-/** What a broker's own ledger asks of the cluster. */
+/** The cluster state that the local login ledger consults. */
 export interface SharedLogins {
   readonly view: SerialView;
   readonly turns: LoginTurns;
@@ -21,14 +21,14 @@ interface Sharing {
   readonly store: StateStore;
   readonly cluster: Cluster;
   readonly ledger: { shared: SharedLogins | undefined };
-  /** The same, with entries in the log. */
+  /** Returns the audited wrapper of `ledger` for a token. */
   readonly ledgerOf: (name: string) => LoginLedger;
   readonly workers: TokenWorkers;
   readonly pins: PinsInForce;
   readonly log: Log;
 }
 
-/** Before any worker can ask this broker's ledger for a login. */
+/** Call before any worker can request a login from this broker's ledger. */
 export function shareTokens({ store, cluster, ledger, ledgerOf, workers, pins, log }: Sharing): void {
   const view = new SerialView(store, cluster);
   const turns = new LoginTurns(view);
@@ -49,7 +49,7 @@ export function shareTokens({ store, cluster, ledger, ledgerOf, workers, pins, l
     pins,
     tokens: () => workers.tokens,
     onUnblocked: (token) => {
-      // Why a plan has ended stays, for the operator who waits for it.
+      // Keep the reason that a plan ended, for the operator who is waiting on it.
       const { step } = changes.describe(token);
       if (step === 'changing' || step === 'changed') changes.unblocked(token);
     },

@@ -1,4 +1,4 @@
-/** Puts what any broker of a cluster has said of a serial into force at this one: drains, findings, `unblock`, and PIN plans. */
+/** Applies the cluster's drains, findings, unblocks and PIN changes to this broker's tokens. */
 
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -18,20 +18,20 @@ interface SharedTokensOptions {
   readonly plans: PinPlans;
   readonly tokens: () => readonly SwappingToken[];
   readonly pins: PinsInForce;
-  /** Called when an operator has unblocked it, at whichever broker. */
+  /** Called when an operator has unblocked the token at any broker. */
   readonly onUnblocked: (token: SwappingToken) => void;
   readonly log: Log;
 }
 
 /**
- * A drain or a hold of the cluster becomes one of the broker's own, under its own name for the token. So whatever reads those knows
- * of it: the next start, `doctor`, the new broker of an upgrade, and a broker that goes on alone.
+ * Copies a cluster drain or hold into the broker's local state, under its own name for the token. A restart, `doctor`,
+ * an upgrade and a broker that leaves the cluster therefore all see it.
  */
 export class SharedTokens {
   readonly #options: SharedTokensOptions;
   readonly #view: SerialView;
   readonly #following = new DisposableStack();
-  /** What stood against its logins at the last look: when that changes, one that is blocked tries again. */
+  /** The login blockers at the last poll. A blocked token retries when they change. */
   readonly #standing = new WeakMap<SwappingToken, string>();
   #said = '';
   #failure = '';
@@ -44,12 +44,15 @@ export class SharedTokens {
     this.#following.use(cluster.follow(SerialRows, () => this.#restrictAll()));
     this.#following.use(cluster.follow(TokenRows, () => this.#restrictAll()));
     this.#following.use(cluster.watch(() => this.#look()));
-    // It stays in the last heartbeat: a broker that has stopped is known by the tokens that it had.
+    // Never disposed, so that a stopped broker's last heartbeat still lists its tokens.
     cluster.report(TOKENS_REPORT, () => JSON.parse(this.#said || 'null'));
     this.#look();
   }
 
-  /** Before anybody else watches it: a device whose serial is learnt only now is out before it gets any work. */
+  /**
+   * Call before other watchers register, so that a device whose serial is learned late is restricted before it gets
+   * work.
+   */
   add(token: SwappingToken): void {
     let serial = token.knownSerial;
     this.#restrict(token);
@@ -62,7 +65,7 @@ export class SharedTokens {
     );
   }
 
-  /** Of a token that is drained here: at the others too, as soon as the database can be had. */
+  /** Propagates a local drain to the other brokers once the database is reachable. */
   async drain(token: SwappingToken): Promise<void> {
     const serial = token.knownSerial;
     if (serial === undefined) return;
@@ -79,7 +82,7 @@ export class SharedTokens {
     for (const token of this.#options.tokens()) this.#restrict(token);
   }
 
-  /** @throws when the state cannot be written: what takes away holds all the same */
+  /** Throws if the state cannot be written. The restrictions still apply. */
   #restrict(token: SwappingToken): void {
     const serial = token.knownSerial;
     if (serial === undefined) return;
@@ -91,7 +94,8 @@ export class SharedTokens {
     const isDrained = view.isDrained(serial);
     if (isDrained && !view.own.drains().has(token.name)) view.own.putDrain(token.name);
     if (isDrained === view.followed(serial).isDrained) return;
-    // Another firmware than before the drain waits for an operator's word at each broker, and only a drain has it compared.
+    // If the firmware changed during the drain, an operator must accept it at each broker. Firmware is compared only
+    // while drained.
     if (!isDrained && token.stranger !== serial) {
       view.own.removeDrain(token.name);
       token.undrain();
@@ -99,7 +103,7 @@ export class SharedTokens {
     view.noteFollowed(serial, { isDrained });
   }
 
-  /** What was said of the token while this broker was alone, or had not reached it, is said to all. */
+  /** Publishes the restrictions recorded while this broker was standalone or had not reached the token. */
   #bringIn(token: SwappingToken, serial: string): void {
     const view = this.#view;
     const isSuccessor = token.devices.some((device) => view.hasFollowed(device.serial));
@@ -158,7 +162,7 @@ export class SharedTokens {
     this.#failure = String(error);
   }
 
-  /** For `status`. */
+  /** Returns warnings for `lastmile status`. */
   warnings(token: SwappingToken): readonly string[] {
     const serial = token.knownSerial;
     if (serial === undefined) return [];

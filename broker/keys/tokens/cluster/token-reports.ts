@@ -1,22 +1,22 @@
-/** What brokers say of their tokens in their heartbeats: who has which, and how far each is in a change of its PIN. */
+/** Reads the token reports in peers' heartbeats: which tokens each broker has, and its progress in a PIN change. */
 
 import type { Peer } from '../../../state/cluster/cluster.ts';
 
-/** Of the report: a `TokenReport` by serial. */
+/** The heartbeat report's name. It maps each serial to a `TokenReport`. */
 export const TOKENS_REPORT = 'tokens';
 
 export interface TokenReport {
-  /** The number of the last plan that it has answered: its logins are held for it, unless there is a `problem`. */
+  /** The last plan that the broker responded to. It holds its logins for that plan unless it reports a `problem`. */
   readonly joined: number;
-  /** The changes of the PIN that it has come through, with a fresh worker. */
+  /** The number of PIN changes that it has completed with a new worker. */
   readonly changes: number;
-  /** Why it cannot join, or cannot take the new PIN; empty: nothing is known. */
+  /** Why it cannot join the plan or use the new PIN. Empty if no problem is known. */
   readonly problem: string;
 }
 
 const NOTHING_SAID: TokenReport = { joined: 0, changes: 0, problem: '' };
 
-/** The other brokers that have this token, or have not said which they have. */
+/** Returns the peers that have this token or have not reported their tokens. */
 export function brokersWith(
   serial: string,
   peers: readonly Peer[],
