@@ -38,7 +38,7 @@ interface UnfinishedOptions {
   readonly isCluster: boolean;
 }
 
-/** Used by nothing else: `sweep` runs in `KeyAdministration`'s turn. */
+/** An object reference reserved for `sweep`, which `KeyAdministration` serializes. */
 const REF = 0xffff_fffc;
 
 /** `begin`, `end` and `sweep` must not overlap, and `sweep` must not run while a key is being created. */
@@ -61,7 +61,11 @@ export class UnfinishedObjects {
     return this.#warnings;
   }
 
-  /** Durable when it resolves. Call it before any token is asked. @throws Failure */
+  /**
+   * Records the objects before any token is called. Durable when it resolves.
+   *
+   * @throws Failure
+   */
   async begin(
     key: string,
     version: number,
@@ -79,7 +83,10 @@ export class UnfinishedObjects {
     }
   }
 
-  /** The catalog has the object. Never rejects: if the file cannot be written, the next `sweep` finds the object in the catalog. */
+  /**
+   * Call once the catalog has the object. Never rejects: if the write fails, the next `sweep` finds the object in the
+   * catalog.
+   */
   async end({ ckaId }: NewObject): Promise<void> {
     await this.#write((this.#objects ?? []).filter((one) => one.ckaId !== ckaId)).catch(() => undefined);
   }

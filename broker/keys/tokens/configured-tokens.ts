@@ -1,4 +1,4 @@
-/** The tokens of lastmile.yaml: each behind a worker process of its own, what becomes of it on record. */
+/** Runs each token in lastmile.yaml behind its own worker process, and audits its state changes. */
 
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
@@ -30,9 +30,14 @@ import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
 import { TokenWorkers } from './workers/token-workers.ts';
 
 const SETTLE_MS = 10_000;
-/** Times a token may end before it serves: one may be bad luck, and the others are wanted. */
+/**
+ * How many times a token may go down before startup stops waiting for it. One failure may be transient, but the other
+ * tokens are needed.
+ */
 const CHANCES = 2;
-/** One after the other: two at once would each count on the other token. */
+/**
+ * The queue key that serializes drains. Two concurrent drains could each rely on the other token staying in service.
+ */
 const DRAINS = 'drain';
 
 interface ConfiguredTokensOptions {
@@ -43,24 +48,24 @@ interface ConfiguredTokensOptions {
   readonly writes: RestrictionWrites;
   readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };
   readonly log: Log;
-  /** The ledger that a token's workers go by, where that is not simply this broker's own. */
+  /** Overrides the login ledger that a token's workers use. */
   readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
-  /** Default `createTokenAdapter`. */
+  /** Defaults to `createTokenAdapter`. */
   readonly supervise?: typeof createTokenAdapter;
 }
 
 /**
- * Owns the workers and the journal of what becomes of them. `closeJournal` comes before the log is closed, `close` after:
- * a token signs the log's last checkpoint.
+ * Owns the token workers and audits their state. Call `closeJournal` before closing the audit log and `close` after,
+ * because a token signs the last checkpoint.
  */
 export class ConfiguredTokens {
   readonly #all: SwappingToken[] = [];
-  /** Always the same array, which changes when a token is added or removed: copy it to go through it across an `await`. */
+  /** Mutated when a token is added or removed. Copy it before iterating across an `await`. */
   readonly all: readonly SwappingToken[] = this.#all;
   readonly workers: TokenWorkers;
-  /** What all their workers were asked to do with keys. */
+  /** Counts the key operations sent to all workers. */
   readonly meter = new UseMeter();
-  /** By name; of removed tokens too. */
+  /** Keyed by token name. Includes removed tokens. */
   readonly #users = new Map<string, ProcessUsers['workers'][number]>();
   #onState: ((token: TokenAdapter) => void) | undefined;
   readonly #options: ConfiguredTokensOptions;
@@ -71,10 +76,10 @@ export class ConfiguredTokens {
   readonly #writes: RestrictionWrites;
   readonly #journal: TokenJournal;
   readonly #log: Log;
-  /** Then nobody is to be alarmed by what the tokens do. */
+  /** Suppresses warnings about token state during shutdown. */
   #isClosing = false;
 
-  /** Starts their workers. One that an operator took out of service stays so. */
+  /** Starts the workers. A token that an operator drained stays drained. */
   static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
     const store = portOf(TokenRows, options.store);
     const pins = await PinsInForce.open({
@@ -118,7 +123,10 @@ export class ConfiguredTokens {
     this.share(options.cluster);
   }
 
-  /** The new broker of an upgrade has its tokens before it has its cluster. Until then the old one has kept their ledger. */
+  /**
+   * Joins the cluster. In an upgrade, the new broker opens its tokens before its cluster, and uses the old broker's
+   * ledger until then.
+   */
   share(cluster: Cluster | undefined): void {
     if (cluster === undefined) return;
     const { store, log } = this.#options;
@@ -145,7 +153,7 @@ export class ConfiguredTokens {
           restrictedUnderOtherName(store, this.all, config, found.serial) ?? rest.objection(found),
         ledger:
           this.#options.viaLedger?.(config.name, this.ledgerOf(config.name)) ?? this.ledgerOf(config.name),
-        // The user id stays with the token, whose files belong to it; the groups are those of the settings.
+        // Keep the user id, which owns the token's files. Take the groups from the current settings.
         user: user && { ...user, groups: users.roles.worker(0, config.groups)?.groups ?? [] },
         meter: this.meter,
         pipelining: PIPELINING + 2,
@@ -154,39 +162,47 @@ export class ConfiguredTokens {
     );
   }
 
-  /** Before the first `reconfigure`. The keys are made after the tokens, of which they need the list. */
+  /** Call before the first `reconfigure`. `TokenKeys` needs the token list, so it is created after this class. */
   proveWith(keys: TokenKeys): void {
     this.#keys = keys;
   }
 
-  /** The settings in force: after a swap that went back, the earlier ones. @throws Failure */
+  /**
+   * Returns the active settings, which are the earlier ones after a rolled-back swap.
+   *
+   * @throws Failure
+   */
   configOf(name: string): TokenConfig {
     return this.#named(name).current.config;
   }
 
   /**
-   * Gives a token a fresh worker with these settings, without a gap: see `SwappingToken`. Resolves at the swap. The old worker
-   * stands by for `trialMs` (default 30 s), and takes over again if the new one fails.
+   * Replaces a token's worker without downtime, and resolves at the swap; see `SwappingToken`. The old worker stands by
+   * for `trialMs` (default 30 s) and takes over if the new one fails.
    *
-   * @throws Failure CONFLICT when the new worker fails before the swap: nothing has changed
+   * @throws Failure CONFLICT if the new worker fails before the swap, in which case nothing has changed
    */
   async reconfigure(name: string, config: TokenConfig, trialMs?: number): Promise<Swapped> {
     return await this.workers.reconfigure(this.#named(name), config, trialMs);
   }
 
-  /** This broker's record of a token's logins, in state and log. */
+  /** Returns a token's login ledger, which writes to both the state and the audit log. */
   ledgerOf(name: string): LoginLedger {
     return this.#journal.ledger(this.#ledger, name);
   }
 
-  /** Of the workers, in the order of `all`. */
+  /** The workers' operating system users, in the order of `all`. */
   get users(): ProcessUsers['workers'] {
     return this.all.map(({ name }) => this.#users.get(name));
   }
 
-  /** What a start of the broker does before it has workers with these settings. @throws Error when they cannot be started */
+  /**
+   * Runs the startup checks for workers with these settings.
+   *
+   * @throws Error if they cannot be started
+   */
   async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
-    // Throws now what their start would throw when other parts have switched.
+    // Fail now instead of at worker start, when other components have already switched configuration.
     for (const config of tokens)
       workerSpec(
         config,
@@ -200,10 +216,10 @@ export class ConfiguredTokens {
   }
 
   /**
-   * What is known under a name holds for a token that is added under it: its serial, its drain, its refused logins.
+   * Prepares to add tokens. Each inherits the serial, drain and rejected logins recorded under its name.
    *
-   * @returns what starts their workers
-   * @throws Error when one cannot be started
+   * @returns a function that starts their workers
+   * @throws Error if one cannot be started
    */
   async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
     await this.prepareToStart(tokens);
@@ -225,13 +241,13 @@ export class ConfiguredTokens {
       });
   }
 
-  /** It gets nothing more. The caller closes it when it has answered what it has. */
+  /** Stops sending work to the token. The caller closes it once its operations in flight have finished. */
   remove(token: SwappingToken): void {
     this.#all.splice(this.#all.indexOf(token), 1);
     token.drain();
   }
 
-  /** From now on what becomes of them is on record. `onState` hears of every change. */
+  /** Starts auditing token state, and calls `onState` on every change. */
   watch(onState: (token: TokenAdapter) => void): void {
     this.#onState = onState;
     for (const token of this.all) this.#watch(token);
@@ -250,7 +266,7 @@ export class ConfiguredTokens {
     });
   }
 
-  /** Until every token serves, is blocked, or has had its chances. */
+  /** Waits until every token is serving, is blocked, or has gone down `MAX_START_FAILURES` times. */
   settled(tokens: readonly TokenAdapter[] = this.all): Promise<void> {
     const ends = new Map<TokenAdapter, number>();
     const isSettled = (): boolean =>
@@ -280,26 +296,34 @@ export class ConfiguredTokens {
     });
   }
 
-  /** Lets a login be tried again. @throws Failure */
+  /**
+   * Allows another login attempt.
+   *
+   * @throws Failure
+   */
   async unblock(name: string): Promise<void> {
     await this.workers.unblock(this.#named(name));
   }
 
-  /** Another token has taken the place of the known one, and an operator says that it may. @throws Failure */
+  /**
+   * Accepts a replacement device for a token.
+   *
+   * @throws Failure
+   */
   accept(name: string, serial: string): Promise<void> {
     return acceptToken(this.all, name, serial);
   }
 
   /**
-   * Takes a token out of service, also after a restart.
+   * Takes a token out of service. The drain survives a restart.
    *
-   * @param check throws where that must not be, by the tokens that serve when its turn comes
-   * @returns how many operations it still has
+   * @param check throws to refuse the drain; runs after earlier drains have been applied
+   * @returns the number of operations still in flight
    * @throws Failure
    */
   drain(name: string, check: () => void): Promise<number> {
     const token = this.#named(name);
-    // In turn with `undrain`, so that memory and state end with the same value.
+    // Serialized with `undrain`, so that memory and the store end up with the same value.
     return this.#writes.inTurn(DRAINS, async () => {
       check();
       await this.#writes.restrict({
@@ -319,7 +343,8 @@ export class ConfiguredTokens {
   undrain(name: string): Promise<void> {
     const token = this.#named(name);
     return this.#writes.inTurn(DRAINS, async () => {
-      // Only the drain has firmware and mode compared: without it the next broker would log in.
+      // Firmware and mode are compared only while drained. Without the drain, the next broker would log in to the
+      // changed device.
       if (token.stranger !== undefined && token.stranger === token.knownSerial)
         throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
       await this.#writes.allow(`drain ${name}`, async () => {
@@ -330,7 +355,7 @@ export class ConfiguredTokens {
     });
   }
 
-  /** Writes what it still has, while the log is open. What the tokens do from now on is not told. */
+  /** Flushes pending audit entries while the log is still open. Later token events are not audited. */
   async closeJournal(): Promise<void> {
     this.#isClosing = true;
     await this.#ledger.close();
@@ -352,10 +377,10 @@ export class ConfiguredTokens {
 const PAGE = 1000;
 
 /**
- * Tokens that the state has no serial for may have been logged into all the same: by a broker that did not remember
- * it, or before an older state was put back. The log has every login.
+ * Recovers known serials from the audit log, which records every login. The state may lack one because an earlier
+ * broker did not store it, or because an older state was restored.
  *
- * @returns the names of those of which that cannot be told
+ * @returns the names of the tokens whose history could not be read
  */
 async function learnFromLog({
   config,

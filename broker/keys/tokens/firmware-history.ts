@@ -1,9 +1,9 @@
-/** Which firmware and module a version of a key was made on and used on, by what the log has of its tokens. */
+/** Uses the audit log to find the firmware and module on which a key version was created and used. */
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { type KeyVersion, originalObjects } from '../key-catalog.ts';
 
-/** The log, asked newest first. */
+/** Reads the audit log, newest entry first. */
 interface LoggedGenerations {
   queryPage(
     filter: {
@@ -14,12 +14,12 @@ interface LoggedGenerations {
     signal: AbortSignal,
   ): Promise<{
     readonly entries: readonly { readonly entry: Entry }[];
-    /** Undefined: there are none before these. */
+    /** Undefined on the last page. */
     readonly continueBefore: number | undefined;
   }>;
 }
 
-/** A token as a software generation has it. Empty text: not known. */
+/** A token's entry in a runtime manifest. An empty string means unknown. */
 export interface TokenFacts {
   readonly serial: string;
   readonly firmware: string;
@@ -28,27 +28,27 @@ export interface TokenFacts {
 }
 
 interface Saying extends TokenFacts {
-  /** Leaf index of the software generation. */
+  /** The runtime manifest's leaf index. */
   readonly generation: number;
-  /** Milliseconds since the epoch. */
+  /** Unix milliseconds. */
   readonly since: number;
 }
 
 const PAGE = 1000;
 
 /**
- * What tokens have said of their firmware, from then until they said something else: every software generation has it, and
- * there is another one whenever a token comes back as another.
+ * The firmware that each token reported over time. Every runtime manifest records it, and a new manifest is written
+ * whenever a token comes back changed.
  */
 export class FirmwareHistory {
-  /** By serial, the newest first. */
+  /** Keyed by serial, newest first. */
   readonly #sayings: ReadonlyMap<string, readonly Saying[]>;
 
   private constructor(sayings: ReadonlyMap<string, readonly Saying[]>) {
     this.#sayings = sayings;
   }
 
-  /** @throws what the log throws */
+  /** @throws errors from the audit log */
   static async read(log: LoggedGenerations, signal: AbortSignal): Promise<FirmwareHistory> {
     const generations: Entry[] = [];
     let before: number | undefined;
@@ -60,7 +60,7 @@ export class FirmwareHistory {
     return FirmwareHistory.of(generations);
   }
 
-  /** @param generations the newest first */
+  /** @param generations runtime manifest entries, newest first */
   static of(generations: readonly Entry[]): FirmwareHistory {
     const sayings = generations.flatMap((entry) =>
       tokensOf(entry).map((facts) => ({ ...facts, generation: entry.leaf, since: Date.parse(entry.time) })),
@@ -68,14 +68,14 @@ export class FirmwareHistory {
     return new FirmwareHistory(Map.groupBy(sayings, ({ serial }) => serial));
   }
 
-  /** By serial, the newest first. */
+  /** Keyed by serial, newest first. */
   get sayings(): ReadonlyMap<string, readonly Saying[]> {
     return this.#sayings;
   }
 
   /**
-   * Of each of its tokens, for a key that is on several may be from any of them. Empty text: not known. So it is of a key that was
-   * there before it was bound or imported.
+   * Returns each original token's facts at creation time, because any of them may have generated a replicated key. The
+   * facts are unknown for a bound or imported key.
    */
   bornOn(version: KeyVersion): readonly TokenFacts[] {
     if (version.provenance !== 'created' && version.provenance !== 'replicated') return [unknown('')];
@@ -86,19 +86,22 @@ export class FirmwareHistory {
     );
   }
 
-  /** The firmware of `bornOn`, each once. */
+  /** Returns the distinct firmware versions of `bornOn`. */
   madeOn(version: KeyVersion): readonly string[] {
     return [...new Set(this.bornOn(version).map(({ firmware }) => firmware))];
   }
 
-  /** By the generation that an entry cites. A token that was away in that one has come back as the next one says. */
+  /**
+   * Returns a token's facts for the runtime manifest that an entry cites. If the token was offline in that manifest,
+   * uses the next one that has it.
+   */
   usedOn(serial: string, generation: number): TokenFacts {
     return (
       this.#sayings.get(serial)?.findLast((saying) => saying.generation >= generation) ?? unknown(serial)
     );
   }
 
-  /** What a version that is made now will have been born on. Undefined: the log does not know the token yet. */
+  /** Returns the facts that a version created now would have. Undefined if the log does not know the token yet. */
   latest(serial: string): TokenFacts | undefined {
     return this.#sayings.get(serial)?.[0];
   }
@@ -113,7 +116,7 @@ function tokensOf({ detail }: Entry): readonly TokenFacts[] {
   if (!Array.isArray(tokens)) return [];
   return tokens.flatMap((token: unknown) => {
     const { serial, firmware, module } = (token ?? {}) as Partial<Record<keyof TokenFacts, unknown>>;
-    // One that was away has neither.
+    // An offline token has no serial or firmware.
     return typeof serial === 'string' && typeof firmware === 'string'
       ? [{ serial, firmware, module: typeof module === 'string' ? module : '' }]
       : [];

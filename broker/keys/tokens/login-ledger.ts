@@ -1,4 +1,7 @@
-/** Logins and findings of tokens in the broker's state, durable before anybody goes by them. */
+/**
+ * Protects a token's PIN retries by storing each login attempt, and each quarantine finding, durably before it takes
+ * effect.
+ */
 
 import type { Device } from '../../../hsm-adapters/adapter.ts';
 import type { Hindrance, LoginLedger, PinFlags } from '../../../hsm-adapters/supervisor/ledger.ts';
@@ -9,35 +12,38 @@ import type { SharedLogins } from './cluster/share.ts';
 
 interface StoredLedgerOptions {
   readonly store: TokenStore;
-  /** Which token a label stands for. */
+  /** Maps token labels to serials. */
   readonly labels: KnownTokenRows;
   readonly writes: RestrictionWrites;
-  /** Names of which it could not be found out whether there was a token before. */
+  /** Names of the tokens whose earlier device could not be determined. */
   readonly untold: ReadonlySet<string>;
 }
 
-/** A login that has no outcome so long after its attempt will get none: its worker has died or hangs. */
+/** A login with no outcome after this long will never get one, because its worker has died or hung. */
 const LOGIN_MS = 5_000;
 
 /**
- * A token counts wrong PINs and then locks; every worker and every restart holds the same PIN, so one wrong PIN must cost one
- * try in all (`tokens unblock` clears it). A token that returned wrong bytes is no better for a restart of the broker.
+ * A token locks when its PIN retries run out. Every worker and every restart sends the same PIN, so a wrong PIN must
+ * cost only one retry in total, until `tokens unblock`. Likewise, a broker restart must not clear a quarantine.
  *
- * What is asked about one token is answered in turn: a worker that logs in again finds what became of the login before.
+ * Calls for one token are serialized, so a worker that logs in again sees the outcome of the previous login.
  */
 export class StoredLedger implements LoginLedger {
   readonly #options: StoredLedgerOptions;
-  /** Logins under way, by serial. */
+  /** Logins in progress, by serial. */
   readonly #open = new Map<string, PromiseWithResolvers<void>>();
   #isClosed = false;
-  /** Set where other brokers have the tokens too. What is restricted then is kept by the cluster until its journal has it. */
+  /** Set in a cluster, which then keeps each restriction in its outbox until the journal has it. */
   shared: SharedLogins | undefined;
 
   constructor(options: StoredLedgerOptions) {
     this.#options = options;
   }
 
-  /** Admits no further login, and waits for those under way: the next broker would count an attempt without an outcome as spent. */
+  /**
+   * Refuses new logins and waits for those in progress. The next broker would count an attempt with no outcome as a
+   * used PIN retry.
+   */
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#open.values()].map(({ promise }) => promise));
@@ -133,7 +139,7 @@ export class StoredLedger implements LoginLedger {
     const { store, writes } = this.#options;
     const write = (): Promise<void> => store.putFinding(tokenSerial, finding);
     if (this.shared === undefined) await writes.forbid(`finding ${tokenSerial}`, write);
-    // Said again, another broker's finding could arrive after the operator's `unblock`.
+    // Do not republish another broker's finding, which could then arrive after the operator's `unblock`.
     else if (this.shared.view.finding(tokenSerial) === undefined) await unlessAway(write());
   }
 

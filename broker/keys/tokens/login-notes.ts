@@ -1,4 +1,4 @@
-/** Writes the entries about logins: attempts that follow each other quickly are one entry, with their count. */
+/** Audits token login attempts, merging rapid PIN retries into one entry with a count. */
 
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import type { Clock } from '../../audit/write/clock.ts';
@@ -13,11 +13,11 @@ interface Pending {
 }
 
 /**
- * Entries of the attempts to log in to one token with one PIN, in the order in which they were made: what the last of them
- * says is where the ledger stands, so that a ledger that was put back from an older copy can be put right from the log.
+ * Writes the login entries for one token and PIN in order. The last entry always gives the ledger's state, so a ledger
+ * restored from an older backup can be recovered from the log.
  *
- * A worker that ends and begins a hundred times a second is one entry a second, with the count. The outcome of an attempt
- * that has an entry has one too, at once.
+ * A crash-looping worker produces one entry per second, with a count. If an attempt has its own entry, its outcome is
+ * written immediately.
  */
 export class LoginNotes {
   readonly #about: NoteDetail;
@@ -37,7 +37,7 @@ export class LoginNotes {
     this.#quietMs = options.quietMs;
   }
 
-  /** @param number of the attempt, as the ledger counts them */
+  /** @param number the attempt's number in the ledger */
   attempted(number: number): void {
     this.#attempt = number;
     const note = this.#note('login', 'allow', 'unknown');
@@ -57,7 +57,7 @@ export class LoginNotes {
     this.#isTold = false;
   }
 
-  /** Writes what waits. */
+  /** Writes the pending entry, if any. */
   flush(): void {
     const pending = this.#pending;
     if (pending === undefined) return;

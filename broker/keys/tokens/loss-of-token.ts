@@ -1,4 +1,4 @@
-/** What is left when a token goes out of service: which keys nobody else serves, and how much of the capacity goes with it. */
+/** Computes the impact of losing a token: the keys that no other token serves, and the share of capacity lost. */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
@@ -10,9 +10,9 @@ import type { TokenKeys } from '../token-keys.ts';
 import type { TokenLoad } from './token-pool.ts';
 
 interface Loss {
-  /** `name#version` of those that no other token serves now. */
+  /** The `name#version` of each key that no other token serves now. */
   readonly soleKeys: readonly string[];
-  /** From 0 to 1, of what all tokens that serve do now; 0: it does not. */
+  /** Its share of all serving capacity, from 0 to 1. 0 if it is not serving. */
   readonly capacity: number;
 }
 
@@ -23,7 +23,10 @@ export interface LossSources {
   readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
 }
 
-/** Of each token that is not drained: with one that is, nothing is lost any more. One that is away may serve again at any moment. */
+/**
+ * Returns the impact for each token that is not drained. Offline tokens are included, because they may return at any
+ * time.
+ */
 export function lossesOf({
   catalog,
   keys,
@@ -35,20 +38,20 @@ export function lossesOf({
     keys.tokens.flatMap((token) => (token.state === 'draining' ? [] : [[token, []]])),
   );
   for (const version of catalog.all()) {
-    // A drained token goes on signing the log.
+    // Skip the log key, because a drained token still signs checkpoints.
     if (isReservedKeyName(version.name) || !needsToken(version)) continue;
     const holders = replicasOf(version, keys).filter(
       ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
     );
     const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
     if (live.length > 1) continue;
-    // Where none serves it now, it has lost its last with any that may serve it again.
+    // If no token serves the key now, every token that might serve it again counts as its last.
     const last =
       live.length === 1 ? live : holders.filter(({ token }) => !keys.isRefuted(token!, version.id));
     for (const { token } of last) soleKeys.get(token!)?.push(version.id);
   }
   const measured = serving.map((token) => tokenLoad(token).serviceMs);
-  // One that has done nothing yet can be compared by its sessions alone.
+  // If any token has no latency measurement yet, compare by session count alone.
   const isMeasured = measured.every((ms) => ms > 0);
   const capacities = serving.map(({ capacity }, i) => (isMeasured ? capacity / measured[i]! : capacity));
   const all = capacities.reduce((sum, one) => sum + one, 0);
@@ -60,7 +63,10 @@ export function lossesOf({
   );
 }
 
-/** `name#version` of what no token would serve without all of `leaving`, by those of them that hold it. The log's key counts too. */
+/**
+ * Returns the `name#version` of the keys that no token would serve if all of `leaving` were removed, grouped by the
+ * token that holds them. Includes the log key.
+ */
 export function strandedWithout<Token extends TokenAdapter>(
   leaving: readonly Token[],
   { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
@@ -81,7 +87,7 @@ export function strandedWithout<Token extends TokenAdapter>(
   return stranded;
 }
 
-/** Signatures are verified without one. */
+/** Signature verification needs no token. */
 function needsToken({ state, purpose }: KeyVersion): boolean {
   const { makes, reads } = STATE_USES[state];
   return makes || state === 'pre-activation' || state === 'suspended' || (reads && purpose !== 'sign');

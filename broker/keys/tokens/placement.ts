@@ -1,4 +1,6 @@
-/** The tokens that have a version of a key: as the name of a queue, and as the reason why none of them can be used. */
+/**
+ * Derives a queue name from the tokens that hold a key version, and builds the failure for when none of them is usable.
+ */
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';

@@ -6,13 +6,16 @@ import type { RoleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 
 export interface ProcessUsers {
   readonly roles: RoleUsers;
-  /** Of the token workers, in the order of lastmile.yaml. */
+  /** The token workers' users, in the order of lastmile.yaml. */
   readonly workers: readonly (ChildUser | undefined)[];
-  /** For tokens that are added while the broker serves. `taken`: of all workers so far, removed ones too, whose files may remain. */
+  /**
+   * Allocates users for tokens added at run time. `taken` lists every worker's user so far, including removed workers,
+   * whose files may remain.
+   */
   moreWorkers(
     tokens: readonly TokenConfig[],
     taken: ProcessUsers['workers'],
   ): Promise<ProcessUsers['workers']>;
-  /** Whether every child process has a user of its own, with these workers. */
+  /** True if, with these workers, every child process has its own user. */
   isIsolated(workers: ProcessUsers['workers']): boolean;
 }

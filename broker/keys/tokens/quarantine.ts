@@ -1,4 +1,4 @@
-/** Takes tokens that returned wrong bytes out of service, with one entry and one line in the log each time. */
+/** Quarantines a token that returned a wrong result, with one audit entry and one operational log line each time. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
@@ -7,7 +7,7 @@ import type { Log } from '../../common/telemetry/log.ts';
 export class Quarantine {
   readonly #audit: AuditLog;
   readonly #log: Log;
-  /** The login under which a finding took a token out of service. */
+  /** The login generation in which each token was quarantined. */
   readonly #since = new WeakMap<TokenAdapter, number>();
 
   constructor(audit: AuditLog, log: Log) {
@@ -16,7 +16,7 @@ export class Quarantine {
   }
 
   impose(token: TokenAdapter, finding: string): void {
-    // Every signature in flight may tell of the same token: it leaves service once, and one entry says so.
+    // Many signatures in flight may report the same token. Quarantine and audit it only once.
     if (token.state === 'blocked' && this.#since.get(token) === token.loginGeneration) return;
     this.#since.set(token, token.loginGeneration);
     this.#log('error', 'a token returned wrong bytes and leaves service', { token: token.name, finding });

@@ -1,6 +1,8 @@
 /**
- * Brings a token back after maintenance or an exchange. No plan is stored: what is left to do follows from the catalog, the proofs
- * and the rotations each time, so that every step can be repeated, also after a crash.
+ * Returns a token to service after maintenance or replacement.
+ *
+ * No plan is stored. The remaining work is derived from the catalog, the self-tests and the rotations, so every step
+ * can be repeated, even after a crash.
  */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -18,20 +20,24 @@ interface Sources {
   readonly keys: TokenKeys;
 }
 
-/** Has the device read again where no request depends on its worker, and every key proven again. */
+/** Self-tests every key again. Reconnects to the device only if no request depends on its worker. */
 export async function lookAgain(keys: TokenKeys, token: TokenAdapter): Promise<void> {
   if (isServing(token)) {
     await keys.proveAll(token);
-    // Otherwise its module may still show a device that was initialised again since.
+    // With no verified key, reconnect: the module may still show the device as it was before reinitialisation.
     if (keys.report(token).proven.length > 0) return;
   }
   await token.reconnect();
 }
 
 /**
- * What gives a key a version on all of its tokens again. `begin`: a rotation. `redo`: its rotation makes the next version once more,
- * for that has lost a replica too. `hurry`: its rotation stops waiting, for no token has the version in use. `wait`: its rotation
- * as it is. `none`: it has one, or nothing is made with the key.
+ * Returns the action that gives a key a version on all of its tokens again:
+ *
+ * - `begin`: start a rotation.
+ * - `redo`: recreate the rotation's next version, which has lost a replica too.
+ * - `hurry`: stop the rotation's wait, because no token has the active version.
+ * - `wait`: let the current rotation continue.
+ * - `none`: the key is fully replicated, or produces no new output.
  */
 export function remedyFor(
   { catalog, keys }: Sources,
@@ -42,13 +48,13 @@ export function remedyFor(
   const isShort = (version: KeyVersion | undefined): boolean =>
     version !== undefined && lostOn(version, keys).length > 0;
   const inUse = catalog.find(key, 0);
-  // A new rotation takes over from one that only keeps the version before.
+  // A new rotation may supersede one that is only waiting to deactivate the previous version.
   if (rotation === undefined || givesWay(rotation)) {
     return isShort(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
   }
-  // Before its first step is on record, a rotation takes over a version that is prepared.
+  // Until its first step is stored, a rotation will adopt any prepared version.
   const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);
-  // Whoever has suspended the next version does not want another one in use.
+  // An operator who suspended the next version does not want another one activated.
   if (next?.state === 'suspended') return 'wait';
   if (isShort(next)) return 'redo';
   const isDown = inUse !== undefined && isLost(inUse, keys);
@@ -60,7 +66,7 @@ export function preparedVersion(catalog: KeyCatalog, key: string): KeyVersion | 
   return newest?.state === 'pre-activation' ? newest : undefined;
 }
 
-/** GetReadmissionResponse of admin.proto. */
+/** Builds the GetReadmissionResponse of admin.proto. */
 export function describeReadmission(
   sources: Sources,
   token: TokenAdapter,

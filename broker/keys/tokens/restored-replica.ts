@@ -1,4 +1,4 @@
-/** Binds the copy of a key version that a vendor's restore or cloning has put on a token. */
+/** Binds a copy of a key version that a vendor's restore or cloning tool put on a token. */
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -6,7 +6,7 @@ import { type KeyCatalog, type KeyVersion, originalObjects, type TokenObject } f
 import { isGivenUp } from '../key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
 
-/** An object on the token with `serial` that is proven to be the same key as `original`. */
+/** An object on the token with `serial` that is verified to be the same key as `original`. */
 interface Copy {
   readonly version: KeyVersion;
   readonly original: TokenObject;
@@ -14,10 +14,10 @@ interface Copy {
 }
 
 /**
- * Looks under the version's CKA_ID, and holds what is there to the same checks and the same proof as after a login. Changes nothing.
+ * Finds the object by the version's CKA_ID, and runs the same checks and self-test as after a login. Changes nothing.
  *
- * @throws Failure KEY_UNUSABLE when it is not there (`metadata.found` is `nothing`) or does not pass; CONFLICT when the version is
- *   destroyed; TOKEN_UNREACHABLE when that could not be found out
+ * @throws Failure KEY_UNUSABLE if it is missing (`metadata.found` is `nothing`) or fails; CONFLICT if the version is
+ * destroyed; TOKEN_UNREACHABLE if the token does not respond
  */
 export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: KeyVersion): Promise<Copy> {
   const { name, state, knownSerial: serial, advice = 'try again when it serves' } = token;
@@ -29,7 +29,7 @@ export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: Ke
   const isHere = ({ tokenSerial }: TokenObject): boolean => tokenSerial === serial;
   if (version.takenOff.some(isHere))
     throw new Failure('KEY_UNUSABLE', `serial ${serial} was taken off ${version.id} for good`);
-  // A key that could not be replicated is another on each token, and the copy may be of any of them.
+  // A version that cannot be replicated has a different key on each token, and the copy may match any of them.
   const originals = version.objects.some(isHere) ? version.objects.filter(isHere) : originalObjects(version);
   const findings = new Set<string>();
   for (const original of originals) {
@@ -53,9 +53,9 @@ export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: Ke
 }
 
 /**
- * Puts the copy into the catalog, durably, and into use. May be repeated.
+ * Durably adds the copy to the catalog and puts it into use. Idempotent.
  *
- * @throws Failure CONFLICT when the version is being destroyed by now, or the object is another key's
+ * @throws Failure CONFLICT if the version is now being destroyed, or the object belongs to another key
  */
 export async function bindCopy(
   { catalog, keys }: { readonly catalog: KeyCatalog; readonly keys: TokenKeys },
@@ -69,7 +69,7 @@ export async function bindCopy(
       'CONFLICT',
       `${now.id} is being destroyed, or its object on that token belongs to another key`,
     );
-  // Where the token has gone away since, its next login proves it.
+  // If the token has gone offline since, its next login runs the self-test.
   await keys.proveNow(now, object);
   return now;
 }

@@ -1,4 +1,4 @@
-/** Keeps each tenant to its share of the tokens, however many workloads it has. */
+/** Limits each tenant's token concurrency and request rate, regardless of how many workloads it has. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
@@ -7,7 +7,7 @@ import { TokenPool } from './token-pool.ts';
 
 export interface TenantShare {
   readonly id: string;
-  /** `rate`: in a second, of which a second's worth may come at once. */
+  /** `rate` is in operations per second, with a burst of one second's worth. */
   readonly limits: { readonly sessions: number; readonly rate: number };
 }
 
@@ -20,11 +20,11 @@ interface Waiting {
 }
 
 interface Account {
-  /** As they were at its last request. */
+  /** As of the tenant's last request. */
   limits: TenantShare['limits'];
-  /** Operations in the pool: at a token, or waiting for one. */
+  /** Operations in the pool, running or queued. */
   taken: number;
-  /** Of `rate`, what was left at `at`, on the monotonic clock. */
+  /** The token bucket's level at `at`, on the monotonic clock. */
   left: number;
   at: number;
   readonly waiting: FairQueue<Waiting>;
@@ -35,14 +35,15 @@ const MAX_WAITING = 2048;
 const SWEEP_MS = 25;
 
 /**
- * The pool shares among workloads, and a tenant can have as many as it likes. So no more than `sessions` operations with its
- * keys are let into the pool; the others wait here, where they are in nobody's way but its own.
+ * Admits at most `sessions` operations per tenant to the pool. The pool is fair among workloads, but a tenant can
+ * create any number of them. Excess operations wait here, where they delay only that tenant.
  *
- * What is counted is permitted work, so that strangers use up nothing. The broker's own signatures (CRLs) are not counted.
+ * Only authorized requests count, so unauthorized callers cannot use up a tenant's quota. The broker's own signatures
+ * (CRLs) do not count.
  */
 export class TenantPool extends TokenPool {
   readonly #tenantOf: (key: string) => TenantShare | undefined;
-  /** By the id of the tenant, so that another policy does not begin the count anew. */
+  /** Keyed by tenant id, so that a policy change does not reset the counts. */
   readonly #accounts = new Map<string, Account>();
   readonly #accountOf = new WeakMap<Binding, Account>();
 
@@ -83,7 +84,7 @@ export class TenantPool extends TokenPool {
 
   override close(): void {
     super.close();
-    // The pool refuses each of them.
+    // Admit every waiting operation, so that the closed pool rejects it.
     for (const account of this.#accounts.values()) this.#admit(account, Number.POSITIVE_INFINITY);
   }
 
@@ -107,7 +108,7 @@ export class TenantPool extends TokenPool {
     return account;
   }
 
-  /** @throws what the pool throws: then nothing is taken */
+  /** @throws errors from the pool, in which case nothing is reserved */
   #enter(account: Account, asked: Asked): Binding | Promise<Binding> {
     const choice = super.choose(...asked);
     account.taken++;
@@ -148,7 +149,7 @@ export class TenantPool extends TokenPool {
   }
 }
 
-/** Then it has been told. */
+/** Rejects the operation and returns true if it was cancelled or its deadline has passed. */
 function isOver({ asked: [, , { signal, deadline }], reject }: Waiting): boolean {
   if (signal?.aborted === true) reject(new Failure('CANCELLED', 'the caller went away'));
   else if (deadline <= performance.now())

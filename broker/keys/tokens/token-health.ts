@@ -1,78 +1,77 @@
-/** Judges a token by how it answers: how long an operation takes there, and whether it gets any. */
+/** Tracks each token's latency and runs its circuit breaker and health probe. */
 
 import { AdapterError, isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
-/** `open`: gets no work for a while; `half-open`: one operation at a time shows whether it is well again. */
+/** An `open` circuit gets no work for a while. A `half-open` one gets one trial operation at a time. */
 export type Circuit = 'closed' | 'open' | 'half-open';
 
-/** What an operation that was given to a token tells of it. */
+/** The outcome of an operation, as evidence of the token's health. */
 type Verdict =
-  /** it answered, whether or not the caller likes the answer */
+  /** The token responded, even if with an error for the caller. */
   | 'answered'
-  /** a failure of the token's own, or of the way there */
+  /** The token or the connection to it failed. */
   | 'failed'
-  /** the caller's deadline came first */
+  /** The caller's deadline passed first. */
   | 'unanswered'
-  /** not started, or given up by its caller: tells nothing */
+  /** The operation was not started or was cancelled, so it is no evidence. */
   | 'nothing';
 
-/** One operation's stay at a token. */
+/** One operation in flight at a token. */
 export interface Stay {
   readonly givenAt: number;
-  /** How many of its kind, one after the other on each session, it had to wait for, itself included. At least 1. */
+  /** Its queue depth per session, counting itself. At least 1. */
   readonly rounds: number;
   readonly isTrial: boolean;
   readonly login: number;
 }
 
-/** Differences below this are the machine's own noise. */
+/** Differences below this are measurement noise. */
 const LEAST_SERVICE_MS = 0.2;
-/** Failures in a row, without an answer between, that open the circuit. */
+/** Consecutive failures that open the circuit. */
 const FAILURES_TO_OPEN = 5;
-/** How long a token gets nothing before it is tried again: with it, every key that is only there is back. */
+/** How long the circuit stays open. Keys that exist only on this token are unavailable for that long. */
 export const OPEN_MS = 1000;
-/** Good trials that close the circuit. */
+/** Successful trials that close the circuit. */
 const TRIALS_TO_CLOSE = 3;
-/** A token that gets nothing for being slow or degraded is asked this often whether it still is. */
+/** How often a slow or degraded token that gets no work is given a trial operation. */
 export const TRIAL_MS = 1000;
-/** A faster answer counts for more than a slower one: one pause of the machine is not a slow token. */
+/** Faster responses weigh more than slower ones, so that one pause of the host does not mark a token as slow. */
 const WEIGHT_OF_FASTER = 0.3;
 const WEIGHT_OF_SLOWER = 0.1;
-/** Answers before an estimate is good enough to refuse somebody for. */
+/** Responses needed before the estimate may be used to reject requests. */
 const ANSWERS_TO_ESTIMATE = 16;
-/** Vendors have codes of their own; a module that makes them up must not fill memory. */
+/** Bounds memory, because modules can return arbitrary vendor codes. */
 const MAX_ERROR_NAMES = 64;
 
 /**
- * What the broker has seen of one token: how long an operation takes a session, whether it answers at all, and the
- * circuit that keeps work from one that fails again and again. Nothing here outlives the broker.
+ * One token's latency estimate and circuit breaker, kept in memory only.
  *
- * The state that operators see is the supervisor's (`TokenAdapter.state`); this only says which of several tokens
- * that serve gets the next operation. Times are `performance.now()`.
+ * This only selects among serving tokens. The state that operators see, `TokenAdapter.state`, comes from the
+ * supervisor. Times are from `performance.now()`.
  */
 export class TokenHealth {
-  /** For the moment in which its own count of uses is read: work goes to other tokens, or waits. */
+  /** Set while the token's usage counters are read. Work goes to other tokens or waits. */
   isPaused = false;
   #serviceMs = 0;
   #answers = 0;
   #givenAt = Number.NEGATIVE_INFINITY;
-  /** The last answer, or when it began to have something to answer. */
+  /** The time of the last response, or of the change from idle to busy. */
   #progressAt = 0;
   #failuresInRow = 0;
   #circuit: Circuit = 'closed';
   #openUntil = 0;
   #goodTrials = 0;
   #trialsOut = 0;
-  /** What happened under another login tells of another worker. */
+  /** Results from an earlier login describe a different worker. */
   #login = -1;
   readonly #errors = new Map<string, number>();
 
-  /** Errors by CKR name, or by reason where there is none, since the broker started. */
+  /** Error counts since the broker started, by CKR name or else by reason. */
   get errors(): ReadonlyMap<string, number> {
     return this.#errors;
   }
 
-  /** The login under which the token works now. A new one has just proven its keys by use: it begins anew. */
+  /** Sets the current login. A new login has just self-tested its keys, so the statistics reset. */
   loggedIn(login: number, now: number): void {
     if (login === this.#login) return;
     this.#login = login;
@@ -92,24 +91,24 @@ export class TokenHealth {
     return this.#circuit;
   }
 
-  /** Whether one more operation may be given to it. */
+  /** True if the token may take another operation. */
   admits(now: number): boolean {
     if (this.isPaused) return false;
     const circuit = this.circuit(now);
     return circuit === 'closed' || (circuit === 'half-open' && this.#trialsOut === 0);
   }
 
-  /** Whether it is time to find out if it still is as it was when it got work last. */
+  /** True if it has had no work for `TRIAL_MS`, and should be measured again. */
   isDue(now: number): boolean {
     return now - this.#givenAt >= TRIAL_MS;
   }
 
-  /** No answer, no failure and no operation for so long. Milliseconds. */
+  /** Returns the milliseconds since the last operation, response or failure. */
   quietMs(now: number): number {
     return now - Math.max(this.#progressAt, this.#givenAt);
   }
 
-  /** `before`: what it had to do already. */
+  /** Records the start of an operation. `before` is the number already in flight. */
   given(now: number, before: number, capacity: number): Stay {
     if (before === 0) this.#progressAt = now;
     this.#givenAt = now;
@@ -141,7 +140,7 @@ export class TokenHealth {
         if (stay.isTrial || this.#failuresInRow >= FAILURES_TO_OPEN) this.#open(now);
         break;
       case 'unanswered':
-        // It took at least this long. That nothing else was answered meanwhile shows in `serviceMs`.
+        // The elapsed time is a lower bound. `serviceMs` separately accounts for a token that has stopped responding.
         this.#learn(Math.max(this.#serviceMs, (now - stay.givenAt) / stay.rounds));
         if (stay.isTrial) this.#open(now);
         break;
@@ -153,7 +152,7 @@ export class TokenHealth {
   }
 
   #note(verdict: Verdict, error: unknown): void {
-    // Anybody may read these counts, and the return code tells whoever tries ciphertexts what was wrong with one.
+    // Do not count rejected ciphertexts. These counts are public, and the return code would be a decryption oracle.
     if (!(error instanceof AdapterError) || error.reason === 'CIPHERTEXT_REJECTED') return;
     if (verdict === 'failed' || error.ckr !== undefined) {
       const name = error.ckr ?? error.reason;
@@ -163,20 +162,23 @@ export class TokenHealth {
     }
   }
 
-  /** What came of asking it for a few random bytes, which uses no key. */
+  /** Records the result of a probe, which requests random bytes and uses no key. */
   probed(verdict: Verdict, now: number): void {
     if (verdict === 'answered') this.#progressAt = now;
     else if (verdict !== 'nothing') this.#open(now);
   }
 
-  /** How long an operation takes one of its sessions, by all that is known; 0 when nothing is. `isBusy`: it has something to answer. */
+  /**
+   * Returns the estimated time per operation on one session, or 0 if unknown. If `isBusy`, the time without a response
+   * counts too.
+   */
   serviceMs(now: number, isBusy: boolean): number {
     const silenceMs = isBusy ? now - this.#progressAt : 0;
     if (this.#answers === 0 && silenceMs < LEAST_SERVICE_MS) return 0;
     return Math.max(LEAST_SERVICE_MS, this.#serviceMs, silenceMs);
   }
 
-  /** The same by its answers alone; undefined while they are too few to refuse somebody for. */
+  /** The estimate from responses alone. Undefined until there are enough to reject requests on. */
   get estimateMs(): number | undefined {
     return this.#answers < ANSWERS_TO_ESTIMATE ? undefined : this.#serviceMs;
   }
@@ -197,10 +199,10 @@ export class TokenHealth {
   }
 }
 
-/** What the outcome of an operation says about its token. `error`: undefined when it went well. */
+/** Classifies an operation's outcome. `error` is undefined on success. */
 export function verdictOf(error: unknown): Verdict {
   if (error === undefined) return 'answered';
-  // The broker's own: the token was not asked, or is not to blame.
+  // A broker error: the token was not called or is not at fault.
   if (!(error instanceof AdapterError)) return 'nothing';
   switch (error.reason) {
     case 'TOKEN_UNREACHABLE':
@@ -216,7 +218,7 @@ export function verdictOf(error: unknown): Verdict {
     case 'INVARIANT_BROKEN':
       return error.performed === 'no' ? 'nothing' : 'answered';
     case 'TOKEN_LOGIN_BLOCKED':
-    // Somebody else has its sessions: it works, and has no more to give.
+    // Other clients hold its sessions. The token is healthy but full.
     case 'SESSION_LIMIT':
     case 'QUEUE_FULL':
     case 'CANCELLED':
@@ -232,8 +234,8 @@ const PROBE_DEADLINE_MS = 2000;
 const PROBE_BYTES = 8;
 
 /**
- * Asks tokens that nobody uses, and those whose circuit is open, for a few random bytes: a token that died or hangs
- * while it was idle is found, and replaced, before the first caller meets it. One probe at a time for each token.
+ * Probes idle and unhealthy tokens by requesting a few random bytes, so that a dead or hung worker is replaced before a
+ * caller reaches it. Each token has at most one probe in flight.
  */
 export class TokenProbe {
   readonly #timer: NodeJS.Timeout;

@@ -1,4 +1,4 @@
-/** Writes what becomes of the tokens to the log. */
+/** Writes token state changes and login attempts to the audit log. */
 
 import type { TokenAdapter, TokenState } from '../../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
@@ -9,29 +9,28 @@ import { LoginNotes, type NoteDetail } from './login-notes.ts';
 interface TokenJournalOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: Clock;
-  /** An entry that could not be written. */
+  /** Called when an entry cannot be written. */
   readonly onFailure: (error: unknown) => void;
 }
 
-/** A token that comes and goes a hundred times a second is one entry a second, with the count. */
+/** A flapping token produces one entry per second, with a count. */
 const QUIET_MS = 1000;
 const MAX_TEXT = 256;
-/** A ledger is put right by it from the log, so that it has to be whole: it has a path in it. */
+/** Large enough not to truncate the PIN source's path, which recovery needs to rebuild the ledger. */
 const MAX_PIN_TEXT = 8192;
-/** Entries that could not be written and are tried again. */
+/** Maximum failed entries kept for retry. */
 const MAX_UNWRITTEN = 1000;
 
 /**
- * What becomes of the tokens, in the log: a change between ready, degraded, blocked and down, and attempts to log in.
+ * Audits changes between ready, degraded, blocked and down, and login attempts.
  *
- * Nothing waits for these entries. A crash loses at most the last second's counts. After one, and after an older state was
- * put back, entries of logins and of what was cleared say where the ledger stood: those that cannot be written are kept, in
- * their order, and written when they can.
+ * Nothing waits for these entries, and a crash loses at most the last second's counts. After a crash or a restore,
+ * recovery rebuilds the ledger from the login and clearing entries, so those are retried in order if a write fails.
  */
 export class TokenJournal {
   readonly #options: TokenJournalOptions;
   readonly #states = new Map<TokenAdapter, TokenState>();
-  /** By operation and token: what is to be written when its second is over. */
+  /** The entry to write when the current second ends, by operation and token. */
   readonly #quiet = new Map<
     string,
     { pending: (() => void) | undefined; count: number; cancel: () => void }
@@ -62,7 +61,10 @@ export class TokenJournal {
     look();
   }
 
-  /** The ledger, with an entry for each attempt. Its record comes first: that is what keeps a PIN from being tried twice. */
+  /**
+   * Wraps a ledger to audit each attempt. The ledger is written first, because it prevents a PIN from being tried
+   * twice.
+   */
   ledger(inner: LoginLedger, name: string): LoginLedger {
     return {
       recordAttempt: async (tokenSerial, pinReference, isUncounted, flags) => {
@@ -72,7 +74,7 @@ export class TokenJournal {
       },
       recordOutcome: (tokenSerial, pinReference, outcome) => {
         const recording = inner.recordOutcome(tokenSerial, pinReference, outcome);
-        // Whatever becomes of the record, and before the next attempt: entries are in the order of what happened.
+        // Audit without waiting for the ledger write, so that this entry precedes the next attempt's.
         this.#loginsOf(name, tokenSerial, pinReference)?.ended(outcome);
         return recording;
       },
@@ -108,7 +110,7 @@ export class TokenJournal {
     };
   }
 
-  /** Writes what waits. What the tokens do from now on, while the broker ends, is not told. */
+  /** Flushes pending entries. Token events during the rest of the shutdown are not audited. */
   close(): void {
     for (const notes of this.#logins.values()) notes.close();
     this.#isClosed = true;
@@ -169,7 +171,7 @@ export class TokenJournal {
       .catch((error) => this.#options.onFailure(error));
   }
 
-  /** Like `#append`, and tried again: what it says has to come into the log, behind what was said before it. */
+  /** Like `#append`, but retries a failed write and preserves order. */
   #tell(operation: string, decision: EntryDraft['decision'], detail: NoteDetail): void {
     if (this.#isClosed) return;
     const draft = draftOf(operation, decision, detail);

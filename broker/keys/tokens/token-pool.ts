@@ -1,4 +1,4 @@
-/** Chooses a token for each operation, and holds back what the tokens have no room for. */
+/** Load-balances operations across tokens, and queues them when the tokens are full. */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { isServing, type OperationContext, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
@@ -20,64 +20,70 @@ interface Waiting {
   isOver: boolean;
 }
 
-/** What waits for the same tokens. `given`: served operations, each for its share of the workloads that waited. */
+/**
+ * Operations waiting for the same set of tokens. `given` counts those served, each divided by the number of waiting
+ * workloads.
+ */
 interface Queue {
   readonly items: FairQueue<Waiting>;
   given: number;
-  /** What was served of late, since when: how fast this queue moves. */
+  /** Operations served since `since`, which gives the queue's recent throughput. */
   served: number;
   since: number;
 }
 
-/** A place at a token. */
+/** A reserved slot at a token. */
 interface Place extends Binding {
   readonly stay: Stay;
 }
 
-/** What the pool knows of a token, for those who look at it. */
+/** A token's load statistics, for status and metrics. */
 export interface TokenLoad {
-  /** How long an operation takes one of its sessions, milliseconds; 0 when it has done none yet. */
+  /** Milliseconds per operation on one session; 0 before the first. */
   readonly serviceMs: number;
   readonly circuit: Circuit;
-  /** Errors by CKR name, or by reason, since the broker started. */
+  /** Error counts since the broker started, by CKR name or else by reason. */
   readonly errors: ReadonlyMap<string, number>;
 }
 
-/** Work that one workload may have waiting, and all of them together. */
+/** Queue limits per workload and in total. */
 const MAX_WAITING_PER_WORKLOAD = 2048;
 const MAX_WAITING = 16_384;
 /**
- * Operations handed to a worker for each of its sessions, at the most: enough to hide the way there and back. The
- * adapter has room for some more, so that the broker's own (proofs, checkpoints) never meet a full queue.
+ * Maximum operations in flight per session, enough to hide the round trip to the worker. The adapter allows a few more,
+ * so that the broker's own self-tests and checkpoints never find its queue full.
  */
 export const PIPELINING = 4;
-/** The way to a worker and back, generously. What a slow token is given beyond its sessions need only hide that. */
+/** A generous estimate of the round trip to a worker. A slow token needs only enough extra work to hide this. */
 const WAY_MS = 1;
-/** Tokens that differ by less are equals: load alone decides between them. */
+/** Tokens whose latencies are within this factor count as equal, and load alone decides between them. */
 const EQUALS = 2;
-/** A degraded token counts as so many times slower than it is. */
+/** Latency multiplier for a degraded token. */
 const DEGRADED_FACTOR = 2;
-/** What a token that makes an RSA key is taken to need for it: another is preferred, unless that is silent or as far behind. */
+/**
+ * Latency penalty for a token that is generating an RSA key. Another token is preferred unless it is unresponsive or
+ * equally backlogged.
+ */
 const OCCUPIED_MS = 500;
 const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
-/** Of a token that has done nothing yet: it is taken for a fast one, and soon known. */
+/** Assumed latency of an unmeasured token. It is low so that the token gets work and is measured soon. */
 const UNKNOWN_SERVICE_MS = 0.2;
 
 /**
- * Chooses a token for each operation, by health and load, and holds back what the tokens have no room for. Workloads
- * share what there is in proportion to their weights: one that floods waits behind itself.
+ * Selects a token for each operation by health and load. Workloads share capacity by weighted fair queuing, so one that
+ * floods the pool delays only itself.
  *
- * Invariants: what `choose` gave holds its place until `release`; an operation leaves this queue once; what has
- * expired or was cancelled never reaches a token.
+ * Invariants: a binding from `choose` holds its slot until `release`; an operation leaves the queue exactly once; an
+ * expired or cancelled operation never reaches a token.
  */
 export class TokenPool {
   readonly #keys: TokenKeys;
   readonly #freezes: Freezes;
   readonly #weightOf: (subject: string) => number;
-  /** By the tokens that hold the key: work for a token that is stuck does not stand before work for another. */
+  /** One queue per set of tokens, so that work for a stuck token does not block work for others. */
   readonly #queues = new Map<string, Queue>();
-  /** What the queue that was served last had been given, for one that starts to wait now. */
+  /** The `given` of the queue served last. A newly active queue starts from it. */
   #given = 0;
   readonly #taken = new Map<TokenAdapter, number>();
   readonly #health = new Map<TokenAdapter, TokenHealth>();
@@ -117,11 +123,13 @@ export class TokenPool {
   }
 
   /**
-   * A binding to use at once, or a promise of one; its place is given back with `release`. `except` is avoided while
-   * there is another. Without a version, any token will do (`object` means nothing then). `only`: serials of the tokens
-   * that will do, where the key is another on each or regions count. Of those, the broker's own region comes first.
+   * Reserves a slot and returns its binding, or a promise if the operation must wait. Free it with `release`. Prefers
+   * tokens in the broker's region.
    *
-   * @throws Failure when no token of the key can serve, or none before the deadline
+   * @param version undefined to use any token, in which case the binding's `object` is meaningless
+   * @param except a token to avoid if there is another
+   * @param only the allowed serials, if the key differs per token or has a residency
+   * @throws Failure if no token can serve the key, or none can before the deadline
    */
   choose(
     subject: string,
@@ -161,7 +169,7 @@ export class TokenPool {
     );
   }
 
-  /** The operation that `binding` was given for is over: with `error`, or well. A `Failure`: it was not started. */
+  /** Frees the binding's slot. `error` is undefined on success; a `Failure` means that the operation never started. */
   release(binding: Binding, error?: unknown): void {
     const { token } = binding;
     this.#taken.set(token, (this.#taken.get(token) ?? 1) - 1);
@@ -172,20 +180,20 @@ export class TokenPool {
     this.pump();
   }
 
-  /** Nothing more leaves for a token: what waits for one is refused, as is what comes later. */
+  /** Rejects all queued and future operations. */
   close(): void {
     this.#isClosed = true;
     this.pump();
   }
 
-  /** Of a token that is given nothing more: resolves when its places are given back. Polled, so that `release` has nothing to do for it. */
+  /** Waits for a removed token's slots to be released, then drops its state. Polls, to keep `release` cheap. */
   async forget(token: TokenAdapter): Promise<void> {
     while ((this.#taken.get(token) ?? 0) > 0) await pause(SWEEP_MS);
     this.#taken.delete(token);
     this.#health.delete(token);
   }
 
-  /** To be called whenever a token's state has changed. */
+  /** Serves queued operations. Call it whenever a token's state changes. */
   pump(): void {
     if (this.#waiting === 0) return;
     while (this.#serveNext());
@@ -193,8 +201,8 @@ export class TokenPool {
   }
 
   /**
-   * Serves one operation, of the queue that has had the least for the workloads that wait in it: keys on few tokens
-   * are not passed over for keys on many. Whether there was room for one.
+   * Serves one operation from the queue with the least service per workload, so that keys on few tokens are not
+   * starved. Returns false if there was no capacity.
    */
   #serveNext(): boolean {
     const queues =
@@ -211,7 +219,7 @@ export class TokenPool {
     return false;
   }
 
-  /** Whether `waiting` is done with: given a token, or told why not. */
+  /** Returns true if `waiting` got a token or was rejected. */
   #serve(waiting: Waiting, queue: Queue): boolean {
     if (this.#isOver(waiting)) {
       this.#waiting--;
@@ -240,7 +248,7 @@ export class TokenPool {
     return true;
   }
 
-  /** No work of `subject` that begins to wait now is done sooner, by all that is known. Milliseconds. */
+  /** Returns a lower bound, in milliseconds, on the completion time of an operation that `subject` queues now. */
   #leastWaitMs(queue: Queue, subject: string, candidates: readonly Binding[], now: number): number {
     const ahead = queue.items.ahead(subject);
     let perMs = queue.served / Math.max(1, now - queue.since);
@@ -291,7 +299,7 @@ export class TokenPool {
     return { token, object, permitted, stay: this.health(token, now).given(now, before, token.capacity) };
   }
 
-  /** What was given to it and is not over; and what its worker still owes, though nobody waits for it any more. */
+  /** Includes operations that the worker is still running after their callers gave up. */
   #inFlight(token: TokenAdapter): number {
     return Math.max(this.#taken.get(token) ?? 0, token.inFlight);
   }
@@ -323,8 +331,8 @@ export class TokenPool {
   }
 
   /**
-   * Where an operation is done soonest, as far as can be foreseen; undefined when that is to wait for a token that is
-   * full. So a slow token gets what the fast ones leave, and not one in two; now and then it is tried.
+   * Returns the token expected to finish soonest, or undefined if it is faster to wait for a full one. A slow token
+   * therefore gets only overflow and occasional trials.
    */
   #free(candidates: readonly Binding[], waiting: number, now: number): Binding | undefined {
     let fastest = Number.POSITIVE_INFINITY;
@@ -360,8 +368,8 @@ export class TokenPool {
   }
 
   /**
-   * How many operations it may have at once. What is more than its sessions do waits there in the order in which it
-   * came, and the share of those who come later waits with it: so it is little where an operation takes long.
+   * Returns the token's limit on operations in flight. Work beyond its sessions waits in FIFO order and bypasses fair
+   * queuing, so a slow token gets little extra.
    */
   #depth(token: TokenAdapter, { estimateMs }: TokenHealth): number {
     const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;

@@ -1,4 +1,4 @@
-/** Has tokens load their PKCS#11 module file again, one after the other: by an operator's command, and when the file has changed. */
+/** Hot-reloads the tokens' PKCS#11 modules one token at a time, on an operator's command or when the file changes. */
 
 import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, realpathSync } from 'node:fs';
@@ -11,7 +11,7 @@ import { isLoggedIn } from '../../token-keys.ts';
 import type { TokenWorker } from './replaceable-token.ts';
 import { type SwappingToken, started } from './swapping-token.ts';
 
-/** Why a token can get no fresh worker now, as during a hold; undefined: it can. */
+/** Returns why a token cannot get a new worker now, such as a login hold, or undefined. */
 type Obstacle = (token: SwappingToken) => string | undefined;
 
 export class ModuleSwaps {
@@ -19,14 +19,17 @@ export class ModuleSwaps {
   readonly #log: Log;
   readonly #obstacle: Obstacle;
   readonly #pending = new Set<SwappingToken>();
-  /** The module file of each at the last `look`, and whether that version of it has been dealt with, or waits for an `Obstacle`. */
+  /**
+   * Each token's module file version at the last `look`, and whether it has been handled or is blocked by an
+   * `Obstacle`.
+   */
   readonly #seen = new WeakMap<
     SwappingToken,
     { readonly version: string; isHandled: boolean; isWaiting?: boolean }
   >();
   /** Why a worker was not replaced. */
   readonly #failures = new WeakMap<TokenWorker, string>();
-  /** The version of the file from whose trial a token went back to this worker. */
+  /** The file version whose failed trial caused a rollback to this worker. */
   readonly #failedTrials = new WeakMap<TokenWorker, string>();
   readonly #closed = Promise.withResolvers<string>();
   #isClosed = false;
@@ -38,19 +41,19 @@ export class ModuleSwaps {
     this.#log = log;
   }
 
-  /** Whether its swap waits or is under way. Afterwards `problem` says how it went. */
+  /** True while the token's swap is queued or running. Afterwards, `problem` reports the result. */
   isPending(token: SwappingToken): boolean {
     return this.#pending.has(token);
   }
 
-  /** Empty: the last swap has held, or the file is again what the worker has loaded. */
+  /** Empty if the last swap succeeded, or the file again matches the loaded module. */
   problem({ name, current }: SwappingToken): string {
     const why = this.#failures.get(current);
     if (why === undefined) return '';
     return `it keeps its old worker: ${why}. A restart loads ${current.config.module} as it is: see that it works, then ${lastmile`tokens swap-module ${name} --reason '…'`}`;
   }
 
-  /** For `status`; empty: nothing waits. */
+  /** Describes a blocked swap for `lastmile status`. Empty if there is none. */
   waiting(token: SwappingToken): string {
     const seen = this.#seen.get(token);
     return seen?.isWaiting === true && !seen.isHandled
@@ -59,11 +62,11 @@ export class ModuleSwaps {
   }
 
   /**
-   * Replaces a worker for the sake of its PIN. The fresh one loads the module file as it is, so another version gets its trial,
-   * and one that has failed there gets no more requests when the caller tries again. `close` does not wait for that trial.
+   * Replaces a worker after a PIN change. The new worker loads the current module file, so a changed file gets a trial,
+   * and a retry skips a file that has already failed one. `close` does not wait for that trial.
    *
-   * @returns why the fresh worker has not taken over for good; undefined: it has
-   * @throws Failure CONFLICT when it fails before the swap
+   * @returns why the new worker was not kept, or undefined if it was
+   * @throws Failure CONFLICT if it fails before the swap
    */
   async freshWorker(token: SwappingToken): Promise<string | undefined> {
     if (this.isPending(token)) await Promise.race([this.#work, this.#closed.promise]);
@@ -80,7 +83,12 @@ export class ModuleSwaps {
     return this.problem(token);
   }
 
-  /** Begins the swap for these tokens and all others that use one of their files. @returns all of them @throws Failure CONFLICT */
+  /**
+   * Starts the swap for these tokens and all others that share their module files.
+   *
+   * @returns all affected tokens
+   * @throws Failure CONFLICT
+   */
   swap(named: readonly SwappingToken[], trialMs?: number): readonly SwappingToken[] {
     const files = new Set(named.map(fileOf));
     const all = [...new Set([...named, ...this.#tokens().filter((token) => files.has(fileOf(token)))])];
@@ -94,8 +102,9 @@ export class ModuleSwaps {
   }
 
   /**
-   * To be called every few seconds. A file is taken up when it is the same at two looks in a row, so that a package manager has
-   * finished, and its digest is not that of what the worker has loaded. Each version is tried once. Never rejects.
+   * Polls the module files; call it every few seconds. Swaps when a file differs from the loaded module and is
+   * unchanged across two polls, so that a package manager has finished writing. Each file version is tried once. Never
+   * rejects.
    */
   async look(): Promise<void> {
     const changed: SwappingToken[] = [];
@@ -122,7 +131,7 @@ export class ModuleSwaps {
       return digest.digest('hex') !== token.info?.moduleSha256;
     } catch (error) {
       this.#log('warn', 'the module file cannot be read', { token: token.name, error: String(error) });
-      // The swap then fails, and `status` says so.
+      // Treat it as changed, so that the swap fails and `status` reports it.
       return true;
     }
   }
@@ -131,13 +140,13 @@ export class ModuleSwaps {
     const tokens = wanted.filter((token) => !this.isPending(token));
     for (const token of tokens) this.#pending.add(token);
     this.#work = this.#work.then(async () => {
-      /** By file: the token at which it failed. The others are spared. */
+      /** The token at which each file failed. The remaining tokens with that file are skipped. */
       const failed = new Map<string, string>();
       for (const token of tokens) {
         const [file, wasLoggedIn] = [fileOf(token), isLoggedIn(token)];
         this.#seen.set(token, { version: await versionOf(token), isHandled: true });
         if (this.#isClosed) return;
-        // A hold may have begun while it waited for its turn: that says nothing against the module.
+        // A hold may have started while this swap was queued. That is not a module failure.
         const obstacle = failed.has(file)
           ? `the module failed at token ${failed.get(file)}`
           : this.#obstacle(token);
@@ -156,7 +165,7 @@ export class ModuleSwaps {
     });
   }
 
-  /** Begins no further swap. */
+  /** Stops starting new swaps. */
   close(): void {
     this.#isClosed = true;
     this.#closed.resolve('the broker is ending');
@@ -167,7 +176,7 @@ function fileOf({ current: { config } }: SwappingToken): string {
   return existsSync(config.module) ? realpathSync(config.module) : config.module;
 }
 
-/** Changes whenever the file does. Of one that cannot be looked at it is the error. */
+/** Returns a value that changes whenever the file does, or the error if `stat` fails. */
 function versionOf({ current }: SwappingToken): Promise<string> {
   return stat(current.config.module).then(({ ino, size, ctimeMs }) => `${ino} ${size} ${ctimeMs}`, String);
 }

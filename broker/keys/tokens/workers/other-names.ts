@@ -1,4 +1,7 @@
-/** Drains and freezes go by a token's name in lastmile.yaml: this keeps a device from escaping them under another name. */
+/**
+ * Stops a device from escaping a drain or freeze by being renamed, because both apply to the token's name in
+ * lastmile.yaml.
+ */
 
 import type { TokenAdapter, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -8,7 +11,7 @@ import { PinRows } from '../../../state/tables/pin-rows.ts';
 import { KnownTokenRows, TokenRows } from '../../../state/tables/token-rows.ts';
 import { releaseAdvice } from './pins-in-force.ts';
 
-/** Why the device with this serial gets no PIN under the name that `config` gives it; undefined: it may. */
+/** Returns why the device must not be sent a PIN under the name in `config`, or undefined if it may. */
 export function restrictedUnderOtherName(
   store: StateStore,
   configured: readonly TokenAdapter[],
@@ -20,7 +23,7 @@ export function restrictedUnderOtherName(
   const isNewHere = !names.includes(config.name);
   for (const other of names.filter((name) => name !== config.name)) {
     const isConfigured = configured.some(({ name }) => name === other);
-    // The restriction may be meant for a device that has taken this one's place there.
+    // The restriction may target a device that has since replaced this one under that name.
     if (!isNewHere && (isConfigured || known.devices(other).length > 1)) continue;
     const says = (what: string, lift: string): string =>
       `the device with serial ${serial} is ${what} under the name ${other}, and was not logged into: ${
@@ -32,7 +35,7 @@ export function restrictedUnderOtherName(
       return says('frozen', `${lastmile`unfreeze token ${other} --reason '…'`} lifts the freeze`);
     if (new TokenRows(store).drains().has(other))
       return says('drained', `${lastmile`tokens undrain ${other} --reason '…'`} ends the drain`);
-    // A hold goes by the serial, but `tokens release` finds no token whose label has never stood for it.
+    // A hold applies by serial, but `tokens release` cannot find a token whose label has never resolved to that serial.
     const row = new PinRows(store).all().find((one) => one.serial === serial);
     if (isNewHere && config.label !== undefined && (row?.isHeld === true || row?.step === 'changing'))
       return says('held', releaseAdvice(serial));

@@ -1,4 +1,7 @@
-/** Changes the PINs of tokens while they serve, each as a durable plan over its serial, and holds logins for a change elsewhere. */
+/**
+ * Rotates a token's PIN while it serves, as a durable plan per serial, and holds logins while another broker changes
+ * the PIN.
+ */
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -18,38 +21,38 @@ import { hasChanged, type PinsInForce, releaseAdvice, writtenAt } from './pins-i
 import { type PinTools, setPin } from './set-pin.ts';
 import { type SwappingToken, started } from './swapping-token.ts';
 
-/** A step that could not be done is tried again after so long. The login ledger keeps that from costing attempts. */
+/** Retry interval for a failed step. The login ledger ensures that this does not use up PIN retries. */
 const RETRY_MS = 15_000;
 
 interface PinChangesOptions extends PinTools {
   readonly pins: PinsInForce;
   readonly modules: Pick<ModuleSwaps, 'freshWorker'>;
   readonly tokens: () => readonly SwappingToken[];
-  /** @throws Failure when the token's files are not fit for a worker */
+  /** @throws Failure if the token's files fail the worker's safety checks */
   readonly check: (config: TokenConfig) => void;
-  /** Where receipts and notices for `doctor` are kept: the state directory. */
+  /** The state directory, which holds the receipts and the PIN status files for `doctor`. */
   readonly directory: string;
   readonly log: Log;
 }
 
-/** The steps are `PIN_STEPS`. Each is in the state and in the log before its work begins, and its work may be done twice. */
+/** Runs `PIN_STEPS`. Each step is stored and audited before its work starts, and the work is idempotent. */
 export class PinChanges {
   readonly #options: PinChangesOptions;
-  /** By serial, as are the next three. */
+  /** This field and the next three are keyed by serial. */
   readonly #turns = new SerialWork();
   readonly #running = new Map<string, Promise<void>>();
-  /** What the plan waits for, or why the last one ended without a change. */
+  /** Why the plan is blocked, or why the last one ended without a change. */
   readonly #problems = new Map<string, string>();
   readonly #retries = new Map<string, NodeJS.Timeout>();
   #isClosed = false;
-  /** Set in a cluster, and asked before C_SetPIN: whether the other brokers still hold their logins for it. */
+  /** Set in a cluster. Checks, just before C_SetPIN, that the other brokers still hold their logins. */
   mayChange: ((serial: string) => Promise<boolean>) | undefined;
 
   constructor(options: PinChangesOptions) {
     this.#options = options;
   }
 
-  /** Goes on with what an earlier broker began. Resolves when no token is out of service that need not be. */
+  /** Resumes interrupted PIN changes. Waits only for those that are keeping a token out of service. */
   async resume(): Promise<void> {
     await this.#options.pins.load();
     await Promise.all(
@@ -61,11 +64,12 @@ export class PinChanges {
   }
 
   /**
-   * Begins a plan, or has it go on; durable when it resolves.
+   * Starts or continues a PIN change. The plan is durable when this resolves.
    *
-   * @param othersHold the operator's word that no other broker will log in; without it the plan waits
-   * @param gather has the other brokers of a cluster hold their logins, once nothing here speaks against the change
-   * @throws Failure CONFLICT, also where `next_pin` is the PIN in use: it may lead to another by now, and the broker cannot look
+   * @param othersHold the operator's assurance that no other broker will log in; without it the plan waits
+   * @param gather makes the cluster's other brokers hold their logins, after the local checks pass
+   * @throws Failure CONFLICT, including if `next_pin` is the source in use, because the broker cannot see whether it
+   * now holds a different PIN
    */
   change(token: SwappingToken, othersHold: boolean, gather?: (row: PinRow) => Promise<void>): Promise<void> {
     return this.#command(token, async (row) => {
@@ -102,7 +106,11 @@ export class PinChanges {
     });
   }
 
-  /** When it resolves no login is under way, and none begins until `release`, over restarts too. Sessions stay. @throws Failure */
+  /**
+   * Blocks logins until `release`, across restarts, and resolves once none is in progress. Existing sessions continue.
+   *
+   * @throws Failure
+   */
   hold(token: SwappingToken): Promise<void> {
     return this.#command(token, async ({ step, serial }) => {
       if (step !== 'none' && step !== 'done')
@@ -116,9 +124,9 @@ export class PinChanges {
   }
 
   /**
-   * The operator says which PIN the token has. Ends a hold or a plan; a fresh worker then tries that PIN once.
+   * Ends a hold or a plan, with the operator stating which PIN the token has. A new worker then tries that PIN once.
    *
-   * @param tellOthers in a cluster, first; it also clears the ledger, which is that of all
+   * @param tellOthers in a cluster, runs first and clears the shared ledger
    * @throws Failure
    */
   release(token: SwappingToken, use: 'pin' | 'next_pin', tellOthers?: () => Promise<void>): Promise<void> {
@@ -132,7 +140,12 @@ export class PinChanges {
     });
   }
 
-  /** Ends a hold because the cluster has. The ledger is not cleared: another broker's new PIN may just have been refused. @throws Failure */
+  /**
+   * Ends a hold that the cluster has released. Keeps the ledger, because the token may just have rejected another
+   * broker's new PIN.
+   *
+   * @throws Failure
+   */
   endHold(token: SwappingToken, isChanged: boolean): Promise<void> {
     return this.#command(token, async () => {
       const { pin, nextPin } = token.current.config;
@@ -167,14 +180,14 @@ export class PinChanges {
     return `it has the PIN of ${row.next}: make that \`pin\` in lastmile.yaml, and remove \`next_pin\``;
   }
 
-  /** After `tokens unblock`: a plan that waits goes on, and one that has failed is forgotten. */
+  /** Call after `tokens unblock`. Resumes a blocked plan, or clears the error of a failed one. */
   unblocked(token: SwappingToken): void {
     if (this.#problems.delete(this.#rowOf(token).serial)) void this.goOn(token);
   }
 
-  /** Does what is left of the token's plan. Never rejects. */
+  /** Runs the remaining steps of the token's plan. Never rejects. */
   goOn(token: SwappingToken): Promise<void> {
-    // First: a retry timer may fire after the state was closed.
+    // Check this first, because a retry timer may fire after the state is closed.
     if (this.#isClosed) return Promise.resolve();
     const { serial, number } = this.#rowOf(token);
     if (number === 0 || !this.#options.tokens().includes(token)) return Promise.resolve();
@@ -194,10 +207,10 @@ export class PinChanges {
   }
 
   /**
-   * To be called before the state is copied for a new broker. That broker starts all workers again if a row has changed since,
-   * and those of a held token could not log in; and requests would be held while `close` waits for a plan.
+   * Call before copying the state for an upgrade. If a PIN row changes afterwards, the new broker restarts all workers,
+   * and a held token's worker could not log in. Requests would also stall while `close` waits for a plan.
    *
-   * @returns throws Error when the upgrade has to be given up
+   * @returns a function that throws Error if the upgrade must be aborted
    */
   checkForUpgrade(): () => void {
     const numbers = this.#options.tokens().map((token) => [token, this.#rowOf(token).number] as const);
@@ -212,7 +225,7 @@ export class PinChanges {
     };
   }
 
-  /** Waits for a C_SetPIN that is under way. The next broker does the rest. */
+  /** Waits for any C_SetPIN in progress. The next broker finishes the plan. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await this.#turns.settled();
@@ -234,7 +247,7 @@ export class PinChanges {
       if (why !== undefined) this.#note(token, `its PIN was not changed: ${why}`);
     }
     const { step, isHeld } = this.#rowOf(token);
-    // A worker that started during the hold.
+    // Reconnect a worker that started during the hold and could not log in.
     if (
       (step === 'none' || (step === 'done' && this.mayChange !== undefined)) &&
       !isHeld &&
@@ -244,7 +257,7 @@ export class PinChanges {
       await started(token);
     }
     if (step === 'changed') {
-      // After a `release` the file may still be corrected, until the token has accepted what it holds.
+      // After a `release`, the operator may still correct the file until the token accepts its PIN.
       const { nextPin } = token.current.config;
       const written = row.written || (pinName(nextPin) === row.next ? writtenAt(nextPin) : '');
       const wentBack = await this.#options.modules.freshWorker(token);
@@ -271,7 +284,7 @@ export class PinChanges {
       try {
         await act(before);
       } catch (error) {
-        // What is in the state is carried out, even if its entry has to wait for the log.
+        // Carry out a stored change even if its audit entry could not be written yet.
         if (this.#rowOf(token).number !== before.number) void this.goOn(token);
         throw error;
       }

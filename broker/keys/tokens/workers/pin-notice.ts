@@ -1,16 +1,16 @@
-/** A copy of a serial's `PinRow` beside state.db, for `lastmile doctor`: a broker that runs has the lock on the database. */
+/** Keeps a copy of each `PinRow` beside state.db for `lastmile doctor`, because a running broker locks the database. */
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { withoutArguments } from '../../../../hsm-adapters/pin-command-name.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 
-/** JSON. The broker writes it at each change and each start, and never reads it. */
+/** Returns the JSON file's path. The broker writes it at startup and on each change, and never reads it. */
 export function pinNoticeFile(stateDirectory: string, serial: string): string {
   return join(stateDirectory, `pin-notice-${Buffer.from(serial).toString('hex')}.json`);
 }
 
-/** Undefined: this serial has had neither a hold nor a change of its PIN. @throws when that cannot be told */
+/** Returns undefined if the serial has never had a hold or a PIN change. Throws if the file is unreadable. */
 export async function readPinNotice(stateDirectory: string, serial: string): Promise<PinRow | undefined> {
   try {
     const row = JSON.parse(await readFile(pinNoticeFile(stateDirectory, serial), 'utf8')) as PinRow;

@@ -1,4 +1,4 @@
-/** Which of `pin` and `next_pin` a token is sent, and when it is sent neither. */
+/** Decides whether a token is sent `pin`, `next_pin` or neither. */
 
 import { statSync } from 'node:fs';
 import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
@@ -12,12 +12,13 @@ import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
 export const releaseAdvice = (serial: string): string =>
   `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
 
-/** Whether the token has the next PIN of this row. */
+/** True if the token now has the row's next PIN. */
 export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
 
 /**
- * `PinRow.written` as it would be now; of a file that cannot be looked at, the error's code. Not the size, which is the length of
- * the PIN; and not of a credential, which systemd writes at every start.
+ * Returns the current value for `PinRow.written`: the PIN file's modification time, or the error code if `stat` fails.
+ * The size is not used, because it reveals the PIN's length. Credentials are skipped, because systemd rewrites them at
+ * every start.
  */
 export function writtenAt(pin: PinReference | undefined): string {
   if (pin?.kind !== 'file') return '';
@@ -28,7 +29,7 @@ export function writtenAt(pin: PinReference | undefined): string {
   }
 }
 
-/** Why `next_pin` may no longer hold the next PIN of this row, with the way on; undefined: nothing shows that. */
+/** Returns an explanation and a fix if the `next_pin` file changed after the row recorded it, or undefined. */
 export function rewritten({ serial, next, written }: PinRow, { nextPin }: TokenConfig): string | undefined {
   if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
   return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: put the PIN that the token has now where \`pin\` leads, then ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
@@ -40,11 +41,14 @@ interface PinsOptions {
   readonly audit: Pick<AuditLog, 'append'>;
 }
 
-/** The rows of `PinStore` in memory. A row is durable before it counts; its entry follows, and `PinReplay` reads that. */
+/**
+ * Caches the rows of `PinStore`. A row takes effect once it is durable. Its audit entry follows, for `PinReplay` to
+ * read.
+ */
 export class PinsInForce {
   readonly #options: PinsOptions;
   readonly #rows = new Map<string, PinRow>();
-  /** Serials whose row may have no entry yet. */
+  /** Serials whose row may not be audited yet. */
   readonly #unrecorded = new Set<string>();
 
   static async open(options: PinsOptions): Promise<PinsInForce> {
@@ -57,7 +61,7 @@ export class PinsInForce {
     this.#options = options;
   }
 
-  /** Reads the store again. Whether a row's entry was written before a crash is not known, so each gets one more. */
+  /** Reloads the store. Every row is audited again, because a crash may have lost its entry. */
   async load(): Promise<void> {
     for (const row of await this.#options.store.all()) {
       this.#rows.set(row.serial, row);
@@ -65,7 +69,7 @@ export class PinsInForce {
     }
   }
 
-  /** A device that has taken the place of another is sent the PIN that the other had last. */
+  /** Returns the token's row. A replacement device inherits the PIN that its predecessor had last. */
   rowOf(config: TokenConfig, serial: string = this.#serialOf(config)): PinRow {
     const own = this.#rows.get(serial);
     if (own !== undefined) return own;
@@ -86,14 +90,14 @@ export class PinsInForce {
     return (label === undefined ? serial : this.#options.known.knownSerial(name, label)) ?? '';
   }
 
-  /** `next_pin` from the change on, for as long as lastmile.yaml still has the old one as `pin`. */
+  /** Returns `next_pin` after a change, as long as lastmile.yaml still names the old source as `pin`. */
   pinOf(config: TokenConfig): PinReference {
     const row = this.rowOf(config);
     const isNext = hasChanged(row) && row.old === pinName(config.pin) && row.next === pinName(config.nextPin);
     return isNext ? config.nextPin! : config.pin;
   }
 
-  /** Why a worker that has `pin` (as `pinName` writes it) must not log in now. */
+  /** Returns why a worker must not log in now with `pin`, given in `pinName` form. */
   objection(config: TokenConfig, pin: string, serial?: string): string | undefined {
     const row = this.rowOf(config, serial);
     if (row.isHeld)
@@ -105,12 +109,16 @@ export class PinsInForce {
     return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
   }
 
-  /** Why a fresh worker with these settings could not log in now. */
+  /** Returns why a new worker with these settings could not log in now. */
   objectionToWorker(config: TokenConfig): string | undefined {
     return this.objection(config, pinName(this.pinOf(config)));
   }
 
-  /** In force when it resolves. `record` has to follow. @throws what the store throws; Failure CONFLICT */
+  /**
+   * Stores and applies a change. The caller must then call `record`.
+   *
+   * @throws errors from the store; Failure CONFLICT
+   */
   async put(before: PinRow, change: Partial<PinRow>): Promise<void> {
     const row = { ...before, ...change, number: before.number + 1 };
     if (!(await this.#options.store.put(row)))
@@ -122,7 +130,11 @@ export class PinsInForce {
     this.#unrecorded.add(row.serial);
   }
 
-  /** Writes the entry of a row, unless it has one. @throws AuditError */
+  /**
+   * Audits the row, unless it is already audited.
+   *
+   * @throws AuditError
+   */
   async record(serial: string): Promise<void> {
     const row = this.#rows.get(serial);
     if (row === undefined || !this.#unrecorded.has(serial)) return;

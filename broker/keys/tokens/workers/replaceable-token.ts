@@ -1,4 +1,4 @@
-/** One token for the rest of the broker, while the worker behind it is exchanged for one with other settings. */
+/** Gives the broker a stable token adapter whose worker can be replaced. */
 
 import type {
   ObjectRef,
@@ -8,13 +8,13 @@ import type {
 } from '../../../../hsm-adapters/adapter.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 
-/** A supervised worker, the settings that it was started with, and what it holds. */
+/** A supervised worker, with its settings and open resources. */
 export class TokenWorker {
   readonly adapter: TokenAdapter;
   config: TokenConfig;
-  /** References that are bound in it. */
+  /** The references bound in this worker. */
   readonly refs = new Set<ObjectRef>();
-  /** Calls of key administration that it has not answered, and replica transports that are open in it. */
+  /** Administration calls in flight, plus open replica transports. */
   administering = 0;
 
   constructor(adapter: TokenAdapter, config: TokenConfig) {
@@ -24,9 +24,9 @@ export class TokenWorker {
 }
 
 /**
- * Hands every call to the current worker. A key has the same `ObjectRef` in the old worker and in the new one, so a swap changes
- * neither `loginGeneration` nor any binding that a request holds. A call for a reference or a replica transport that only the
- * previous worker has still goes there: key administration that began before a swap ends where it began.
+ * Delegates every call to the current worker. A key has the same `ObjectRef` in the old and new workers, so a swap
+ * changes neither `loginGeneration` nor any request's binding. A call for a reference or replica transport that only
+ * the previous worker has goes there, so key administration finishes in the worker where it started.
  */
 export class ReplaceableToken implements TokenAdapter {
   readonly name: string;
@@ -34,12 +34,15 @@ export class ReplaceableToken implements TokenAdapter {
   loginGeneration = 0;
   swaps = 0;
   isDrained: boolean;
-  /** The worker that was current before the last swap, until it is stopped. */
+  /** The worker from before the last swap, until it is stopped. */
   previous: TokenWorker | undefined;
-  /** Called before the token's watchers hear that the current worker has changed its state, or is found to be wrong. May swap. */
+  /**
+   * Called before watchers are notified that the current worker changed state or returned a wrong result. May swap
+   * workers.
+   */
   guard: ((finding?: string) => void) | undefined;
   #current: TokenWorker;
-  /** Kept here too: the ledger, which tells the next worker, may not have been writable. */
+  /** Also kept in memory for the next worker, in case the ledger write failed. */
   #finding: string | undefined;
   #unwatch: () => void;
   readonly #watchers = new Set<() => void>();
@@ -57,7 +60,7 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current;
   }
 
-  /** From now on `next` gets the work. If it is logged in, the caller has proven the keys in it. */
+  /** Makes `next` the current worker. If it is logged in, the caller must have self-tested its keys. */
   swap(next: TokenWorker): void {
     this.#unwatch();
     this.previous = isLoggedIn(next.adapter) ? this.#current : undefined;
@@ -111,7 +114,7 @@ export class ReplaceableToken implements TokenAdapter {
         worker.administering--;
       }
     };
-    // Each worker numbers its own from 1.
+    // Each worker numbers its transports from 1, so map them to unique ids.
     const transports = new Map<number, { readonly worker: TokenWorker; readonly transport: number }>();
     let lastTransport = 0;
     const closing = <T>(id: number, call: (of: TokenAdministration, transport: number) => Promise<T>) => {
@@ -216,7 +219,7 @@ export class ReplaceableToken implements TokenAdapter {
     return () => this.#watchers.delete(watcher);
   }
 
-  /** Also after going back: nobody knows whether the new module or the token itself returned the wrong bytes. */
+  /** The quarantine survives a rollback, because either the new module or the token itself may be at fault. */
   quarantine(finding: string): void {
     this.#finding = finding;
     const { swaps } = this;

@@ -1,4 +1,4 @@
-/** The step of a PIN change that happens at the token, in a worker of its own, and finding out what came of an interrupted one. */
+/** Calls C_SetPIN in a dedicated worker, and determines the outcome of an interrupted call. */
 
 import { AdapterError, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
@@ -12,16 +12,19 @@ import { releaseAdvice, rewritten } from './pins-in-force.ts';
 import { type LoginObjection, type SwappingToken, started } from './swapping-token.ts';
 
 export interface PinTools {
-  /** Starts a worker that no hold keeps from logging in with `config.pin`. With a receipt it can change that to `config.nextPin`. */
+  /**
+   * Starts a worker that logs in with `config.pin` despite any hold. Given a receipt, it can change the PIN to
+   * `config.nextPin`.
+   */
   readonly start: (config: TokenConfig, objection: LoginObjection, receipt?: string) => PinChanger;
   readonly ledger: (name: string) => Pick<LoginLedger, 'lookup' | 'clear'>;
 }
 
 /**
- * Safe to call again after any interruption. Logins are held, and none is under way.
+ * Changes the token's PIN. Safe to retry after any interruption. Logins must be held, with none in progress.
  *
- * @returns undefined: the token has the next PIN; otherwise why it was not changed
- * @throws Error when that is not known yet
+ * @returns undefined if the token has the next PIN, or else why it was not changed
+ * @throws Error if the outcome is not known yet
  */
 export async function setPin(
   token: SwappingToken,
@@ -57,7 +60,7 @@ export async function setPin(
           ? `${advice}; if it was changed elsewhere, ${releaseAdvice(serial)}`
           : advice;
       }
-      // That the token once rejected what `next_pin` held says nothing from here on.
+      // An earlier rejection of `next_pin` no longer applies.
       await ledger.clear(serial);
       await changer.changePin();
       return undefined;
@@ -70,7 +73,7 @@ export async function setPin(
     outcome = await readReceipt(receipt);
   }
   if (outcome !== 'begun') return outcome === 'changed' ? undefined : why;
-  // Only a login can tell. The ledger sees to it that a wrong guess is made once, over restarts too.
+  // Only a login reveals which PIN the token has. The ledger limits a wrong guess to one PIN retry, across restarts.
   const probe = tools.start(
     { ...config, pin: config.nextPin! },
     (found) =>

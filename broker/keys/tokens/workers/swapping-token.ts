@@ -1,4 +1,7 @@
-/** Replaces a token's worker while it serves: starts another beside it, proves every key there, swaps, and goes back on failure. */
+/**
+ * Replaces a token's worker without downtime: starts a second worker, self-tests every key in it, swaps, and rolls back
+ * on failure.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapters/adapter.ts';
@@ -9,23 +12,28 @@ import { SerialWork } from '../../../state/restriction-writes.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 
-/** Each is a line of the operator's log. None is durable: after a crash the broker loads what lastmile.yaml names. */
+/**
+ * Each step goes to the operational log. None is durable: after a crash the broker loads the module that lastmile.yaml
+ * names.
+ */
 export const SWAP_STEPS = ['starting', 'proving', 'swapped', 'kept'] as const;
 
-/** How long the old worker stands by after a swap, unless the caller says otherwise. */
+/** Default time that the old worker stands by after a swap. */
 const TRIAL_MS = 30_000;
-/** How often keys that were made since the swap are proven in the other worker too. */
+/** How often keys created since the swap are self-tested in the other worker too. */
 const CATCH_UP_MS = 250;
-/** Another module is used at least so often before it gets a request: an idle broker's trial would show nothing. */
+/**
+ * Minimum self-tests of a new module before it serves requests, because a trial on an idle broker would test nothing.
+ */
 const LEAST_PROOFS = 32;
 
-/** Why a device that a worker has found gets no PIN; undefined: it may. */
+/** Returns why the device that a worker found must not be sent a PIN, or undefined if it may. */
 export type LoginObjection = (found: TokenInfo) => string | undefined;
 
 interface SwappingOptions {
-  /** Starts a supervised worker. Throws when the settings cannot work. */
+  /** Starts a supervised worker. Throws if the settings are invalid. */
   readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginObjection) => TokenAdapter;
-  /** Why a fresh worker with these settings could not log in now, as during a hold. */
+  /** Returns why a new worker with these settings could not log in now, such as a login hold. */
   readonly objectionToWorker: (config: TokenConfig) => string | undefined;
   readonly keys: () => TokenKeys;
   readonly audit: Pick<AuditLog, 'append'>;
@@ -33,16 +41,16 @@ interface SwappingOptions {
 }
 
 export interface Swapped {
-  /** Resolves when one worker is left: to why the token went back to the old one, or to undefined. Never rejects. */
+  /** Resolves when one worker remains, to the reason for a rollback or to undefined. Never rejects. */
   readonly wentBack: Promise<string | undefined>;
 }
 
 /**
- * The old worker is the way back, not the old file: it stays logged in through a trial after the swap, and has the module that it
- * loaded even when the file has been replaced since. One swap at a time; the next one ends the trial of the one before.
+ * Rolls back to the old worker, not the old file. That worker stays logged in during the trial and keeps its loaded
+ * module even if the file was replaced. Swaps run one at a time, and a new one ends the previous trial.
  */
 export class SwappingToken extends ReplaceableToken {
-  /** Why the last swap did not hold; undefined: it did. */
+  /** Why the last swap failed. Undefined if it succeeded. */
   failure: string | undefined;
   readonly #options: SwappingOptions;
   readonly #turns = new SerialWork();
@@ -59,10 +67,10 @@ export class SwappingToken extends ReplaceableToken {
   }
 
   /**
-   * Resolves when the new worker has the work. A token that does not serve has nothing to lose, and takes the settings unproven.
+   * Resolves when the new worker has taken over. A token that is not logged in takes the settings without a self-test.
    *
-   * @param config undefined: the settings that are in force when its turn comes
-   * @throws Failure CONFLICT: nothing has changed
+   * @param config defaults to the settings that are active when the swap starts
+   * @throws Failure CONFLICT, in which case nothing has changed
    */
   replaceWorker(config?: TokenConfig, trialMs: number = TRIAL_MS): Promise<Swapped> {
     return this.betweenSwaps(async () => {
@@ -82,7 +90,7 @@ export class SwappingToken extends ReplaceableToken {
     });
   }
 
-  /** Runs `work` when the token has one worker, and that one is not logging in. */
+  /** Runs `work` once the token has a single worker that is not logging in. */
   betweenSwaps<T>(work: () => Promise<T>): Promise<T> {
     return this.#turns.inTurn('swap', async () => {
       await this.#endTrial?.();
@@ -91,7 +99,7 @@ export class SwappingToken extends ReplaceableToken {
     });
   }
 
-  /** @throws Failure CONFLICT where it would give up a login and get no other */
+  /** @throws Failure CONFLICT if it would drop a login that it could not reestablish */
   override async reconnect(): Promise<void> {
     const why = isLoggedIn(this) ? this.#options.objectionToWorker(this.current.config) : undefined;
     if (why !== undefined)
@@ -159,7 +167,8 @@ export class SwappingToken extends ReplaceableToken {
       isOver = true;
     };
     const timer = setTimeout(end, trialMs);
-    // Started again, it would load the file as it is now, and have no keys: that is no way back.
+    // Close the old worker if it loses its login. A restart would load the new file and have no keys, so it could not
+    // serve as a rollback.
     const unwatch = old.adapter.watch(() => {
       if (isLoggedIn(old.adapter)) return;
       unwatch();
@@ -173,10 +182,10 @@ export class SwappingToken extends ReplaceableToken {
       unwatch();
       end();
       this.guard = undefined;
-      // `reconnect`: an operator has the device read again, and the old login must not stand in for that.
+      // An operator called `reconnect` to reread the device, so do not fall back to the old login.
       if (next.adapter.state === 'starting') return void old.adapter.close();
       wentBack = trouble;
-      // A worker that serves blocks itself only for a finding.
+      // A serving worker blocks itself only for a finding.
       const isFinding = next.adapter.state === 'blocked';
       this.swap(old);
       if (isFinding) this.quarantine(wentBack);
@@ -190,7 +199,7 @@ export class SwappingToken extends ReplaceableToken {
         isLast = isOver && previous!.administering + previous!.adapter.inFlight === 0;
         const finding = await this.#prove(current);
         if (finding !== undefined) this.guard?.(finding);
-        // Some modules never see objects that another process has made: one failed proof is enough.
+        // Some modules never see objects that another process created, so stop after the first failure.
         if (!isOver && isFollowing) isFollowing = (await this.#prove(old)) === undefined;
         isLast &&= this.swaps === swaps;
       }
@@ -200,7 +209,7 @@ export class SwappingToken extends ReplaceableToken {
       await this.previous!.adapter.close();
       this.previous = undefined;
       if (this.#isClosed) return wentBack;
-      // What one of the two could not find or use, the one that stays may.
+      // The remaining worker may be able to use keys that the other could not.
       const { proven, unusable } = keys().report(this);
       const lacks = (key: string): boolean =>
         keys()

@@ -1,4 +1,4 @@
-/** Starts every worker of the configured tokens, with the PIN that is in force and after a look at its files. */
+/** Starts each token worker with the active PIN, after checking the token's files. */
 
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
@@ -20,7 +20,7 @@ import { type LoginObjection, type Swapped, SwappingToken } from './swapping-tok
 
 const LOOK_AT_MODULES_MS = 5000;
 
-/** Starts a supervised worker of one token: `createTokenAdapter`, with that token's user and ledger. */
+/** Starts a supervised worker by calling `createTokenAdapter` with the token's user and ledger. */
 type Supervise = (options: {
   readonly config: TokenConfig;
   readonly isDrained: boolean;
@@ -39,7 +39,7 @@ interface TokenWorkersOptions {
   readonly log: Log;
 }
 
-/** What is done together with the other brokers of a cluster. */
+/** The operations that are coordinated with the cluster's other brokers. */
 interface WithOthers {
   readonly plans: Pick<PinChanges, 'change' | 'hold' | 'release'> & {
     behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean };
@@ -53,11 +53,11 @@ interface WithOthers {
   };
 }
 
-/** Owns the PIN changes and the module swaps. The tokens are the caller's. */
+/** Owns the PIN changes and module swaps. The caller owns the tokens. */
 export class TokenWorkers {
   readonly pins: PinChanges;
   readonly modules: ModuleSwaps;
-  /** Set in a cluster: operators' commands about PINs go to its plans then. */
+  /** Set in a cluster, where operators' PIN commands go to the cluster's plans. */
   shared: WithOthers | undefined;
   readonly #options: TokenWorkersOptions;
   readonly #supervisors = new Map<string, Supervise>();
@@ -89,7 +89,7 @@ export class TokenWorkers {
     });
   }
 
-  /** Starts the first worker of a token. Its files were looked at when lastmile.yaml was read. */
+  /** Starts a token's first worker. Its files were already checked when lastmile.yaml was read. */
   open(first: TokenConfig, isDrained: boolean, supervise: Supervise): SwappingToken {
     const { pins } = this.#options;
     this.#supervisors.set(first.name, supervise);
@@ -101,11 +101,11 @@ export class TokenWorkers {
         if (!isFirst) this.#check(config);
         isFirst = false;
         const pin = pins.pinOf(config);
-        // `reconfigure` makes `next_pin` the `pin` of a worker that goes on.
+        // `reconfigure` can promote `next_pin` to `pin` without restarting the worker.
         const now = (): TokenConfig => (token.current.adapter === adapter ? token.current.config : config);
         const adapter = supervise({
           config: { ...config, pin },
-          // The supervisor starts a worker again by itself, and on `unblock` and `readmit`.
+          // Recheck on every start: the supervisor restarts workers by itself, and on `unblock` and `readmit`.
           beforeStart: () => this.#check({ ...config, pin, nextPin: undefined }),
           isDrained,
           objection: (found) => objection(found) ?? pins.objection(now(), pinName(pin), found.serial),
@@ -116,13 +116,17 @@ export class TokenWorkers {
     return token;
   }
 
-  /** Goes on with interrupted PIN changes, and follows the module files from now on. */
+  /** Resumes interrupted PIN changes and starts watching the module files. */
   async begin(): Promise<void> {
     this.#looking ??= setInterval(() => this.modules.look(), LOOK_AT_MODULES_MS).unref();
     await this.pins.resume();
   }
 
-  /** Settings that change nothing for a worker, as a new `next_pin`, start none. @throws Failure CONFLICT */
+  /**
+   * Applies new settings. A change that does not affect the worker, such as a new `next_pin`, starts no new worker.
+   *
+   * @throws Failure CONFLICT
+   */
   async reconfigure(token: SwappingToken, config: TokenConfig, trialMs?: number): Promise<Swapped> {
     const { pins } = this.#options;
     const forWorker = (of: TokenConfig) => ({ ...of, pin: pins.pinOf(of), nextPin: undefined });
@@ -138,7 +142,10 @@ export class TokenWorkers {
     return isTaken ? { wentBack: Promise.resolve(undefined) } : await token.replaceWorker(config, trialMs);
   }
 
-  /** @throws Failure CONFLICT when these settings would take a PIN away from a change that is under way, or make a rewritten `next_pin` the `pin` */
+  /**
+   * @throws Failure CONFLICT if these settings drop a PIN that a running change needs, or promote a rewritten
+   * `next_pin` to `pin`
+   */
   requirePinsOfPlan({ name, pin, nextPin }: TokenConfig): void {
     const { config } = this.named(name).current;
     const row = this.#options.pins.rowOf(config);
@@ -152,7 +159,10 @@ export class TokenWorkers {
       );
   }
 
-  /** The settings to go back to. A PIN that the token has accepted since stays: the earlier one may be wrong by now. */
+  /**
+   * Returns the settings to roll back to. Keeps a PIN that the token has accepted since, because the earlier one may
+   * now be wrong.
+   */
   withAcceptedPin(earlier: TokenConfig): TokenConfig {
     const { pins } = this.#options;
     const now = this.named(earlier.name).current.config;
@@ -160,10 +170,13 @@ export class TokenWorkers {
     return isSame ? earlier : { ...earlier, pin: now.pin, nextPin: now.nextPin };
   }
 
-  /** The failed login or the finding may be that of a second worker or of an upgrade, of which the token's own state shows nothing. */
+  /**
+   * Also clears the ledger if the token looks healthy, because the failed login or finding may come from a second
+   * worker or an upgrade.
+   */
   async unblock(token: SwappingToken): Promise<void> {
     const { serial, problem, isRunning } = this.pins.describe(token);
-    // In a cluster it may be that of another broker, whatever this one's worker is doing.
+    // In a cluster it may come from another broker, regardless of this worker's state.
     const isOfOthers = this.shared !== undefined && token.state !== 'blocked';
     if (
       serial !== '' &&
@@ -178,7 +191,9 @@ export class TokenWorkers {
     this.pins.unblocked(token);
   }
 
-  /** The ledger for the new broker of an upgrade, whose copy of the state may be older than a hold or a change of the PIN. */
+  /**
+   * Returns the ledger for the new broker in an upgrade, whose copy of the state may predate a hold or a PIN change.
+   */
   ledgerForSuccessor(name: string): LoginLedger {
     const ledger = this.#options.ledger(name);
     return {
@@ -196,7 +211,11 @@ export class TokenWorkers {
     return this.#options.tokens();
   }
 
-  /** By its name in lastmile.yaml, or else by its serial. @throws Failure */
+  /**
+   * Finds a token by its name in lastmile.yaml, or else by serial.
+   *
+   * @throws Failure
+   */
   named(word: string): SwappingToken {
     const token =
       this.tokens.find(({ name }) => name === word) ??
@@ -209,7 +228,7 @@ export class TokenWorkers {
     return token;
   }
 
-  /** For `status`. */
+  /** Returns warnings for `lastmile status`. */
   warnings(): readonly string[] {
     return this.tokens.flatMap((token) => {
       const { problem, advice } = this.pins.describe(token);
@@ -226,7 +245,7 @@ export class TokenWorkers {
     return this.pins.close();
   }
 
-  /** The checks of a start of the broker: a file may have changed hands since. @throws Failure CONFLICT */
+  /** Repeats the startup file checks, because ownership may have changed since. Throws Failure CONFLICT. */
   #check({ module, directory, environment, pin, nextPin }: TokenConfig): void {
     const places: readonly (readonly [PlaceKind, string])[] = [
       ['module', module],
@@ -241,7 +260,7 @@ export class TokenWorkers {
   }
 }
 
-/** systemd does not change a credential while the service runs. */
+/** Returns the PIN paths to check. A systemd credential needs none, because it cannot change while the service runs. */
 function placesOfPin(pin: PinReference | undefined): readonly (readonly [PlaceKind, string])[] {
   return pin?.kind === 'file'
     ? [['pin', pin.path]]
