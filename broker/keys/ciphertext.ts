@@ -1,12 +1,12 @@
 /**
- * What Encrypt and GenerateDataKey return, format `lastmile-ct-v1`. Numbers are big-endian.
+ * Encodes and parses `lastmile-ct-v1`, the output of Encrypt and GenerateDataKey. Numbers are big-endian.
  *
  *     "LMc1" · u16 header length · header · body
  *     header: u8 algorithm (1 A256GCM, 2 RSA-OAEP-256) · u32 key version · key name (UTF-8, to the header's end)
  *     body:   A256GCM: 12-byte IV · ciphertext · 16-byte tag;  RSA-OAEP-256: the RSA block
  *
  * A ciphertext names its key and version, so decryption survives rotation. AES-GCM's associated data is
- * `lastmile-ct-v1` · u16 header length · header · the caller's: nothing of the header can be changed.
+ * `lastmile-ct-v1` · u16 header length · header · the caller's data, so the header is authenticated.
  */
 
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';

@@ -88,7 +88,7 @@ export async function recordProof(
       },
     });
   } catch (error) {
-    log('error', 'a proof of a key is not on record', {
+    log('error', 'cannot write a key self-test to the audit log', {
       key: version.id,
       error: String(error),
     });

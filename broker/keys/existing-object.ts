@@ -46,8 +46,11 @@ export async function findExisting(
     refuseOwned(catalog, token, attributes);
     const needed = request.purpose === 'encrypt' ? 'decrypt' : 'sign';
     if (!attributes.usages.includes(needed))
-      throw new Failure('KEY_UNUSABLE', `the object does not ${needed}: narrowed, it would do nothing`);
-    const changed = await token.administration.narrow(query, request.purpose).catch(withAnotherWay);
+      throw new Failure(
+        'KEY_UNUSABLE',
+        `the object cannot ${needed}: narrowing would leave it with no usages`,
+      );
+    const changed = await token.administration.narrow(query, request.purpose).catch(rethrowWithHint);
     onFound?.({ narrowed: [...changed] });
     attributes = await read();
   }
@@ -63,7 +66,7 @@ export async function findExisting(
   if (given !== undefined && !sameBytes(given, attributes.publicKey))
     throw new Failure(
       'KEY_UNUSABLE',
-      `the public key that is given is not the one of the object: ${WHERE_FROM[attributes.publicKeyFrom]} has another`,
+      `the given public key does not match the object: ${PUBLIC_KEY_SOURCES[attributes.publicKeyFrom]} has a different one`,
     );
   return attributes;
 }
@@ -85,7 +88,7 @@ export function refuseOwned(
         (object.tokenSerial === token.info!.serial && object.ckaId === ckaId) ||
         (publicKey.length > 0 && Buffer.compare(object.publicKey, publicKey) === 0),
     );
-    if (isOwner) throw new Failure('REQUEST_INVALID', `that object is ${version.id} already`);
+    if (isOwner) throw new Failure('REQUEST_INVALID', `that object already belongs to ${version.id}`);
   }
 }
 
@@ -98,24 +101,24 @@ export function publicKeyOf(pem: string): Uint8Array {
     if (!/^-----BEGIN (?:RSA )?PUBLIC KEY-----/.test(pem.trimStart())) throw new Error('not a public key');
     return new Uint8Array(createPublicKey(pem).export({ type: 'spki', format: 'der' }));
   } catch (cause) {
-    throw new Failure('REQUEST_INVALID', 'public_key_pem is no public key in PEM', { cause });
+    throw new Failure('REQUEST_INVALID', 'public_key_pem is not a PEM public key', { cause });
   }
 }
 
-const WHERE_FROM: Readonly<Record<ObjectAttributes['publicKeyFrom'], string>> = {
+const PUBLIC_KEY_SOURCES: Readonly<Record<ObjectAttributes['publicKeyFrom'], string>> = {
   itself: 'the private key object',
   object: 'the public key object beside it',
   certificate: 'the certificate beside it',
-  given: 'what was given',
+  given: 'the request',
   none: 'the object',
 };
 
-const ANOTHER_WAY = `make a copy with fewer flags by the tools of its maker, or a new key with ${commandName('keys create')}`;
+const CANNOT_NARROW_HINT = `use the vendor's tools to make a copy with fewer flags, or create a new key with ${commandName('keys create')}`;
 
 /** Rethrows, adding a hint if the object cannot be narrowed. */
-function withAnotherWay(error: unknown): never {
+function rethrowWithHint(error: unknown): never {
   if (!(error instanceof AdapterError) || error.reason !== 'KEY_UNUSABLE') throw error;
-  throw new Failure('KEY_UNUSABLE', `${error.message}: ${ANOTHER_WAY}`, {
+  throw new Failure('KEY_UNUSABLE', `${error.message}: ${CANNOT_NARROW_HINT}`, {
     performed: error.performed,
     cause: error,
   });
@@ -125,6 +128,6 @@ function withAnotherWay(error: unknown): never {
 export function wayOut(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
   if (provenance !== 'bound' || !canBeNarrowed(attributes, purpose)) return '';
   return attributes.modifiable
-    ? '; `--narrow` takes that away for good'
-    : `; the object cannot be modified: ${ANOTHER_WAY}`;
+    ? '; `--narrow` removes that permanently'
+    : `; the object cannot be modified: ${CANNOT_NARROW_HINT}`;
 }

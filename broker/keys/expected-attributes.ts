@@ -26,7 +26,7 @@ export function differenceFrom(
     object.publicKey.length > 0 &&
     !sameBytes(found.publicKey, object.publicKey)
   ) {
-    return 'its public key is not the one of the catalog: it is another key';
+    return 'its public key does not match the catalog: it is another key';
   }
   return objectionTo(version, found);
 }
@@ -46,9 +46,9 @@ export function objectionTo(
   if (!isBound && found.modifiable) return 'CKA_MODIFIABLE is true';
   if (!isBound && found.copyable) return 'CKA_COPYABLE is true';
   if (key.provenance === 'created') {
-    if (!found.local) return 'CKA_LOCAL is false: it was not made on the token';
-    if (!found.alwaysSensitive) return 'CKA_ALWAYS_SENSITIVE is false: it could be read once';
-    if (!found.neverExtractable) return 'CKA_NEVER_EXTRACTABLE is false: it could be taken out once';
+    if (!found.local) return 'CKA_LOCAL is false: it was not generated on the token';
+    if (!found.alwaysSensitive) return 'CKA_ALWAYS_SENSITIVE is false: it was readable in the past';
+    if (!found.neverExtractable) return 'CKA_NEVER_EXTRACTABLE is false: it was extractable in the past';
   }
   const excess = excessOf(found, key.purpose);
   if (excess.length > 0) return `it may also ${excess.join(', ')}: a key has one purpose`;

@@ -25,11 +25,11 @@ export class EncryptionCounter {
   /** Unused counts in the blocks that this broker has reserved. */
   readonly #left = new Map<string, number>();
   /** Reservations in progress, shared by concurrent callers. */
-  readonly #coming = new Map<string, Promise<void>>();
+  readonly #reserving = new Map<string, Promise<void>>();
   /** Encryptions since the last `mark`. */
   readonly #taken = new Map<string, { readonly name: string; readonly version: number; count: number }>();
   /** Versions with no capacity for another block. */
-  readonly #full = new Set<string>();
+  readonly #exhausted = new Set<string>();
   #cluster: Pick<Cluster, 'obstacle'> | undefined;
 
   constructor(store: EncryptionStore, onWarning: (keyId: string, reserved: number) => void) {
@@ -83,16 +83,16 @@ export class EncryptionCounter {
   }
 
   #reserveAhead(id: string, name: string, version: number, size: number): void {
-    if (this.#cluster?.obstacle !== undefined || this.#coming.has(id) || this.#full.has(id)) return;
+    if (this.#cluster?.obstacle !== undefined || this.#reserving.has(id) || this.#exhausted.has(id)) return;
     // Ignore a failure here. `take` retries when the block runs out and reports the error.
     void Promise.allSettled([this.#nextBlock(id, name, version, size)]);
   }
 
   #nextBlock(id: string, name: string, version: number, size: number): Promise<void> {
-    let coming = this.#coming.get(id);
+    let coming = this.#reserving.get(id);
     if (coming === undefined) {
-      coming = this.#reserve(id, name, version, size).finally(() => this.#coming.delete(id));
-      this.#coming.set(id, coming);
+      coming = this.#reserve(id, name, version, size).finally(() => this.#reserving.delete(id));
+      this.#reserving.set(id, coming);
     }
     return coming;
   }
@@ -100,7 +100,7 @@ export class EncryptionCounter {
   async #reserve(id: string, name: string, version: number, size: number): Promise<void> {
     const reserved = await this.#store.reserve(name, version, size, MAX_ENCRYPTIONS);
     if (reserved === undefined) {
-      this.#full.add(id);
+      this.#exhausted.add(id);
       throw new Failure(
         'KEY_UNUSABLE',
         'the key has made the 2^32 encryptions that AES-GCM allows: create a new version',

@@ -85,7 +85,7 @@ export class KeyAdministration {
     const unfinished = this.#unfinished;
     if (unfinished?.hasWork !== true || this.#isSweeping) return;
     this.#isSweeping = true;
-    // Not `#inTurn`, which needs the cluster's database.
+    // Not `#serialize`, which needs the cluster's database.
     this.#work = this.#work.then(() => unfinished.sweep());
     await this.#work;
     this.#isSweeping = false;
@@ -97,14 +97,14 @@ export class KeyAdministration {
 
   /** @throws Failure */
   create(options: CreateKeyOptions): Promise<KeyVersion> {
-    return this.#inTurn(() => this.#settle(this.#create(options)), options.key);
+    return this.#serialize(() => this.#finishCreation(this.#create(options)), options.key);
   }
 
   /** @throws Failure */
   importKey(options: ImportKeyOptions): Promise<KeyVersion> {
-    return this.#inTurn(() => {
+    return this.#serialize(() => {
       const imported = this.#importKey(options);
-      return options.isNext === true ? imported : this.#settle(imported);
+      return options.isNext === true ? imported : this.#finishCreation(imported);
     }, options.key);
   }
 
@@ -116,9 +116,9 @@ export class KeyAdministration {
    * @throws Failure see `checkNext`; also if a token fails to generate the key
    */
   prepareNext(name: string, tokens: readonly string[], algorithm = ''): Promise<KeyVersion> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const { next, holders } = this.checkNext(name, tokens, algorithm);
-      return this.#make(next, holders, 'pre-activation');
+      return this.#generate(next, holders, 'pre-activation');
     });
   }
 
@@ -154,14 +154,14 @@ export class KeyAdministration {
    * new version.
    */
   prepareNextOfLog(token: string): Promise<KeyVersion> {
-    return this.#inTurn(() => this.#make(...this.checkNextOfLog(token), 'pre-activation'));
+    return this.#serialize(() => this.#generate(...this.checkNextOfLog(token), 'pre-activation'));
   }
 
   /**
    * Before returning the new version, marks earlier in-service versions as destroyed and, for the log key, switches the
    * log's signer.
    */
-  async #settle(making: Promise<KeyVersion>): Promise<KeyVersion> {
+  async #finishCreation(making: Promise<KeyVersion>): Promise<KeyVersion> {
     const version = await making;
     await this.#catalog.destroyEarlier(version);
     if (version.name === this.#place.logKey) await this.#onLogKey();
@@ -174,12 +174,12 @@ export class KeyAdministration {
    * @throws Failure REQUEST_INVALID if a configured token has that serial, or a key has no replica on it
    */
   takeOff(tokenSerial: string, names: readonly string[]): Promise<TakenOff> {
-    return this.#inTurn(async () => {
+    return this.#serialize(async () => {
       const holder = this.#keys.tokenOf(tokenSerial);
       if (holder !== undefined)
         throw new Failure(
           'REQUEST_INVALID',
-          `token ${holder.name} has that serial: it is not gone; take it out of lastmile.yaml, or accept the one that has replaced it`,
+          `token ${holder.name} has that serial, so it is not gone; remove it from lastmile.yaml, or accept its replacement`,
         );
       for (const name of names) {
         const isThere = this.#catalog
@@ -204,7 +204,7 @@ export class KeyAdministration {
    *
    * @param newKey the name of the key being created or imported, if any
    */
-  #inTurn<T>(work: () => Promise<T>, newKey?: string): Promise<T> {
+  #serialize<T>(work: () => Promise<T>, newKey?: string): Promise<T> {
     const shared = this.#shared;
     const result = this.#work.then(async () => {
       if (shared === undefined) return work();
@@ -221,13 +221,13 @@ export class KeyAdministration {
     const request = checkNewKey(this.#place, options, options.modulusBits === 0 ? 2048 : options.modulusBits);
     const tokens =
       request.name === this.#place.logKey
-        ? [this.#tokenOfLog(options.tokens)]
+        ? [this.#logKeyToken(options.tokens)]
         : tokensFor(request.name, this.#keys, options.tokens);
     refuseLacking(request, tokens);
-    return this.#make(request, tokens, 'active');
+    return this.#generate(request, tokens, 'active');
   }
 
-  async #make(
+  async #generate(
     request: NewKeyRequest,
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
@@ -270,7 +270,7 @@ export class KeyAdministration {
     if (request.name === this.#place.logKey && 'blob' in source)
       throw new Failure(
         'REQUEST_INVALID',
-        `${request.name} is made on a token: whoever had it outside of one could sign another log`,
+        `${request.name} must be generated on a token: anyone who held it outside one could sign a forged log`,
       );
     const { publicKeyPem = '' } = source;
     const given = publicKeyPem === '' ? undefined : publicKeyOf(publicKeyPem);
@@ -283,7 +283,7 @@ export class KeyAdministration {
     if ('blob' in source && options.narrow === true)
       throw new Failure(
         'REQUEST_INVALID',
-        'narrow is for objects that are there: what is unwrapped gets no other usages than its own',
+        'narrow applies only to existing objects: an unwrapped key gets only the usages that it needs',
       );
     let unwrapped: NewObject | undefined;
     try {
@@ -397,11 +397,11 @@ export class KeyAdministration {
    * Selects the log key's single token. Each token would generate a different Ed25519 key, and a log is identified by
    * one.
    */
-  #tokenOfLog(names: readonly string[]): TokenAdapter {
+  #logKeyToken(names: readonly string[]): TokenAdapter {
     if (names.length > 1)
       throw new Failure(
         'REQUEST_INVALID',
-        `${this.#place.logKey} is one key, on one token: the log is known by it; name one`,
+        `${this.#place.logKey} identifies the log, so it must be one key on one token; name one`,
       );
     const serving = this.#keys.tokens.find(isServing);
     const [token] = tokensFor(

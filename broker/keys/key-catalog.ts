@@ -59,7 +59,7 @@ export interface KeyVersion {
 export class KeyCatalog {
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
-  readonly #followers: ((key: string | undefined) => void)[] = [];
+  readonly #listeners: ((key: string | undefined) => void)[] = [];
   /** Counts changes, to detect one that races with a store operation. */
   #changes = 0;
   /** Keys with a version under creation that will be activated immediately. */
@@ -118,7 +118,7 @@ export class KeyCatalog {
 
   /** Registers a callback for every change. It receives the key's name, or undefined if any key may have changed. */
   follow(follower: (key: string | undefined) => void): void {
-    this.#followers.push(follower);
+    this.#listeners.push(follower);
   }
 
   /** Marks that a version of this key is being created for immediate use. Returns a function that clears the mark. */
@@ -142,7 +142,7 @@ export class KeyCatalog {
 
   #changed(key?: string): void {
     this.#changes++;
-    for (const follower of this.#followers) follower(key);
+    for (const follower of this.#listeners) follower(key);
   }
 
   names(): readonly string[] {

@@ -38,7 +38,7 @@ import type { Binding } from './token-keys.ts';
 export const RESERVED_PREFIX = Buffer.from('lastmile-proof-v1\0');
 
 /** Errors that reflect the token's current condition and reveal nothing about the key. */
-const PASSING: ReadonlySet<AdapterReason> = new Set([
+const TRANSIENT_REASONS: ReadonlySet<AdapterReason> = new Set([
   'TOKEN_UNREACHABLE',
   'SESSION_LOST',
   'SESSION_LIMIT',
@@ -47,10 +47,10 @@ const PASSING: ReadonlySet<AdapterReason> = new Set([
 ]);
 
 export function isPassing(error: unknown): boolean {
-  return error instanceof AdapterError && PASSING.has(error.reason);
+  return error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason);
 }
 
-const PROOF_MS = 10_000;
+const SELF_TEST_TIMEOUT_MS = 10_000;
 const CANARY_BYTES = 32;
 
 /**
@@ -64,7 +64,7 @@ export async function makeProof(
 ): Promise<Uint8Array> {
   if (key.purpose === 'sign') return new Uint8Array();
   const ref = 0xffff_fffe;
-  const context = { deadline: performance.now() + PROOF_MS, isOwn: true } as const;
+  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
   await token.administration.bind(ref, { ckaId: attributes.ckaId, kind: kindOf(key) });
   try {
     if (key.purpose === 'mac') {
@@ -106,7 +106,7 @@ export async function prove(
   object: TokenObject,
   { origin, encryptions }: Proving,
 ): Promise<string | undefined> {
-  const context = { deadline: performance.now() + PROOF_MS, isOwn: true } as const;
+  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
   if (version.purpose === 'sign') {
     const algorithm = version.algorithms[0] as SignatureAlgorithm;
     const challenge = Buffer.concat([
@@ -135,7 +135,7 @@ export async function prove(
     );
     return sameBytes(mac, object.proof)
       ? undefined
-      : 'the MAC that was made at creation does not come out: it is another key';
+      : 'the MAC does not match the one computed at creation: it is another key';
   }
   const known = parseCanary(object.proof);
   if (known === undefined) return 'the catalog has no canary for it, or one that this version cannot read';
@@ -164,7 +164,7 @@ export async function prove(
   }
   return sameBytes(sha256(opened), known.plaintextHash)
     ? undefined
-    : 'the canary does not open to what it was made of';
+    : 'the canary does not decrypt to its original plaintext';
 }
 
 /**

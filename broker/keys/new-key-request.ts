@@ -98,12 +98,12 @@ export function checkNewKey(
     );
   if (isReservedKeyName(options.key) && options.key !== logKey)
     throw invalid(
-      `names under \`lastmile\` are the broker's own, and no rule can name them: of these only ${logKey}, the key of the log, is made`,
+      `names under \`lastmile\` are reserved for the broker, and no rule can name them: only ${logKey}, the log key, can be created`,
     );
   if (catalog.versions(options.key).length > 0 && !(options.key === logKey && isLogKeyLost?.() === true))
     throw invalid(
       options.key === logKey
-        ? `key ${logKey} exists already; another takes its place only when no configured token has it any more (take a dead token out of lastmile.yaml), or, while it still signs, by ${lastmile`audit rotate-key --reason '…'`}`
+        ? `key ${logKey} exists already; recreate it only if no configured token has it (remove a dead token from lastmile.yaml); while it can still sign, rotate it with ${lastmile`audit rotate-key --reason '…'`}`
         : `key ${options.key} exists already`,
     );
   const settings = settingsFrom(options, modulusBits);
@@ -120,7 +120,7 @@ export function checkNewKey(
  */
 export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string, algorithm = ''): KeyVersion {
   const newest = modelOf(catalog.versions(name), algorithm);
-  if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such key of workloads');
+  if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such workload key');
   if (newest.state === 'pre-activation')
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
   return newest;
@@ -156,11 +156,9 @@ export function checkImportedNext(
   const settings = settingsFrom({ ...options, verify: options.verify || verify, rawSigning }, modulusBits);
   // An imported AES key is decrypt-only. That is acceptable if the key already is, as after a restore.
   if (settings.spec.type === 'aes' && !decryptOnly)
-    throw invalid(
-      'how often an AES key was used elsewhere is unknown: it would decrypt, and encrypt nothing',
-    );
+    throw invalid('an imported AES key has an unknown encryption count, so it could only decrypt');
   if (settings.algorithms.toSorted().join() !== algorithms.toSorted().join())
-    throw invalid(`${id} is for ${algorithms.join(', ')}, and so is the next version that is imported`);
+    throw invalid(`${id} is for ${algorithms.join(', ')}, and an imported next version must match`);
   return { name, ...settings };
 }
 
@@ -174,7 +172,7 @@ export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
   const { name, purpose, algorithms, spec, verify, rawSigning } = newest;
   const same = { name, purpose, algorithms, spec, verify, rawSigning };
   if (algorithm === '' || algorithms.some((one) => one === currentName(algorithm))) return same;
-  if (purpose !== 'sign') throw invalid('only a key that signs goes over to another algorithm');
+  if (purpose !== 'sign') throw invalid('only a signing key can switch to another algorithm');
   const modulusBits = spec.type === 'rsa' ? spec.modulusBits : 2048;
   // Reset `verify`, because the new algorithm may not allow `sampled` or `never`.
   return {
@@ -202,7 +200,7 @@ function settingsFrom(options: Omit<KeyOptions, 'key'>, modulusBits: number): Om
   if (spec.type === 'rsa' && ![2048, 3072, 4096].includes(spec.modulusBits))
     throw invalid('an RSA key has 2048, 3072 or 4096 bits');
   if (spec.type !== 'rsa' && options.modulusBits !== undefined && options.modulusBits !== 0)
-    throw invalid(`modulus_bits is of RSA keys: a key for ${first} has none`);
+    throw invalid(`modulus_bits applies only to RSA keys, not to ${first}`);
   if (new Set(algorithms).size !== algorithms.length) throw invalid('an algorithm is named twice');
   const isRsaSignature = spec.type === 'rsa' && purpose === 'sign';
   if (
@@ -255,6 +253,9 @@ export function refuseLacking(
   for (const { name, info } of tokens) {
     const lacking = algorithms.find((algorithm) => !info!.algorithms.includes(algorithm));
     if (lacking !== undefined)
-      throw new Failure('OPERATION_UNSUPPORTED', `${lacking}: token ${name} (${info!.model}) does not do it`);
+      throw new Failure(
+        'OPERATION_UNSUPPORTED',
+        `${lacking}: token ${name} (${info!.model}) does not support it`,
+      );
   }
 }

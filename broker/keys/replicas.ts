@@ -52,7 +52,7 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
       if (bindings.some((binding) => binding.token === token)) return { ...object, state: 'live', why: '' };
       const why = isGivenUp(version.state)
         ? `the version is ${version.state}`
-        : (keys.report(token).unusable.get(version.id) ?? 'it is not proven there yet');
+        : (keys.report(token).unusable.get(version.id) ?? 'it has not passed its self-test there yet');
       return { ...object, state: 'unusable', why };
     }),
     ...version.takenOff.map(
@@ -61,7 +61,7 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
         publicKey,
         token: undefined,
         state: 'taken-off',
-        why: 'an operator has said that the token is gone for good',
+        why: 'an operator removed this replica permanently',
       }),
     ),
   ];
@@ -87,7 +87,7 @@ export function isLost(
 function whyAway({ name, state, stranger, knownSerial }: TokenAdapter): string {
   return stranger === undefined || stranger === knownSerial
     ? `token ${name} is ${state}`
-    : `token ${name} is ${state}: another token stands there, with serial ${stranger}`;
+    : `token ${name} is ${state}: an unrecognised token is in its place, with serial ${stranger}`;
 }
 
 type Tokens = Pick<TokenKeys, 'tokenOf' | 'tokens'>;
@@ -131,6 +131,6 @@ export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] 
   if (gone === undefined) return placesOf(version, keys).map(({ name }) => name);
   throw new Failure(
     'CONFLICT',
-    `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: take that off its keys, or name the tokens`,
+    `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: remove that token's replicas, or name the tokens`,
   );
 }

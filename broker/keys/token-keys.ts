@@ -69,7 +69,7 @@ export class TokenKeys {
   readonly #options: TokenKeysOptions;
   readonly #states = new Map<TokenAdapter, TokenKeysState>();
   /** Maps each value of `refs` to its version and object, because a version being adopted is not in the catalog yet. */
-  readonly #provenAs = new WeakMap<object, readonly [KeyVersion, TokenObject]>();
+  readonly #verifiedAs = new WeakMap<object, readonly [KeyVersion, TokenObject]>();
   #bindings = new Map<string, readonly Binding[]>();
 
   constructor(options: TokenKeysOptions) {
@@ -177,7 +177,7 @@ export class TokenKeys {
     for (const [key, bound] of [...(refs ?? [])]) {
       if (has.has(bound.object)) continue;
       if (!isLoggedIn(worker)) return worker.advice ?? 'it was stopped';
-      const [version, object] = this.#provenAs.get(bound)!;
+      const [version, object] = this.#verifiedAs.get(bound)!;
       const examined = await examineObject(worker, version, object, this.#options, round, bound.object);
       const finding =
         examined.finding !== undefined || isDeepStrictEqual(examined.bound, bound)
@@ -340,15 +340,15 @@ export class TokenKeys {
   ): Promise<boolean> {
     const { generation } = state;
     const examined = await examineObject(token, version, object, this.#options, round);
-    if (examined.finding === undefined) this.#provenAs.set(examined.bound, [version, object]);
+    if (examined.finding === undefined) this.#verifiedAs.set(examined.bound, [version, object]);
     // A result from an earlier login does not apply to this one.
     const isCurrent = state.generation === generation;
-    if (isCurrent) this.#note(token, state, version.id, examined);
+    if (isCurrent) this.#applyResult(token, state, version.id, examined);
     await recordProof(token, version, examined.finding, this.#options);
     return isCurrent && examined.finding === undefined;
   }
 
-  #note(token: TokenAdapter, state: TokenKeysState, key: string, examined: Examined): void {
+  #applyResult(token: TokenAdapter, state: TokenKeysState, key: string, examined: Examined): void {
     state.unproven.delete(key);
     if (examined.finding === undefined) {
       // Do not release the replaced reference, because requests in flight may use it. It ends with the login.

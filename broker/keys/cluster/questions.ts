@@ -19,7 +19,7 @@ interface Topic<Q, A> {
   readonly answer: z.ZodType<A>;
 }
 
-interface Asking {
+interface QueryOptions {
   /** The brokers that must respond. Use `listed` if the result would be wrong without the brokers that are down. */
   readonly of: 'listed' | 'live';
   readonly limitMs: number;
@@ -28,28 +28,28 @@ interface Asking {
 
 const REPORT = 'keyQuestions';
 /** Limit on open queries per broker, which keeps heartbeats small. */
-const AT_ONCE = 8;
+const MAX_OPEN_QUERIES = 8;
 
 const ANSWER = z.union([z.object({ error: z.string() }), z.object({ value: z.unknown() })]);
-const SAID = z.object({
+const PEER_REPORT = z.object({
   asks: z.array(z.object({ id: z.string(), topic: z.string(), question: z.unknown() })),
   answers: z.record(z.string(), ANSWER),
 });
-type Said = z.infer<typeof SAID>;
+type PeerReport = z.infer<typeof PEER_REPORT>;
 
 export class Questions implements Disposable {
   readonly #cluster: Cluster;
   readonly #answerers = new Map<string, (question: unknown, signal: AbortSignal) => Promise<unknown>>();
-  readonly #asks = new Set<Said['asks'][number]>();
+  readonly #asks = new Set<PeerReport['asks'][number]>();
   /** Keyed by query id. An entry lasts as long as the peer keeps sending the query. */
   readonly #answering = new Map<string, { readonly end: AbortController; answer?: z.infer<typeof ANSWER> }>();
-  readonly #read = new WeakMap<object, Said | undefined>();
+  readonly #read = new WeakMap<object, PeerReport | undefined>();
   readonly #opened = new DisposableStack();
 
   constructor(cluster: Cluster) {
     this.#cluster = cluster;
-    this.#opened.use(cluster.report(REPORT, () => this.#said()));
-    this.#opened.use(cluster.watch(() => this.#hear()));
+    this.#opened.use(cluster.report(REPORT, () => this.#ownReport()));
+    this.#opened.use(cluster.watch(() => this.#respondToPeers()));
     cluster.announce();
   }
 
@@ -64,13 +64,13 @@ export class Questions implements Disposable {
    * @returns the responses, keyed by the peer's origin
    * @throws Failure CONFLICT if a response is missing; STATE_UNAVAILABLE; the abort reason of `signal`
    */
-  async ask<Q, A>(topic: Topic<Q, A>, question: Q, asking: Asking): Promise<ReadonlyMap<string, A>> {
+  async ask<Q, A>(topic: Topic<Q, A>, question: Q, asking: QueryOptions): Promise<ReadonlyMap<string, A>> {
     const cluster = this.#cluster;
     const ask = { id: randomUUID(), topic: topic.name, question };
-    const answerOf = (peer: Peer) => this.#saidBy(peer)?.answers[ask.id];
+    const answerOf = (peer: Peer) => this.#reportOf(peer)?.answers[ask.id];
     // Skip a live peer that has no report yet. It is still starting, and catches up before it serves requests.
     const asked = () =>
-      cluster.peers().filter((peer) => asking.of === 'listed' || (peer.isLive && this.#saidBy(peer)));
+      cluster.peers().filter((peer) => asking.of === 'listed' || (peer.isLive && this.#reportOf(peer)));
     const isOver = (): boolean => {
       const awaited = asked().filter((peer) => answerOf(peer) === undefined);
       return cluster.obstacle !== undefined || awaited.length === 0 || awaited.some(({ isLive }) => !isLive);
@@ -80,17 +80,17 @@ export class Questions implements Disposable {
       cluster.announce();
       await until(cluster, isOver, asking.limitMs, asking.signal);
       this.#asks.delete(ask);
-      if (this.#asks.size >= AT_ONCE) cluster.announce();
+      if (this.#asks.size >= MAX_OPEN_QUERIES) cluster.announce();
     }
     asking.signal?.throwIfAborted();
     // Check our own database connection first: without it, every peer appears to be down.
     if (cluster.obstacle !== undefined)
-      throw new Failure('STATE_UNAVAILABLE', `the other brokers cannot be asked ${topic.words}`, {
+      throw new Failure('STATE_UNAVAILABLE', `cannot ask the other brokers ${topic.words}`, {
         cause: new Error(cluster.obstacle),
       });
     const down = asked().find((peer) => !peer.isLive && answerOf(peer) === undefined);
     if (down !== undefined)
-      throw lacking(topic, down, 'it does not run; start it, or take it out of cluster.members');
+      throw missingResponse(topic, down, 'it is not running; start it, or remove it from cluster.members');
     return new Map(asked().map((peer) => [peer.origin, readAnswer(topic, peer, answerOf(peer))]));
   }
 
@@ -99,18 +99,18 @@ export class Questions implements Disposable {
     for (const { end } of this.#answering.values()) end.abort();
   }
 
-  #said(): Said {
+  #ownReport(): PeerReport {
     const answers = [...this.#answering].flatMap(([id, { answer }]) => (answer ? [[id, answer]] : []));
-    return { asks: [...this.#asks].slice(0, AT_ONCE), answers: Object.fromEntries(answers) };
+    return { asks: [...this.#asks].slice(0, MAX_OPEN_QUERIES), answers: Object.fromEntries(answers) };
   }
 
-  #saidBy({ reports }: Peer): Said | undefined {
-    if (!this.#read.has(reports)) this.#read.set(reports, SAID.safeParse(reports[REPORT]).data);
+  #reportOf({ reports }: Peer): PeerReport | undefined {
+    if (!this.#read.has(reports)) this.#read.set(reports, PEER_REPORT.safeParse(reports[REPORT]).data);
     return this.#read.get(reports);
   }
 
-  #hear(): void {
-    const asks = this.#cluster.peers().flatMap((peer) => (peer.isLive && this.#saidBy(peer)?.asks) || []);
+  #respondToPeers(): void {
+    const asks = this.#cluster.peers().flatMap((peer) => (peer.isLive && this.#reportOf(peer)?.asks) || []);
     for (const [id, { end }] of this.#answering) {
       if (asks.some((ask) => ask.id === id)) continue;
       end.abort();
@@ -136,13 +136,17 @@ export class Questions implements Disposable {
 }
 
 function readAnswer<A>(topic: Topic<unknown, A>, peer: Peer, answer: z.infer<typeof ANSWER> | undefined): A {
-  if (answer === undefined) throw lacking(topic, peer, 'it does not answer in time');
-  if ('error' in answer) throw lacking(topic, peer, answer.error);
+  if (answer === undefined) throw missingResponse(topic, peer, 'it did not respond in time');
+  if ('error' in answer) throw missingResponse(topic, peer, answer.error);
   const read = topic.answer.safeParse(answer.value);
-  if (!read.success) throw lacking(topic, peer, 'its answer is of another version of Lastmile');
+  if (!read.success) throw missingResponse(topic, peer, 'its response is from another version of Lastmile');
   return read.data;
 }
 
-function lacking({ words }: Pick<Topic<unknown, unknown>, 'words'>, { origin }: Peer, why: string): Failure {
-  return new Failure('CONFLICT', `broker ${origin} has not said ${words}: ${why}`);
+function missingResponse(
+  { words }: Pick<Topic<unknown, unknown>, 'words'>,
+  { origin }: Peer,
+  why: string,
+): Failure {
+  return new Failure('CONFLICT', `broker ${origin} has not reported ${words}: ${why}`);
 }

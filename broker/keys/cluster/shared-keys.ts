@@ -28,13 +28,13 @@ interface SharedKeysOptions {
   readonly isReplacedAtOnce: (key: string) => boolean;
 }
 
-const HOLDS = {
+const VERSION_STATUS = {
   name: 'holds',
   words: 'whether its tokens have the version',
   question: z.object({ name: z.string(), version: z.number() }),
   answer: z.object({ isProven: z.boolean(), isLost: z.boolean(), usesKey: z.boolean() }),
 };
-const REACHES = {
+const HAS_TOKEN = {
   name: 'reaches',
   words: 'whether it has that token',
   question: z.string(),
@@ -44,9 +44,9 @@ const REACHES = {
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
 /** Timeout for a best-effort query, whose response is not required. */
-const COURTESY_MS = 2000;
+const BEST_EFFORT_MS = 2000;
 /** Self-test retry delays. A new object reaches the members of a network HSM one at a time. */
-const LOOK_AGAIN_MS = [1000, 5000, 25_000];
+const RETEST_DELAYS_MS = [1000, 5000, 25_000];
 const SUCCESSOR_MS = 5000;
 
 export class SharedKeys implements OtherBrokers, Disposable {
@@ -59,8 +59,8 @@ export class SharedKeys implements OtherBrokers, Disposable {
     const { cluster, catalog, keys, encryptions } = options;
     this.#options = options;
     this.questions = this.#opened.use(new Questions(cluster));
-    this.questions.answer(HOLDS, ({ name, version }) => this.#holds(name, version));
-    this.questions.answer(REACHES, (serial) => keys.tokenOf(serial) !== undefined);
+    this.questions.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
+    this.questions.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);
     encryptions.share(cluster);
     catalog.follow((key) => this.#expectEncryptions(key));
     // Also reserve encryption blocks when the database returns. A broker that started without it has none.
@@ -102,16 +102,18 @@ export class SharedKeys implements OtherBrokers, Disposable {
       // If another broker's record won, the store applied it before it rejected ours.
       if (!(cause instanceof Failure)) await catalog.reload(version.name);
       if (!(cause instanceof Failure) && catalog.find(version.name, version.version) !== undefined)
-        throw new Failure('CONFLICT', `${version.id} was made at another broker at the same time`, { cause });
+        throw new Failure('CONFLICT', `${version.id} was created at another broker at the same time`, {
+          cause,
+        });
       if (!(cause instanceof Failure) || cause.performed !== 'unknown') throw cause;
       throw new Failure(
         cause.reason,
-        `whether ${version.id} is made is not known until the database is back: its objects stay on their tokens, with CKA_ID ${version.objects[0]?.ckaId}`,
+        `cannot tell whether ${version.id} was created until the database is back: its objects stay on their tokens, with CKA_ID ${version.objects[0]?.ckaId}`,
         { performed: 'unknown', cause },
       );
     }
     // Give peers time to bind the version: the caller may use it at any broker as soon as this returns.
-    await Promise.allSettled([this.#prove(version), this.#ask(version, COURTESY_MS)]);
+    await Promise.allSettled([this.#selfTest(version), this.#ask(version, BEST_EFFORT_MS)]);
     return version;
   }
 
@@ -128,7 +130,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     if (lacking.length > 0)
       throw new Failure(
         'CONFLICT',
-        `${next.id} is not activated: broker ${lacking.map(([origin]) => origin).join(', ')} uses the key, and no token proves this version there`,
+        `${next.id} is not activated: broker ${lacking.map(([origin]) => origin).join(', ')} uses the key, but none of its tokens has verified this version`,
       );
   }
 
@@ -150,7 +152,10 @@ export class SharedKeys implements OtherBrokers, Disposable {
    * @throws Failure CONFLICT if a peer has it; STATE_UNAVAILABLE
    */
   async requireGone(serial: string): Promise<void> {
-    for (const [origin, has] of await this.questions.ask(REACHES, serial, { of: 'live', limitMs: ANSWER_MS }))
+    for (const [origin, has] of await this.questions.ask(HAS_TOKEN, serial, {
+      of: 'live',
+      limitMs: ANSWER_MS,
+    }))
       if (has) throw new Failure('CONFLICT', `broker ${origin} has a token with that serial: it is not gone`);
   }
 
@@ -160,17 +165,17 @@ export class SharedKeys implements OtherBrokers, Disposable {
   }
 
   #ask({ name, version }: KeyVersion, limitMs: number) {
-    return this.questions.ask(HOLDS, { name, version }, { of: 'live', limitMs });
+    return this.questions.ask(VERSION_STATUS, { name, version }, { of: 'live', limitMs });
   }
 
-  async #holds(name: string, number: number): Promise<z.infer<typeof HOLDS.answer>> {
+  async #versionStatus(name: string, number: number): Promise<z.infer<typeof VERSION_STATUS.answer>> {
     const { catalog, keys } = this.#options;
     const isProven = (one: KeyVersion | undefined): boolean =>
       one !== undefined && keys.bindings(one.id).some(({ token }) => isLoggedIn(token));
     const version = catalog.find(name, number);
-    if (version === undefined) throw new Error('its catalog lacks it');
-    await this.#proveRefuted(version);
-    await this.#prove(version);
+    if (version === undefined) throw new Error('the version is not in its catalog');
+    await this.#retestFailed(version);
+    await this.#selfTest(version);
     return {
       isProven: isProven(version),
       isLost: isLost(version, keys),
@@ -182,7 +187,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     const { catalog, keys, onProven, isReplacedAtOnce } = this.#options;
     // No calls means that any key may have changed: after an upgrade, or after this listener fell behind.
     for (const one of calls.length === 0 ? catalog.all() : []) {
-      if (!isGivenUp(one.state)) void Promise.allSettled([this.#prove(one)]);
+      if (!isGivenUp(one.state)) void Promise.allSettled([this.#selfTest(one)]);
       else if (keys.bindings(one.id).length > 0) keys.forget(one);
     }
     for (const name of keysNamedIn(calls)) {
@@ -190,11 +195,11 @@ export class SharedKeys implements OtherBrokers, Disposable {
       // Skip unbound versions, because each `forget` rebuilds all bindings.
       for (const one of versions)
         if (isGivenUp(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
-      const proofs = versions.filter(({ state }) => !isGivenUp(state)).map((one) => this.#prove(one));
+      const proofs = versions.filter(({ state }) => !isGivenUp(state)).map((one) => this.#selfTest(one));
       void Promise.allSettled(proofs).then(() => this.#opened.disposed || onProven(name));
     }
     for (const { method, parameters } of calls) {
-      if (method === 'insert') this.#lookAgain(parameters[0], LOOK_AGAIN_MS);
+      if (method === 'insert') this.#scheduleRetest(parameters[0], RETEST_DELAYS_MS);
       if (method !== 'restrict' || !parameters[2].startsWith('compromised')) continue;
       const [name] = parameters;
       // Match the broker that received the compromise report: tell workloads to retry while the successor is created.
@@ -207,7 +212,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
    * Self-tests the version on logged-in tokens that have no result for it. An offline token tests all its keys when it
    * returns.
    */
-  #prove(version: KeyVersion): Promise<void> {
+  #selfTest(version: KeyVersion): Promise<void> {
     const { keys } = this.#options;
     const objects = version.objects.filter(({ tokenSerial }) => {
       const token = keys.tokenOf(tokenSerial);
@@ -216,7 +221,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     return keys.bindVoided({ ...version, objects });
   }
 
-  async #proveRefuted(version: KeyVersion): Promise<void> {
+  async #retestFailed(version: KeyVersion): Promise<void> {
     const { keys } = this.#options;
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
@@ -224,12 +229,12 @@ export class SharedKeys implements OtherBrokers, Disposable {
     }
   }
 
-  #lookAgain(made: Pick<KeyVersion, 'name' | 'version'>, [afterMs, ...later]: readonly number[]): void {
+  #scheduleRetest(made: Pick<KeyVersion, 'name' | 'version'>, [afterMs, ...later]: readonly number[]): void {
     if (afterMs === undefined) return;
     this.#after(afterMs, () => {
       const version = this.#options.catalog.find(made.name, made.version);
       if (version === undefined || isGivenUp(version.state)) return;
-      void Promise.allSettled([this.#proveRefuted(version)]).then(() => this.#lookAgain(version, later));
+      void Promise.allSettled([this.#retestFailed(version)]).then(() => this.#scheduleRetest(version, later));
     });
   }
 

@@ -23,7 +23,7 @@ const UNAWARE = {
 };
 const USES = {
   name: 'uses',
-  words: 'what the key has made there',
+  words: 'its uses of the key',
   question: z.object({ key: z.string(), versions: z.array(z.number()) }),
   answer: z.array(
     z.object({
@@ -39,7 +39,7 @@ const USES = {
 const DIGESTS = z.string().regex(/^[0-9a-f]{1,64}$/);
 const OUTSTANDING = {
   name: 'outstanding',
-  words: 'what the version has encrypted there',
+  words: 'its outstanding ciphertexts for the version',
   question: z.object({ name: z.string(), version: z.number() }),
   answer: z.object({
     byWorkload: z.array(z.object({ workload: z.string(), ciphertexts: z.number(), lastAt: z.string() })),
@@ -53,7 +53,7 @@ const ANSWER_MS = 8000;
 /** Long enough for a peer to scan its entire audit log. */
 const COUNT_MS = 3_600_000;
 /** Limit per response. */
-const MOST_WORKLOADS = 20;
+const MAX_WORKLOADS = 20;
 
 type Sum = z.infer<typeof USES.answer>[number];
 
@@ -70,13 +70,13 @@ export class SharedUses {
     this.#reader = reader;
     questions.answer(UNAWARE, ({ key, version, since }) => {
       const { workloads, hasOthers } = consumers.unawareOf(key, version, since);
-      return { workloads: workloads.slice(0, MOST_WORKLOADS), hasOthers };
+      return { workloads: workloads.slice(0, MAX_WORKLOADS), hasOthers };
     });
     questions.answer(USES, async ({ key, versions }) =>
       summed((await reader.versionUses(key)).filter(({ version }) => versions.includes(version))),
     );
     questions.answer(OUTSTANDING, (version, signal) =>
-      partOfOutstanding(reader, version, signal, MOST_WORKLOADS),
+      partOfOutstanding(reader, version, signal, MAX_WORKLOADS),
     );
   }
 

@@ -4,8 +4,8 @@ import { z } from 'zod';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 
 /** Limit per heartbeat. */
-const MOST_NOTES = 32;
-const LONGEST_TEXT = 400;
+const MAX_NOTES = 32;
+const MAX_TEXT_LENGTH = 400;
 
 const NOTES = z.array(
   z.object({ about: z.string(), problem: z.string(), awaited: z.string(), until: z.number().optional() }),
@@ -52,9 +52,9 @@ export class StewardNotes implements Disposable {
   constructor(cluster: Cluster, name: string, own: () => readonly Note[]) {
     this.#cluster = cluster;
     this.#name = name;
-    const cut = (note: Note): Note => ({ ...note, problem: note.problem.slice(0, LONGEST_TEXT) });
+    const cut = (note: Note): Note => ({ ...note, problem: note.problem.slice(0, MAX_TEXT_LENGTH) });
     this.#reporting = cluster.report(name, () =>
-      cluster.isSteward ? own().slice(0, MOST_NOTES).map(cut) : [],
+      cluster.isSteward ? own().slice(0, MAX_NOTES).map(cut) : [],
     );
   }
 

@@ -11,11 +11,11 @@ import { type HandedLooks, makeRoom, noteWatch, takeOverLooks } from './looks.ts
 import { LOOK_LASTS_MS, Statements } from './statements.ts';
 
 /** The longest lookback that a policy may set. */
-const REMEMBERED_MS = 90 * 86_400_000;
+const RETENTION_MS = 90 * 86_400_000;
 /** A timestamp-only change is written at most this often. New information is written after `WRITE_SOON_MS`. */
 const WRITE_AGAIN_MS = 600_000;
 const WRITE_SOON_MS = 5_000;
-const TRY_AGAIN_MS = 15_000;
+const RETRY_MS = 15_000;
 /** Rows per store write. */
 const BATCH = 200;
 
@@ -29,7 +29,7 @@ export interface ConsumerLimits {
 
 const LIMITS: ConsumerLimits = { perKey: 1_024, total: 65_536, connections: 64 };
 /** Versions remembered per workload and key. */
-const MOST_VERSIONS = 16;
+const MAX_VERSIONS = 16;
 
 /** Compared by object identity. */
 interface Connection {
@@ -81,23 +81,23 @@ export class KeyConsumers {
   readonly #keys = new Map<string, KeyUsers>();
   #count = 0;
   readonly #unwritten = new Set<Trace>();
-  readonly #followers: ((key: string) => void)[] = [];
-  #callOff: (() => void) | undefined;
+  readonly #listeners: ((key: string) => void)[] = [];
+  #cancelTimer: (() => void) | undefined;
   #writing: Promise<void> = Promise.resolve();
-  #forgottenAt: number;
+  #prunedAt: number;
 
   /** @param rows the stored rows, most recent first */
   constructor(options: ConsumersOptions, rows: readonly ConsumerRow[] = []) {
     this.#options = options;
     this.#limits = options.limits ?? LIMITS;
-    this.#forgottenAt = options.now();
+    this.#prunedAt = options.now();
     for (const row of rows) this.#restore(row);
   }
 
   static async open(options: ConsumersOptions): Promise<KeyConsumers> {
     const { store, cluster, now, limits = LIMITS } = options;
     // A cluster member must be able to start without its database, so it prunes at its next write instead.
-    if (cluster === undefined) await store.forget(now() - REMEMBERED_MS);
+    if (cluster === undefined) await store.forget(now() - RETENTION_MS);
     const consumers = new KeyConsumers(options, await store.latest(2 * limits.total));
     cluster?.follow(ConsumerRows, async (calls) => {
       if (calls.length === 0)
@@ -121,12 +121,12 @@ export class KeyConsumers {
       known.lookedAt = Math.max(known.lookedAt, lookedAt);
     }
     consumer.statements.restore(stated);
-    if (isNews) for (const follower of this.#followers) follower(key);
+    if (isNews) for (const follower of this.#listeners) follower(key);
   }
 
   #restore({ stated, ...row }: ConsumerRow): void {
     const consumer = this.#consumer(row.key, row.workload, row.lookedAt);
-    if (consumer === undefined || consumer.traces.size === MOST_VERSIONS) return;
+    if (consumer === undefined || consumer.traces.size === MAX_VERSIONS) return;
     const { statements } = consumer;
     statements.restore(stated);
     consumer.traces.set(row.version, { ...row, statements, writtenAt: this.#options.now() });
@@ -139,7 +139,7 @@ export class KeyConsumers {
 
   /** Registers a callback that runs when a consumer learns of a key version. */
   follow(follower: (key: string) => void): void {
-    this.#followers.push(follower);
+    this.#listeners.push(follower);
   }
 
   /**
@@ -155,7 +155,7 @@ export class KeyConsumers {
     const isNew = trace.usedAt === 0;
     trace.usedAt = now;
     consumer.usedAt = now;
-    this.#heard(consumer, connection, trace, now, isNew);
+    this.#recordActivity(consumer, connection, trace, now, isNew);
     if (isNamed) this.looked(workload, connection, key, version);
   }
 
@@ -189,8 +189,8 @@ export class KeyConsumers {
     trace.lookedAt = now;
     consumer.lookedAt = now;
     const isNewStatement = accepts !== undefined && consumer.statements.accept(accepts, now);
-    this.#heard(consumer, connection, trace, now, isNew || isNewStatement);
-    if (isNews) for (const follower of this.#followers) follower(key);
+    this.#recordActivity(consumer, connection, trace, now, isNew || isNewStatement);
+    if (isNews) for (const follower of this.#listeners) follower(key);
   }
 
   /** Like `looked`, for a key with no public keys. Affects only workloads that pin versions. */
@@ -219,7 +219,7 @@ export class KeyConsumers {
       const consumer = this.#keys.get(key)?.consumers.get(workload);
       if (consumer !== undefined) takeOverLooks(consumer.looks, looks);
     }
-    for (const key of this.#keys.keys()) for (const follower of this.#followers) follower(key);
+    for (const key of this.#keys.keys()) for (const follower of this.#listeners) follower(key);
   }
 
   /** Returns a key's consumers, most recently active first. `hasOthers` is true if some are untracked. */
@@ -283,17 +283,17 @@ export class KeyConsumers {
 
   /** Flushes pending writes. */
   async close(): Promise<void> {
-    this.#callOff?.();
-    this.#begin();
+    this.#cancelTimer?.();
+    this.#startWrite();
     await this.#writing;
-    this.#callOff?.();
+    this.#cancelTimer?.();
   }
 
   #traceOf(consumer: Consumer, key: string, version: number): Trace {
     const { traces, workload, statements } = consumer;
     let trace = traces.get(version);
     if (trace === undefined) {
-      if (traces.size === MOST_VERSIONS) traces.delete(oldestOf(traces));
+      if (traces.size === MAX_VERSIONS) traces.delete(oldestOf(traces));
       trace = { key, workload, version, statements, usedAt: 0, lookedAt: 0, writtenAt: 0 };
       traces.set(version, trace);
     }
@@ -341,7 +341,13 @@ export class KeyConsumers {
   }
 
   /** Records the client software, and queues a write if anything is new or the last write is stale. */
-  #heard(consumer: Consumer, { client }: Connection, trace: Trace, now: number, isNew: boolean): void {
+  #recordActivity(
+    consumer: Consumer,
+    { client }: Connection,
+    trace: Trace,
+    now: number,
+    isNew: boolean,
+  ): void {
     const isDue = isNew || now - trace.writtenAt > WRITE_AGAIN_MS;
     if (!isDue && client === consumer.client) return;
     consumer.client = client;
@@ -349,11 +355,11 @@ export class KeyConsumers {
     if (!isDue && !isNewClient) return;
     trace.writtenAt = now;
     this.#unwritten.add(trace);
-    this.#callOff ??= this.#options.after(WRITE_SOON_MS, this.#begin);
+    this.#cancelTimer ??= this.#options.after(WRITE_SOON_MS, this.#startWrite);
   }
 
-  readonly #begin = (): void => {
-    this.#callOff = undefined;
+  readonly #startWrite = (): void => {
+    this.#cancelTimer = undefined;
     this.#writing = this.#writing.then(() => this.#writeAll());
   };
 
@@ -370,21 +376,21 @@ export class KeyConsumers {
           batch.map(({ writtenAt: _then, statements, ...row }) => ({ ...row, stated: statements.stored })),
         );
       }
-      if (now() - this.#forgottenAt > LOOK_LASTS_MS) await this.#forget(now());
+      if (now() - this.#prunedAt > LOOK_LASTS_MS) await this.#prune(now());
     } catch (error) {
       for (const trace of batch) this.#unwritten.add(trace);
-      log('warn', 'who uses which key is not written yet', { error: String(error) });
-      this.#callOff ??= after(TRY_AGAIN_MS, this.#begin);
+      log('warn', 'cannot store key consumers; will retry', { error: String(error) });
+      this.#cancelTimer ??= after(RETRY_MS, this.#startWrite);
     }
   }
 
-  async #forget(now: number): Promise<void> {
-    const before = now - REMEMBERED_MS;
+  async #prune(now: number): Promise<void> {
+    const before = now - RETENTION_MS;
     for (const users of this.#keys.values()) {
       for (const consumer of users.consumers.values())
         if (Math.max(consumer.lookedAt, consumer.usedAt) < before) this.#drop(users, consumer);
     }
-    this.#forgottenAt = now;
+    this.#prunedAt = now;
     await this.#options.store.forget(before);
   }
 }

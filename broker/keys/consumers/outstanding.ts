@@ -151,7 +151,7 @@ async function countAll<C extends Count>(
     const count = newCount();
     let isWhole = true;
     for (let share = 0; share < shares && isWhole; share++)
-      isWhole = await countShare(log, version, signal, count, maxHeld, (digest) => {
+      isWhole = await countPartition(log, version, signal, count, maxHeld, (digest) => {
         return Buffer.from(digest, 'base64url').readUInt32BE() % shares === share;
       });
     if (isWhole) return count;
@@ -159,7 +159,7 @@ async function countAll<C extends Count>(
 }
 
 /** Counts one partition. Returns false if it has more than `maxHeld` re-encrypted ciphertexts. */
-async function countShare(
+async function countPartition(
   log: LoggedUses,
   { name, version }: Pick<KeyVersion, 'name' | 'version'>,
   signal: AbortSignal,
@@ -189,8 +189,8 @@ async function countShare(
         else count.add(entry, made);
       }
       const opened = entry.input?.sha256;
-      const isAnew = entry.operation === 're-encrypt' && made !== undefined;
-      if (!isAnew || opened === undefined || entry.inputs?.['pinned'] !== version || !isInShare(opened))
+      const isReEncrypt = entry.operation === 're-encrypt' && made !== undefined;
+      if (!isReEncrypt || opened === undefined || entry.inputs?.['pinned'] !== version || !isInShare(opened))
         continue;
       if (!moved.has(opened)) moved.set(opened, 'making not seen');
       if (moved.size > maxHeld) return false;
@@ -260,6 +260,6 @@ export function unseenOf({
   name,
 }: Pick<KeyVersion, 'purpose' | 'spec' | 'provenance' | 'name'>): string {
   if (purpose !== 'encrypt') return '';
-  if (spec.type === 'rsa') return `whoever has the public half of ${name} encrypts without asking`;
+  if (spec.type === 'rsa') return `anyone with the public key of ${name} can encrypt without the broker`;
   return provenance === 'bound' || provenance === 'imported' ? `${name} was used elsewhere before` : '';
 }

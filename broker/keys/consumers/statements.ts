@@ -5,10 +5,10 @@ import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 /** A fetch is stale after this long: the connection may have closed or dropped its cache. */
 export const LOOK_LASTS_MS = 3_600_000;
 /** Maximum distinct clients, and maximum distinct algorithm lists. */
-const MOST = 4;
+const MAX_DISTINCT = 4;
 
 /** Maps each value to when it was last seen, in Unix milliseconds. */
-type Heard = Map<string, number>;
+type LastSeen = Map<string, number>;
 type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
   readonly silentAt: number;
 };
@@ -18,16 +18,16 @@ type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>>
  * applies.
  */
 export class Statements {
-  readonly #clients: Heard = new Map();
+  readonly #clients: LastSeen = new Map();
   /** Each key is a sorted, space-separated list of algorithm names. */
-  readonly #lists: Heard = new Map();
+  readonly #lists: LastSeen = new Map();
   /** When a replica last fetched public keys without declaring algorithms. */
   #silentAt = 0;
 
   /** Records a client name. Returns true if it is new. */
   client(name: string, at: number): boolean {
-    const isNew = hear(this.#clients, name, at);
-    if (this.#clients.size > MOST) this.#clients.delete(newestFirst(this.#clients)[MOST]![0]);
+    const isNew = markSeen(this.#clients, name, at);
+    if (this.#clients.size > MAX_DISTINCT) this.#clients.delete(newestFirst(this.#clients)[MAX_DISTINCT]![0]);
     return isNew;
   }
 
@@ -48,25 +48,25 @@ export class Statements {
 
   /** At the limit, replaces the two oldest lists with their intersection, so that no restriction is lost. */
   #list(list: string, at: number): boolean {
-    const isNew = hear(this.#lists, list, at);
-    if (this.#lists.size <= MOST) return isNew;
+    const isNew = markSeen(this.#lists, list, at);
+    if (this.#lists.size <= MAX_DISTINCT) return isNew;
     const sorted = newestFirst(this.#lists);
     const [[, newestAt], [older, olderAt], [oldest, oldestAt]] = [sorted[0]!, sorted.at(-2)!, sorted.at(-1)!];
     this.#lists.delete(oldest);
     if (newestAt - oldestAt >= LOOK_LASTS_MS) return isNew;
     this.#lists.delete(older);
-    hear(this.#lists, intersection([older, oldest]).join(' '), olderAt);
+    markSeen(this.#lists, intersection([older, oldest]).join(' '), olderAt);
     return isNew;
   }
 
   /** Most recent first. */
   clients(now: number): readonly string[] {
-    return holding(this.#clients, now, 0);
+    return currentValues(this.#clients, now, 0);
   }
 
   /** Returns the algorithms common to all declarations after `since`, or undefined if there are none. */
   accepted(now: number, since = 0): readonly string[] | undefined {
-    const lists = holding(this.#lists, now, since);
+    const lists = currentValues(this.#lists, now, since);
     return lists.length === 0 ? undefined : intersection(lists);
   }
 
@@ -94,16 +94,16 @@ export class Statements {
   }
 }
 
-function hear(heard: Heard, text: string, at: number): boolean {
-  const before = heard.get(text) ?? 0;
-  heard.set(text, Math.max(before, at));
+function markSeen(lastSeen: LastSeen, text: string, at: number): boolean {
+  const before = lastSeen.get(text) ?? 0;
+  lastSeen.set(text, Math.max(before, at));
   return at - before >= LOOK_LASTS_MS;
 }
 
-const newestFirst = (heard: Heard) => [...heard].reverse().sort((one, other) => other[1] - one[1]);
+const newestFirst = (lastSeen: LastSeen) => [...lastSeen].reverse().sort((one, other) => other[1] - one[1]);
 
-function holding(heard: Heard, now: number, since: number): readonly string[] {
-  return newestFirst(heard)
+function currentValues(lastSeen: LastSeen, now: number, since: number): readonly string[] {
+  return newestFirst(lastSeen)
     .filter(([, at], rank) => at >= since && (rank === 0 || now - at < LOOK_LASTS_MS))
     .map(([text]) => text);
 }

@@ -12,7 +12,7 @@ export interface Held {
   readonly object: TokenObject;
 }
 
-interface Circumstances {
+interface DestroyOptions {
   /** The log origin, included in the self-test challenge. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
@@ -37,7 +37,7 @@ const REF = 0xffff_fffd;
 export async function destroyObject(
   token: TokenAdapter,
   held: Held,
-  { origin, encryptions, others, recorded }: Circumstances,
+  { origin, encryptions, others, recorded }: DestroyOptions,
 ): Promise<boolean> {
   const { version, object } = held;
   const wasThere = await withObject(token, held, async (permitted) => {
@@ -50,17 +50,17 @@ export async function destroyObject(
     if (finding !== undefined)
       throw new Failure(
         'CONFLICT',
-        `another object has its place on token ${token.name}, and is left there: ${finding}`,
+        `a different object has its CKA_ID on token ${token.name} and was not destroyed: ${finding}`,
       );
     await recorded(() => token.administration.destroyBound(REF, object.publicKey));
   });
   if (wasThere && (await withObject(token, held)))
-    throw new Failure('CONFLICT', `token ${token.name} has it still`);
+    throw new Failure('CONFLICT', `the object is still on token ${token.name}`);
   for (const other of others) if (await withObject(token, other)) return wasThere;
   if (others.length === 0) return wasThere;
   throw new Failure(
     'CONFLICT',
-    `token ${token.name} finds none of its keys: whether this one is gone is not known`,
+    `token ${token.name} finds none of its keys: cannot confirm that this one is destroyed`,
   );
 }
 

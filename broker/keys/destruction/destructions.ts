@@ -55,9 +55,9 @@ interface Destruction extends DestructionRow {
 
 const WEEK_MS = 7 * 86_400_000;
 /** How often to check for due destructions and recovered tokens. */
-const LOOK_MS = 15_000;
+const POLL_MS = 15_000;
 /** Maximum backoff for attempts that read or write the audit log. */
-const LONGEST_REST_MS = 3_600_000;
+const MAX_BACKOFF_MS = 3_600_000;
 
 export class Destructions {
   readonly #options: DestructionsOptions;
@@ -72,7 +72,7 @@ export class Destructions {
   readonly #following = new DisposableStack();
   #notes: StewardNotes | undefined;
   #timer: NodeJS.Timeout | undefined;
-  #looking: Promise<void> = Promise.resolve();
+  #polling: Promise<void> = Promise.resolve();
 
   private constructor(options: DestructionsOptions) {
     this.#options = options;
@@ -83,7 +83,7 @@ export class Destructions {
     const destructions = new Destructions(options);
     destructions.#rows = await options.store.all();
     if (options.cluster !== undefined) destructions.#share(options.cluster);
-    destructions.#lookAfter(0);
+    destructions.#pollAfter(0);
     return destructions;
   }
 
@@ -91,10 +91,10 @@ export class Destructions {
   #share(cluster: Cluster): void {
     const notes = () => [...this.#problems].map(([about, problem]) => ({ about, problem, awaited: '' }));
     this.#notes = this.#following.use(new StewardNotes(cluster, 'destructions', notes));
-    this.#following.use(onTakingOver(cluster, () => this.#lookAfter(0)));
+    this.#following.use(onTakingOver(cluster, () => this.#pollAfter(0)));
     const following = cluster.follow(DestructionRows, async () => {
       this.#rows = await this.#options.store.all();
-      this.#lookAfter(0);
+      this.#pollAfter(0);
     });
     this.#following.use(following);
   }
@@ -135,62 +135,62 @@ export class Destructions {
     await store.put({ ...request, dueAt: this.#dueAt(request.key), done: [] });
     this.#failed.delete(scheduled.id);
     this.#rows = await store.all();
-    this.#lookAgain();
+    this.#scheduleNextPoll();
     return scheduled;
   }
 
   /** Waits for any token operation in progress. */
   async close(): Promise<void> {
-    this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
+    this.#closing.abort(new Failure('CANCELLED', 'the broker is shutting down'));
     this.#following.dispose();
     clearTimeout(this.#timer);
-    await this.#looking;
+    await this.#polling;
   }
 
   #dueAt(key: string): number {
     return this.#options.clock.now() + (this.#options.terms(key)?.destroyAfterMs ?? WEEK_MS);
   }
 
-  #lookAfter(ms: number): void {
+  #pollAfter(ms: number): void {
     clearTimeout(this.#timer);
     if (this.#closing.signal.aborted) return;
     this.#timer = setTimeout(() => {
-      this.#looking = this.#looking.then(() => this.#look()).then(() => this.#lookAgain());
+      this.#polling = this.#polling.then(() => this.#poll()).then(() => this.#scheduleNextPoll());
     }, ms).unref();
   }
 
   /** Schedules the next poll, earlier than usual if a destruction is due. */
-  #lookAgain(): void {
+  #scheduleNextPoll(): void {
     const now = this.#options.clock.now();
     const due = this.#rows.map(({ dueAt }) => dueAt - now).filter((ms) => ms > 0);
-    this.#lookAfter(Math.min(LOOK_MS, ...due));
+    this.#pollAfter(Math.min(POLL_MS, ...due));
   }
 
   /** Runs the due steps. Never rejects: failures are reported and retried. */
-  async #look(): Promise<void> {
+  async #poll(): Promise<void> {
     const { store, log, cluster } = this.#options;
     if (cluster?.isSteward === false) return;
     try {
       // Another broker may have received a freeze or a cancellation.
       if (cluster !== undefined && this.#rows.length > 0) await cluster.catchUp();
-      await this.#makeUp();
+      await this.#restoreMissingRows();
       for (const row of await store.all()) {
         if (this.#closing.signal.aborted) return;
-        await this.#goOn(row);
+        await this.#tryAdvance(row);
       }
       this.#rows = await store.all();
     } catch (error) {
-      log('error', 'keys that are to be destroyed cannot be looked at', { error: String(error) });
+      log('error', 'cannot check scheduled key destructions', { error: String(error) });
     }
   }
 
   /** Recreates missing rows. State recovered from the audit log shows which versions to destroy, but not when. */
-  async #makeUp(): Promise<void> {
+  async #restoreMissingRows(): Promise<void> {
     const { store, catalog } = this.#options;
     const known = new Set((await store.all()).map(idOf));
     for (const one of catalog.all()) {
       const { id, name: key, version } = one;
-      if (!isToEnd(one) || known.has(id)) continue;
+      if (!isPendingDestruction(one) || known.has(id)) continue;
       const reason = 'it was to be destroyed when the state was lost';
       await store.add({
         key,
@@ -204,45 +204,45 @@ export class Destructions {
     }
   }
 
-  async #goOn(row: DestructionRow): Promise<void> {
+  async #tryAdvance(row: DestructionRow): Promise<void> {
     const id = idOf(row);
     try {
-      await this.#do(row);
+      await this.#advance(row);
       this.#problems.delete(id);
     } catch (error) {
       if (this.#closing.signal.aborted) return;
       const problem = error instanceof AuditError ? error.message : toOperatorFailure(error).message;
       if (this.#problems.get(id) !== problem)
-        this.#options.log('warn', 'a key is not destroyed yet', { key: id, why: problem });
+        this.#options.log('warn', 'a key destruction is blocked', { key: id, why: problem });
       this.#problems.set(id, problem);
     }
   }
 
-  async #do({ key, version }: DestructionRow): Promise<void> {
+  async #advance({ key, version }: DestructionRow): Promise<void> {
     const { catalog, store, keys, cluster } = this.#options;
     let current = catalog.find(key, version);
-    if (!isToEnd(current)) {
+    if (!isPendingDestruction(current)) {
       await catalog.reload();
       current = catalog.find(key, version);
     }
     // Do not await before this call: the version could be rescheduled meanwhile, and the new row must survive.
-    if (!isToEnd(current)) return await store[cluster ? 'endUnlessWanted' : 'end'](key, version);
+    if (!isPendingDestruction(current)) return await store[cluster ? 'endUnlessWanted' : 'end'](key, version);
     // Read the row after the version, so that it cannot belong to an earlier scheduling.
     const row = await store.find(key, version);
     if (row === undefined) return;
     if (current.state === 'destroy-scheduled') {
       if (!this.#mayBegin(current, row)) return;
-      this.#awaitTurn(current.id);
+      this.#checkBackoff(current.id);
       // Recount, because encryptions in flight when the version was disabled may have been logged since.
       const { total } = await outstandingIn(this.#options, current, this.#closing.signal);
       if (!this.#mayBegin(current, row)) return;
       if (total > row.abandoned) {
-        const text = `${total} ciphertexts would be lost, and ${row.abandoned} are abandoned: resume it`;
+        const text = `${total} ciphertexts would be lost, but only ${row.abandoned} are abandoned: resume the version`;
         const conflict = new Failure('CONFLICT', text);
-        this.#putOff(current.id, conflict);
+        this.#backOff(current.id, conflict);
         throw conflict;
       }
-      current = await this.#bring(current, 'destroying', row);
+      current = await this.#changeState(current, 'destroying', row);
       if (current?.state !== 'destroying') return;
       keys.forget(current);
     }
@@ -253,7 +253,7 @@ export class Destructions {
       await this.#destroyOn(current, object, row).catch((error: unknown) => waiting.push(error));
     }
     if (waiting.length > 0) throw waiting[0];
-    await this.#bring(current, 'destroyed', row);
+    await this.#changeState(current, 'destroyed', row);
     await store.end(key, version);
   }
 
@@ -267,7 +267,7 @@ export class Destructions {
     const { catalog, clock } = this.#options;
     const now = catalog.find(name, version);
     if (now?.state !== state || now.stateSince !== stateSince || clock.now() < dueAt) return false;
-    if (!Number.isFinite(clock.doubtMs())) throw new Failure('CONFLICT', 'the clock is in doubt');
+    if (!Number.isFinite(clock.doubtMs())) throw new Failure('CONFLICT', 'the clock is uncertain');
     this.#refuseFrozen('key', name);
     return true;
   }
@@ -279,7 +279,7 @@ export class Destructions {
     if (token === undefined)
       throw new Failure(
         'CONFLICT',
-        `no configured token has serial ${tokenSerial}; if it is gone for good, ${lastmile`keys take-off ${tokenSerial} --reason '…'`}`,
+        `no configured token has serial ${tokenSerial}; if it is permanently gone, run ${lastmile`keys take-off ${tokenSerial} --reason '…'`}`,
       );
     if (!isServing(token) || token.info?.serial !== tokenSerial)
       throw new Failure('TOKEN_UNREACHABLE', `token ${token.name} is ${token.state}`);
@@ -290,8 +290,8 @@ export class Destructions {
     refuseFrozen();
     const about = { version: version.version, token: tokenSerial };
     const what = `${version.id} on ${tokenSerial}`;
-    this.#awaitTurn(what);
-    let isOnRecord = false;
+    this.#checkBackoff(what);
+    let isAudited = false;
     const wasThere = await destroyObject(
       token,
       { version, object },
@@ -300,8 +300,8 @@ export class Destructions {
         encryptions,
         others: this.#othersOn(tokenSerial, version),
         recorded: (destroy) => {
-          isOnRecord = true;
-          return this.#recorded(row, about, () => {
+          isAudited = true;
+          return this.#audited(row, about, () => {
             // Check again: a freeze may have arrived during the self-test or the audit write.
             refuseFrozen();
             return destroy().catch((error: unknown) => {
@@ -311,10 +311,10 @@ export class Destructions {
         },
       },
     ).catch((error: unknown) => {
-      if (isOnRecord) this.#putOff(what, error);
+      if (isAudited) this.#backOff(what, error);
       throw error;
     });
-    if (!wasThere) await this.#recorded(row, { ...about, found: 'nothing' }, async () => undefined);
+    if (!wasThere) await this.#audited(row, { ...about, found: 'nothing' }, async () => undefined);
     await store.putDone(row.key, row.version, tokenSerial);
   }
 
@@ -324,15 +324,15 @@ export class Destructions {
   }
 
   /** Rethrows the last error until the backoff has passed. */
-  #awaitTurn(what: string): void {
+  #checkBackoff(what: string): void {
     const last = this.#failed.get(what);
     if (last !== undefined && this.#options.clock.now() < last.until) throw last.error;
   }
 
   /** Doubles the retry delay after each failure. */
-  #putOff(what: string, error: unknown): void {
-    const restMs = Math.min(2 * (this.#failed.get(what)?.restMs ?? LOOK_MS), LONGEST_REST_MS);
-    this.#failed.set(what, { error, restMs, until: this.#options.clock.now() + restMs });
+  #backOff(what: string, error: unknown): void {
+    const backoffMs = Math.min(2 * (this.#failed.get(what)?.restMs ?? POLL_MS), MAX_BACKOFF_MS);
+    this.#failed.set(what, { error, restMs: backoffMs, until: this.#options.clock.now() + backoffMs });
   }
 
   /**
@@ -356,8 +356,8 @@ export class Destructions {
    * Makes an audited state change. If a cancellation or another broker changed the version first, returns its current
    * value instead.
    */
-  #bring(version: KeyVersion, state: KeyState, row: DestructionRow): Promise<KeyVersion | undefined> {
-    return this.#recorded(row, { version: version.version, state }, async (note) => {
+  #changeState(version: KeyVersion, state: KeyState, row: DestructionRow): Promise<KeyVersion | undefined> {
+    return this.#audited(row, { version: version.version, state }, async (note) => {
       const { catalog } = this.#options;
       // Check again: a freeze or a cancellation may have arrived during the audit write.
       const isOpen = state !== 'destroying' || this.#mayBegin(version, row);
@@ -369,7 +369,7 @@ export class Destructions {
   }
 
   /** Audits a change like an operator's call, with the broker acting on behalf of the requester. */
-  #recorded<T>(
+  #audited<T>(
     row: DestructionRow,
     more: { readonly [name: string]: EntryValue },
     change: (note: Note) => Promise<T>,
@@ -380,6 +380,6 @@ export class Destructions {
 
 const idOf = ({ key, version }: Pick<DestructionRow, 'key' | 'version'>): string => `${key}#${version}`;
 
-function isToEnd(version: KeyVersion | undefined): version is KeyVersion {
+function isPendingDestruction(version: KeyVersion | undefined): version is KeyVersion {
   return version?.state === 'destroy-scheduled' || version?.state === 'destroying';
 }

@@ -37,23 +37,23 @@ export async function refuseLoss(
 ): Promise<void> {
   const { reader, sharedUses, clock } = sources;
   const id = `${current.name}@${current.version}`;
-  const isBelieved = current.compromisedAt === '';
-  const elsewhere = isBelieved && sharedUses ? await sharedUses.usesElsewhere([current], 'listed') : [];
+  const isTrusted = current.compromisedAt === '';
+  const elsewhere = isTrusted && sharedUses ? await sharedUses.usesElsewhere([current], 'listed') : [];
   // The public key is withdrawn from verifiers as soon as destruction is scheduled.
   const { expiresAt } = madeWith(current, [...(await reader.versionUses(current.name)), ...elsewhere]);
-  if (isBelieved && expiresAt > clock.now())
+  if (isTrusted && expiresAt > clock.now())
     throw new Failure(
       'CONFLICT',
-      `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait for that, or withdraw it by ${lastmile`keys compromise ${id} --reason '…'`}`,
+      `a JWT or certificate of ${id} is valid until ${new Date(expiresAt).toISOString()}: wait until then, or revoke the version with ${lastmile`keys compromise ${id} --reason '…'`}`,
     );
   const { total, movedElsewhere = 0 } = await outstandingIn(sources, current, signal);
   if (total === abandoned) return;
   const atMost =
-    movedElsewhere === 0 ? '' : ` (up to ${movedElsewhere} of them were encrypted anew at another broker)`;
+    movedElsewhere === 0 ? '' : ` (up to ${movedElsewhere} of them were re-encrypted at another broker)`;
   throw new Failure(
     'CONFLICT',
     total === 0
-      ? `nothing is lost with ${id}: abandon nothing`
-      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and encrypt them anew, or abandon exactly ${total}`,
+      ? `${id} has no outstanding ciphertexts: do not abandon any`
+      : `${total} ciphertexts would be lost with ${id}${atMost}: see ${lastmile`keys outstanding ${id}`}, and re-encrypt them, or abandon exactly ${total}`,
   );
 }

@@ -21,9 +21,9 @@ export type Transition =
   | 'resume --still-decrypt';
 
 /** How long an activation waits for the remaining tokens after the first one passes its self-test. */
-const OTHER_PROOFS_MS = 1000;
+const OTHER_SELF_TESTS_MS = 1000;
 
-type NextVersionObjection = (next: KeyVersion, earlier: readonly KeyVersion[]) => string | undefined;
+type ActivationCheck = (next: KeyVersion, earlier: readonly KeyVersion[]) => string | undefined;
 
 /**
  * Follows NIST SP 800-57 part 1 revision 5, section 7, figure 5, with one exception. A suspended version cannot verify
@@ -75,18 +75,18 @@ export function stateAfter(
 export class KeyLifecycle {
   readonly #catalog: KeyCatalog;
   readonly #keys: TokenKeys;
-  readonly #objectionTo: NextVersionObjection;
+  readonly #activationBlocker: ActivationCheck;
   readonly #shared: Pick<SharedKeys, 'requireEverywhere'> | undefined;
 
   /** @param objectionTo returns a reason to block an activation, or undefined */
   constructor(
     catalog: KeyCatalog,
     keys: TokenKeys,
-    objectionTo: NextVersionObjection = () => undefined,
+    objectionTo: ActivationCheck = () => undefined,
     shared?: Pick<SharedKeys, 'requireEverywhere'>,
   ) {
     this.#shared = shared;
-    this.#objectionTo = objectionTo;
+    this.#activationBlocker = objectionTo;
     this.#catalog = catalog;
     this.#keys = keys;
   }
@@ -109,7 +109,7 @@ export class KeyLifecycle {
     const shared = this.#shared;
     if (transition === 'activate') {
       const next = this.check(transition, name, version, remaining);
-      await this.#proveAgain(next);
+      await this.#retest(next);
       if (shared !== undefined) await shared.requireEverywhere(next);
     }
     const step = shared && during && { step: during.step, since: during.since };
@@ -136,17 +136,18 @@ export class KeyLifecycle {
    *
    * @throws Failure TOKEN_UNREACHABLE if no token returns a result
    */
-  async #proveAgain(version: KeyVersion): Promise<void> {
+  async #retest(version: KeyVersion): Promise<void> {
     const enough = Promise.withResolvers<void>();
     let timer: NodeJS.Timeout | undefined;
     const proofs = version.objects.map(async (object) => {
-      if (await this.#keys.proveNow(version, object)) timer ??= setTimeout(enough.resolve, OTHER_PROOFS_MS);
+      if (await this.#keys.proveNow(version, object))
+        timer ??= setTimeout(enough.resolve, OTHER_SELF_TESTS_MS);
     });
     await Promise.race([Promise.all(proofs), enough.promise]);
     clearTimeout(timer);
     this.#refuseReplaced(version);
     if (timer === undefined)
-      throw new Failure('TOKEN_UNREACHABLE', `${version.id} is not activated: no token proves it now`);
+      throw new Failure('TOKEN_UNREACHABLE', `${version.id} is not activated: no token can verify it now`);
   }
 
   #refuseReplaced({ id }: KeyVersion): void {
@@ -154,7 +155,7 @@ export class KeyLifecycle {
     if (token === undefined) return;
     throw new Failure(
       'CONFLICT',
-      `${id} is not activated: on token ${token.name}, ${this.#keys.report(token).unusable.get(id)}; find out why, then ${lastmile`tokens readmit ${token.name} --reason '…'`} has its rotation make another; without a rotation, ${lastmile`keys deactivate ${id.replace('#', '@')} --reason '…'`} makes room for one`,
+      `${id} is not activated: on token ${token.name}, ${this.#keys.report(token).unusable.get(id)}; find the cause, then run ${lastmile`tokens readmit ${token.name} --reason '…'`} so that its rotation creates a replacement; without a rotation, discard it with ${lastmile`keys deactivate ${id.replace('#', '@')} --reason '…'`}`,
     );
   }
 
@@ -172,15 +173,18 @@ export class KeyLifecycle {
     if (isReservedKeyName(name) && isInService(current.state))
       throw new Failure(
         'REQUEST_INVALID',
-        `${name} is the broker's own, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} has retired it`,
+        `${name} is reserved for the broker, and this version signs the log until ${lastmile`audit rotate-key --reason '…'`} retires it`,
       );
     // A next version that has lost a replica is not compromised, but must be discarded before it can be replaced.
     const isDiscarded =
       transition === 'deactivate' &&
       current.state === 'pre-activation' &&
       lostOn(current, this.#keys).length > 0;
-    if (!isDiscarded && !isOpenTo(transition, current))
-      throw new Failure('CONFLICT', `${current.id} is ${current.state}${wayOn(current, transition)}`);
+    if (!isDiscarded && !isAllowed(transition, current))
+      throw new Failure(
+        'CONFLICT',
+        `${current.id} is ${current.state}${transitionHint(current, transition)}`,
+      );
     if (remaining !== 0 && this.#catalog.find(name, remaining)?.state !== 'active')
       throw new Failure('CONFLICT', `${name}#${remaining} is not active: ${current.id} is kept in use`);
     if (transition !== 'activate') return current;
@@ -188,10 +192,10 @@ export class KeyLifecycle {
     if (this.#keys.bindings(current.id).length === 0)
       throw new Failure(
         'CONFLICT',
-        `${current.id} is proven on no token that serves now: it would sign nothing`,
+        `${current.id} is not verified on any serving token, so it could not be used`,
       );
     const earlier = this.#catalog.versions(name).filter((one) => one.version < version);
-    const objection = this.#objectionTo(current, earlier);
+    const objection = this.#activationBlocker(current, earlier);
     if (objection !== undefined) throw new Failure('CONFLICT', objection);
     return current;
   }
@@ -203,13 +207,13 @@ function isRestriction(transition: Transition, { state }: KeyVersion): boolean {
   return transition === 'compromise' || transition === 'compromise --still-decrypt';
 }
 
-function isOpenTo(transition: Transition, { state, purpose }: KeyVersion): boolean {
+function isAllowed(transition: Transition, { state, purpose }: KeyVersion): boolean {
   const { from, to } = TRANSITIONS[transition];
   return from.includes(state) && (to !== 'compromised-decrypts' || purpose === 'encrypt');
 }
 
-function wayOn(current: KeyVersion, transition: Transition): string {
+function transitionHint(current: KeyVersion, transition: Transition): string {
   if (current.state === TRANSITIONS[transition].to) return ' already';
-  const ways = (Object.keys(TRANSITIONS) as Transition[]).filter((way) => isOpenTo(way, current));
-  return ways.length === 0 ? ', for good' : `: what can be done with it is ${ways.join(', ')}`;
+  const ways = (Object.keys(TRANSITIONS) as Transition[]).filter((way) => isAllowed(way, current));
+  return ways.length === 0 ? ', permanently' : `: the allowed actions are ${ways.join(', ')}`;
 }

@@ -69,7 +69,7 @@ export class MinDecryptVersions {
     const { name, version } = used;
     return new Failure(
       'KEY_UNUSABLE',
-      `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; an operator can allow it with ${lowering(name, version)}`,
+      `version ${version} is below the key's min_decrypt_version, ${this.of(name)}; an operator can allow it with ${lowerCommand(name, version)}`,
     );
   }
 
@@ -87,13 +87,13 @@ export class MinDecryptVersions {
     if (purpose === undefined)
       throw new Failure('REQUEST_INVALID', `there is no version ${to} of such a key`);
     if (purpose !== 'encrypt')
-      throw new Failure('REQUEST_INVALID', `${key} decrypts nothing: its purpose is ${purpose}`);
+      throw new Failure('REQUEST_INVALID', `${key} is not an encryption key: its purpose is ${purpose}`);
     const now = this.of(key);
     if (way === 'raise' ? to < now : to > now) {
       const id = `${key}@${to}`;
       const other =
         way === 'raise'
-          ? `${lowering(key, to)} lowers`
+          ? `${lowerCommand(key, to)} lowers`
           : `${lastmile`keys min-decrypt-version ${id} --reason '…'`} raises`;
       throw new Failure('CONFLICT', `min_decrypt_version of ${key} is ${now}: ${other} it`);
     }
@@ -142,7 +142,7 @@ export class MinDecryptVersions {
   }
 }
 
-function lowering(key: string, version: number): string {
+function lowerCommand(key: string, version: number): string {
   const id = `${key}@${version}`;
   return lastmile`keys min-decrypt-version ${id} --lower --reason '…'`;
 }

@@ -35,7 +35,7 @@ export interface LogKeyOptions {
   readonly isPublishing: () => boolean;
 }
 
-type Asker = Pick<RotationRow, 'key' | 'by' | 'reason'>;
+type Requester = Pick<RotationRow, 'key' | 'by' | 'reason'>;
 
 export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   const { signers, catalog, keys, administration, clock } = options;
@@ -49,13 +49,13 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     if (version !== undefined && !isLost(version, keys)) return version;
     throw new Failure(
       'CONFLICT',
-      `the log has no key that could sign for the next one: ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} makes one, which verifiers have to be given`,
+      `the log has no key that can sign for its successor: create one with ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and distribute it to verifiers`,
     );
   };
 
-  const bring = (version: KeyVersion, state: 'active' | 'deactivated', asker: Asker) => {
+  const changeState = (version: KeyVersion, state: 'active' | 'deactivated', requester: Requester) => {
     const method = state === 'active' ? 'Admin.ActivateKeyVersion' : 'Admin.DeactivateKeyVersion';
-    return recorded(method, asker, { version: version.version, state }, options, async () => {
+    return recorded(method, requester, { version: version.version, state }, options, async () => {
       const [changed] = (await catalog.changeStates([version], state)) ?? [];
       if (changed === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
       return changed;
@@ -63,12 +63,13 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
   };
 
   /** Leaves the newest active version as the only one that signs. */
-  const retireOthers = async (asker: Asker): Promise<'over'> => {
+  const retireOthers = async (requester: Requester): Promise<'over'> => {
     const kept = catalog.find(key, 0);
     // The old version must sign the handover while it is still active.
     if (catalog.versions(key).some((one) => one !== kept && one.state === 'active')) await signers.sync(keys);
     for (const version of catalog.versions(key))
-      if (version !== kept && isInService(version.state)) await bring(version, 'deactivated', asker);
+      if (version !== kept && isInService(version.state))
+        await changeState(version, 'deactivated', requester);
     await signers.sync(keys);
     return 'over';
   };
@@ -125,11 +126,11 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
           if (!proofs.includes(true))
             throw new Failure(
               'TOKEN_UNREACHABLE',
-              `no token proves ${needed.id} now, and the hand-over needs both versions; if it is gone for good: ${rollBack}`,
+              `no token can verify ${needed.id} now, and the hand-over needs both versions; if it is permanently lost: ${rollBack}`,
             );
         }
         await options.sharedKeys?.requireEverywhere(next);
-        await bring(next, 'active', row);
+        await changeState(next, 'active', row);
       }
       return { ...row, step: 'deactivate', since: clock.now() };
     },
@@ -145,7 +146,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       if (next !== undefined && isFinal)
         throw new Failure(
           'CONFLICT',
-          `${next.id} has taken over, and a retired key never comes back: ${lastmile`audit rotate-key --reason '…'`} makes another`,
+          `${next.id} has taken over, and a retired key cannot be restored: rotate again with ${lastmile`audit rotate-key --reason '…'`}`,
         );
       await retireOthers(row);
     },

@@ -86,7 +86,8 @@ export class LogSigners {
         .filter(isBeside)
         .flatMap(({ objects }) => objects[0]?.publicKey ?? []),
       sign: async (input) => {
-        if (!JWS_SIGNING_INPUT.test(input)) throw new Error('the key of the log does not sign this');
+        if (!JWS_SIGNING_INPUT.test(input))
+          throw new Error('the log key signs only JWS signing input as a statement');
         return await signer.sign(Buffer.from(input, 'ascii'));
       },
     };
@@ -118,13 +119,13 @@ export class LogSigners {
       .filter((one) => one.version < inUse.version && one.state === 'active' && !isLost(one, keys))
       .map((one) => this.#signerOf(one, keys));
     // An unreadable old bundle blocks a rotation, but must not stop checkpoint signing.
-    const lists = await this.#lists().catch((error: unknown) => {
-      this.#use([...leaving, active]);
+    const lists = await this.#loadKeyLists().catch((error: unknown) => {
+      this.#setSigners([...leaving, active]);
       throw error;
     });
     // This can happen if an operator rebinds the wrong key after restoring an older state.
     if (lists.some(({ retired }) => retired.includes(active.verifierKey))) {
-      this.#use([]);
+      this.#setSigners([]);
       await this.#catalog.changeStates([inUse], 'deactivated');
       throw new AuditError('KEY_UNUSABLE', `${inUse.id} is deactivated: a key list has retired that key`);
     }
@@ -132,13 +133,13 @@ export class LogSigners {
     let last = lists.at(-1);
     const isGone = isLost(inUse, keys);
     const behind =
-      this.isShared && !isGone && checkpoint && this.#behind(inUse, checkpoint.note, lists, keys);
+      this.isShared && !isGone && checkpoint && this.#outdatedSigner(inUse, checkpoint.note, lists, keys);
     if (behind) {
       const named = last?.key === behind.verifierKey ? last.next : undefined;
       leaving.push(behind);
       if (named !== key) {
-        this.#use([behind]);
-        last = await this.#list(behind, {
+        this.#setSigners([behind]);
+        last = await this.#appendKeyList(behind, {
           key: behind.verifierKey,
           next: key,
           retired: named ? [named] : [],
@@ -149,23 +150,25 @@ export class LogSigners {
     if (old !== undefined && !isGone) {
       // Both must sign until a checkpoint covers the list. Verifiers need the old key before they see the list, and the
       // new key after.
-      this.#use([old, active]);
-      last = await this.#list(old, { key, retired: [old.verifierKey] });
+      this.#setSigners([old, active]);
+      last = await this.#appendKeyList(old, { key, retired: [old.verifierKey] });
       await this.#audit.publish();
     }
     const isListed = last?.key === key;
     const announced = isListed ? last?.next : undefined;
     try {
-      if (!isListed && !isGone && checkpoint !== undefined) await this.#noteBreak(active, checkpoint.note);
+      if (!isListed && !isGone && checkpoint !== undefined)
+        await this.#auditKeyBreak(active, checkpoint.note);
     } finally {
       // A next key stops signing before its retirement is listed, and starts only after its announcement is durable.
-      this.#use(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
+      this.#setSigners(wanted.filter(({ verifierKey }) => verifierKey === key || verifierKey === announced));
     }
     if (isGone) return;
     const next = wanted[1]?.verifierKey;
     const isDue = next !== announced;
-    if (isDue) await this.#list(active, { key, next, retired: announced === undefined ? [] : [announced] });
-    this.#use(wanted);
+    if (isDue)
+      await this.#appendKeyList(active, { key, next, retired: announced === undefined ? [] : [announced] });
+    this.#setSigners(wanted);
     // Publish, so that a client that fetches the keys finds a checkpoint signed by them, and every new copy includes
     // the list.
     const isSigned =
@@ -179,7 +182,7 @@ export class LogSigners {
    * Returns the earlier version that still signs this broker's log, if any. A retired version still signs a handover,
    * so that verifiers of a broker that was down can reach the new key. A compromised version never does.
    */
-  #behind(
+  #outdatedSigner(
     inUse: KeyVersion,
     checkpoint: string,
     lists: readonly KeyList[],
@@ -199,21 +202,21 @@ export class LogSigners {
   /** True if the log contains a handover to this version. A restored catalog may not show it. */
   async isHandedTo({ objects }: KeyVersion): Promise<boolean> {
     const vkeys = objects.map((object) => verifierKeyOf(this.#audit.origin, object));
-    return (await this.#lists()).some(({ key }) => vkeys.includes(key));
+    return (await this.#loadKeyLists()).some(({ key }) => vkeys.includes(key));
   }
 
-  #use(signers: readonly Signer[]): void {
+  #setSigners(signers: readonly Signer[]): void {
     this.#signers = signers;
     this.#audit.setSigner(signers[0], ...signers.slice(1));
   }
 
   /** Oldest first. */
-  async #lists(): Promise<readonly KeyList[]> {
+  async #loadKeyLists(): Promise<readonly KeyList[]> {
     return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
   }
 
   /** Appends a key list for the log's current tree. */
-  async #list(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
+  async #appendKeyList(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
     // Wait for any checkpoint that the previous signers are still signing, so that the list's tree is at least as
     // large.
     await this.#audit.publish();
@@ -221,7 +224,7 @@ export class LogSigners {
     const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), ...named });
     const list = await signNote(text, [by]).catch((cause: unknown) => {
       if (!(cause instanceof UnsignedError)) throw cause;
-      throw new AuditError(cause.reason, `${by.version.id} does not sign the key list now`, cause);
+      throw new AuditError(cause.reason, `${by.version.id} cannot sign the key list now`, cause);
     });
     await this.#audit.append({ ...entryOf(by), operation: KEY_LIST_OPERATION, detail: { list } });
     await this.#audit.reader.loadKeyLists();
@@ -232,7 +235,7 @@ export class LogSigners {
    * If no key list links the last checkpoint's key to this one, that key was lost. Audits the break before this key
    * signs.
    */
-  async #noteBreak(active: Signer, checkpoint: string): Promise<void> {
+  async #auditKeyBreak(active: Signer, checkpoint: string): Promise<void> {
     const { verifierKey } = active;
     const known = this.#catalog.versions(this.key).flatMap(everyObject);
     // Use the oldest signer. A next key that only signed alongside it has not vouched for anything.
@@ -263,7 +266,7 @@ export class LogSigners {
           .bindings(version.id)
           .find(({ token }) => isLoggedIn(token) && serials.includes(token.info?.serial ?? ''));
         if (binding === undefined)
-          throw new Failure('TOKEN_UNREACHABLE', 'the token with the key of the log cannot be reached');
+          throw new Failure('TOKEN_UNREACHABLE', 'the token that holds the log key is unreachable');
         return binding.token.sign(
           { object: binding.object, algorithm: 'Ed25519', data },
           { deadline: performance.now() + SIGN_MS, isOwn: true },

@@ -16,12 +16,12 @@ import type { KeyState } from '../key-state.ts';
 import { isVerifying, type PublishedKey, verifyingKey } from './key-set.ts';
 
 /** A list's lifetime. It is renewed halfway through, and cached only briefly. */
-const LIST_MS = 3_600_000;
-const RENEW_MS = LIST_MS / 2;
+const LIST_LIFETIME_MS = 3_600_000;
+const RENEW_MS = LIST_LIFETIME_MS / 2;
 export const STATUS_MAX_AGE_SECONDS = 60;
 const RETRY_MS = 5_000;
 /** How long an outdated list is still served while its replacement is signed. */
-const UNTRUE_MS = 10_000;
+const OUTDATED_GRACE_MS = 10_000;
 
 interface KeyStatus {
   /** RFC 7638 thumbprint. */
@@ -97,15 +97,15 @@ export class KeyStatusList {
   #statuses: readonly KeyStatus[] = [];
   #document: StaticDocument | undefined;
   /** True if the served list matches the current statuses. */
-  #isTrue = false;
+  #isCurrent = false;
   /** The inputs of the last signing attempt, successful or not. */
-  #tried = '';
+  #lastInputs = '';
   /** The audit entry of a list that failed to sign. A retry reuses it. */
   #entry: { readonly keys: string; readonly leafIndex: number } | undefined;
   #isIssuing = false;
   #isClosed = false;
-  #callOffIssue: (() => void) | undefined;
-  #callOffEnd: (() => void) | undefined;
+  #cancelIssue: (() => void) | undefined;
+  #cancelWithdrawal: (() => void) | undefined;
   #problem = '';
 
   constructor(options: KeyStatusListOptions) {
@@ -126,22 +126,22 @@ export class KeyStatusList {
   tell(issuer: string, statuses: readonly KeyStatus[]): void {
     this.#issuer = issuer;
     this.#statuses = statuses;
-    if (this.#subject() === this.#tried) return;
+    if (this.#inputs() === this.#lastInputs) return;
     // Only the first change starts the timer, so that later changes cannot extend an outdated list's life.
-    if (this.#isTrue) this.#endAfter(UNTRUE_MS);
-    this.#isTrue = false;
+    if (this.#isCurrent) this.#withdrawAfter(OUTDATED_GRACE_MS);
+    this.#isCurrent = false;
     void this.#issue();
   }
 
   close(): void {
     this.#isClosed = true;
-    this.#callOffIssue?.();
-    this.#callOffEnd?.();
+    this.#cancelIssue?.();
+    this.#cancelWithdrawal?.();
   }
 
-  #endAfter(milliseconds: number): void {
-    this.#callOffEnd?.();
-    this.#callOffEnd = this.#options.after(milliseconds, () => {
+  #withdrawAfter(milliseconds: number): void {
+    this.#cancelWithdrawal?.();
+    this.#cancelWithdrawal = this.#options.after(milliseconds, () => {
       if (this.#document === undefined) return;
       this.#document = undefined;
       this.#options.onChange();
@@ -151,7 +151,7 @@ export class KeyStatusList {
   /**
    * Returns the inputs that require a new list. They include the log key, because verifiers soon see only the new one.
    */
-  #subject(): string {
+  #inputs(): string {
     const logKey = this.#options.signer()?.publicKey ?? new Uint8Array();
     // Include the shared number, so that a verifier that alternates between brokers never sees it decrease.
     return `${sha256Text(logKey)} ${this.#options.sharedNumber?.() ?? ''} ${JSON.stringify(this.#statuses)}`;
@@ -161,24 +161,24 @@ export class KeyStatusList {
   async #issue(): Promise<void> {
     if (this.#isIssuing) return;
     this.#isIssuing = true;
-    this.#callOffIssue?.();
-    this.#tried = this.#subject();
+    this.#cancelIssue?.();
+    this.#lastInputs = this.#inputs();
     let again = RENEW_MS;
     try {
       this.#document = await this.#sign(this.#statuses);
-      this.#isTrue = true;
+      this.#isCurrent = true;
       this.#problem = '';
-      if (!this.#isClosed) this.#endAfter(LIST_MS);
+      if (!this.#isClosed) this.#withdrawAfter(LIST_LIFETIME_MS);
     } catch (error) {
       again = RETRY_MS;
       const why = error instanceof Error ? error.message : String(error);
-      const problem = `the list of key states cannot be signed, which is tried again every ${formatDuration(RETRY_MS)}: ${why}`;
+      const problem = `cannot sign the key status list; retrying every ${formatDuration(RETRY_MS)}: ${why}`;
       if (problem !== this.#problem) this.#options.log('warn', problem);
       this.#problem = problem;
     }
     this.#isIssuing = false;
     if (this.#isClosed) return;
-    this.#callOffIssue = this.#options.after(again, () => void this.#issue());
+    this.#cancelIssue = this.#options.after(again, () => void this.#issue());
     this.#options.onChange();
   }
 
@@ -192,7 +192,7 @@ export class KeyStatusList {
     const leafIndex = await this.#number(statuses);
     const number = shared ?? (this.#options.numberFloor ?? 0) + leafIndex;
     const iat = Math.floor(now() / 1000);
-    const claims = { iss: this.#issuer, iat, exp: iat + LIST_MS / 1000, number, keys: statuses };
+    const claims = { iss: this.#issuer, iat, exp: iat + LIST_LIFETIME_MS / 1000, number, keys: statuses };
     // All libraries know the name `EdDSA`. The explicit `typ` prevents confusion with other JWTs (RFC 8725, section
     // 3.11).
     const { kid } = verifyingKey(publicKey, ['Ed25519']);

@@ -23,7 +23,7 @@ import {
   STATUS_MAX_AGE_SECONDS,
 } from './key-status.ts';
 
-const VOUCH_MS = 2_000;
+const CONFIRM_INTERVAL_MS = 2_000;
 
 interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
   readonly catalog: Pick<KeyCatalog, 'all' | 'follow'>;
@@ -33,7 +33,7 @@ interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
 }
 
 /** The server for the documents. */
-interface Outlet {
+interface DocumentServer {
   /** Replaces all documents. Resolves when the old ones are no longer served. Throws if they are too large. */
   publish(documents: readonly StaticDocument[]): Promise<void>;
   /** Confirms that the last published documents are still current. */
@@ -50,18 +50,18 @@ interface ShownKeySet {
 export class Publication {
   readonly #options: PublicationOptions;
   #origin = '';
-  #outlet: Outlet | undefined;
+  #outlet: DocumentServer | undefined;
   #published = '';
   #keys: readonly PublishedKey[] = [];
   /** JWK Set URLs, by key name. */
-  #places: ReadonlyMap<string, string> = new Map();
+  #urls: ReadonlyMap<string, string> = new Map();
   /** The keys that verifiers should accept, by published path. */
   #verifying: ReadonlyMap<string, readonly PublishedKey[]> = new Map();
   #logKeys: readonly Uint8Array[] = [];
   /** Set while the policy publishes anything. */
   #list: KeyStatusList | undefined;
-  #isAwaited = false;
-  #callOff: (() => void) | undefined;
+  #isScheduled = false;
+  #cancelTimer: (() => void) | undefined;
   #problem = '';
 
   constructor(options: PublicationOptions) {
@@ -74,26 +74,26 @@ export class Publication {
    *
    * @param origin the public origin, such as `https://keys.example.org`
    */
-  async open(origin: string, outlet: Outlet): Promise<void> {
+  async open(origin: string, outlet: DocumentServer): Promise<void> {
     this.#origin = origin;
     this.#outlet = outlet;
-    this.#vouchLater();
-    await this.#make();
+    this.#scheduleConfirmation();
+    await this.#rebuild();
   }
 
   /** Schedules a rebuild. Calls within one turn of the event loop are coalesced. */
   changed(): void {
-    if (this.#outlet === undefined || this.#isAwaited) return;
-    this.#isAwaited = true;
+    if (this.#outlet === undefined || this.#isScheduled) return;
+    this.#isScheduled = true;
     setImmediate(() => {
-      this.#isAwaited = false;
-      void this.#make();
+      this.#isScheduled = false;
+      void this.#rebuild();
     });
   }
 
   /** Returns the URL of the key's JWK Set, or an empty string if it is not published. */
   placeOf(key: string): string {
-    return this.#places.get(key) ?? '';
+    return this.#urls.get(key) ?? '';
   }
 
   get shown(): readonly ShownKeySet[] {
@@ -131,7 +131,7 @@ export class Publication {
 
   close(): void {
     this.#outlet = undefined;
-    this.#callOff?.();
+    this.#cancelTimer?.();
     this.#list?.close();
   }
 
@@ -140,17 +140,17 @@ export class Publication {
     return signer === undefined ? [] : [signer.publicKey, ...(signer.otherKeys ?? [])];
   }
 
-  #vouchLater(): void {
-    this.#callOff = this.#options.after(VOUCH_MS, () => {
+  #scheduleConfirmation(): void {
+    this.#cancelTimer = this.#options.after(CONFIRM_INTERVAL_MS, () => {
       // Poll for a new log key, because the log sends no notification.
       const isOfThisLog = this.#logKeys.join() === this.#keysOfLog().join();
       if (this.#problem === '' && isOfThisLog && this.#options.isStale?.() !== true) this.#outlet?.vouch();
-      else void this.#make();
-      this.#vouchLater();
+      else void this.#rebuild();
+      this.#scheduleConfirmation();
     });
   }
 
-  async #make(): Promise<void> {
+  async #rebuild(): Promise<void> {
     const outlet = this.#outlet;
     if (outlet === undefined) return;
     let taken: Promise<void> | undefined;
@@ -162,7 +162,7 @@ export class Publication {
       this.#published = text;
       this.#problem = '';
     } catch (error) {
-      const problem = `what holds now cannot be published, and what is served runs out: ${String(error)}`;
+      const problem = `cannot publish the current keys, and the served documents will expire: ${String(error)}`;
       if (problem !== this.#problem) this.#options.log('error', problem);
       this.#problem = problem;
     }
@@ -172,10 +172,10 @@ export class Publication {
   #documents(): readonly StaticDocument[] {
     const { catalog, policy, isStale } = this.#options;
     if (isStale?.() === true)
-      throw new Error("this broker's view of its cluster is older than cluster.grace");
+      throw new Error("this broker's replica of the cluster state is older than cluster.grace");
     const { publications } = policy();
     this.#keys = publishedKeys(catalog.all(), policy());
-    this.#places = new Map(
+    this.#urls = new Map(
       this.#keys.map(({ version, publication }) => [
         version.name,
         `${this.#origin}/${publication.as}/jwks.json`,

@@ -10,10 +10,10 @@ import { LOOKBACK_MS } from './awareness.ts';
 type Algorithm = KeyVersion['algorithms'][number];
 
 /** Maximum workloads named in a message. The rest are counted. */
-const NAMED = 3;
+const MAX_NAMED = 3;
 
 export function some(names: readonly string[]): string {
-  return `${names.slice(0, NAMED).join(', ')}${names.length > NAMED ? ` and ${names.length - NAMED} more` : ''}`;
+  return `${names.slice(0, MAX_NAMED).join(', ')}${names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''}`;
 }
 
 /** Returns a message if an audience under `verifiers` does not accept the algorithm. */
@@ -21,7 +21,7 @@ export function audienceAgainst(next: Algorithm, terms: KeyTerms | undefined): s
   const one = terms?.publication?.verifiers?.find(({ algorithms }) => !algorithms.includes(next));
   return (
     one &&
-    `${one.audience} takes ${one.algorithms.join(', ')} and not ${next}, as \`verifiers\` of the policy says`
+    `${one.audience} accepts ${one.algorithms.join(', ')} but not ${next}, according to \`verifiers\` in the policy`
   );
 }
 
@@ -35,7 +35,7 @@ export function workloadsAgainst(
     .filter(({ accepts }) => accepts?.includes(next) === false)
     .map(({ workload, accepts }) => `${workload} (${accepts?.join(', ') || 'none'})`);
   if (against.length === 0) return undefined;
-  return `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or go on without them`;
+  return `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
 }
 
 /** Returns the algorithm of `next` that the active version lacks. Undefined if there is none, or no active version. */

@@ -27,10 +27,10 @@ export async function beginDue(
     // Let a `keep` period finish. If each new rotation superseded it, no version would ever be deactivated.
     if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
     try {
-      const reason = await whyDue(key, options);
+      const reason = await rotationReason(key, options);
       if (reason !== undefined) await rotations.begin({ key, by: AUTOMATIC, reason });
     } catch (error) {
-      log('error', 'a key that is due does not rotate', { key, error: String(error) });
+      log('error', 'cannot start an automatic key rotation', { key, error: String(error) });
     }
   }
 }
@@ -40,7 +40,7 @@ export async function beginDue(
  *
  * @throws AuditError if its uses cannot be counted
  */
-async function whyDue(
+async function rotationReason(
   key: string,
   {
     catalog,

@@ -11,7 +11,7 @@ import { dueAt } from './step.ts';
 
 /** The default if the policy sets no lookback. */
 export const LOOKBACK_MS = 7 * 86_400_000;
-const NAMED = 3;
+const MAX_NAMED = 3;
 
 interface AwarenessOptions {
   readonly catalog: Pick<KeyCatalog, 'find'>;
@@ -39,7 +39,7 @@ export async function waitForConsumers(row: RotationRow, options: AwarenessOptio
   const { sharedUses } = options;
   const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(row.key, row.version, since);
   const awaited = awaitedConsumers(row, options, elsewhere);
-  if (awaited !== '') throw new Unaware(awaited, hasStopped(row, options.clock.now()));
+  if (awaited !== '') throw new Unaware(awaited, isPastWaitLimit(row, options.clock.now()));
 }
 
 /**
@@ -71,29 +71,29 @@ export function awaitedConsumers(
   const all = [consumers.unawareOf(key, version, since), ...elsewhere];
   const workloads = [...new Set(all.flatMap((one) => one.workloads))].sort();
   const hasOthers = all.some((one) => one.hasOthers);
-  const isOver = hasStopped(row, clock.now());
+  const isOver = isPastWaitLimit(row, clock.now());
   const goesOn = terms(key)?.rotation.afterLimit === 'activate';
   if ((workloads.length === 0 && !hasOthers) || (isOver && goesOn)) return '';
-  const more = workloads.length - NAMED;
+  const more = workloads.length - MAX_NAMED;
   const who = [
-    ...workloads.slice(0, NAMED),
+    ...workloads.slice(0, MAX_NAMED),
     ...(more > 0 ? [`${more} more`] : []),
-    ...(hasOthers ? ['others than are remembered'] : []),
+    ...(hasOthers ? ['untracked workloads'] : []),
   ];
-  const what = `${who.join(', ')} ${who.length === 1 && !hasOthers ? 'does' : 'do'} not know version ${version}`;
+  const what = `${who.join(', ')} ${who.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
   if (isOver)
-    return `${what}, and the time for it is over: ${lastmile`keys rotation resume ${key} --reason '…'`} goes on without them`;
+    return `${what}, and the wait limit has passed: ${lastmile`keys rotation resume ${key} --reason '…'`} continues without them`;
   const until = new Date(dueAt(row) + waitMs).toISOString();
-  return `${what}, and may until ${until}, when the rotation ${goesOn ? 'goes on' : 'stops'}; resuming does not end this wait, ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
+  return `${what}; waiting until ${until}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
 }
 
 /** Sets the pause flag. Resuming after the wait limit also stops waiting for workloads. */
 export function pausedOrResumed(row: RotationRow, isPaused: boolean, now: number): RotationRow {
-  const isWaitOver = !isPaused && hasStopped(row, now);
+  const isWaitOver = !isPaused && isPastWaitLimit(row, now);
   return { ...row, isPaused, ...(isWaitOver ? { waitMs: undefined } : {}) };
 }
 
 /** True if the wait limit for workloads has passed. */
-function hasStopped(row: RotationRow, now: number): boolean {
+function isPastWaitLimit(row: RotationRow, now: number): boolean {
   return row.step === 'activate' && row.waitMs !== undefined && now >= dueAt(row) + row.waitMs;
 }

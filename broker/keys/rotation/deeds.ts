@@ -95,7 +95,7 @@ export const DEEDS: Record<
       if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
         throw new Failure(
           'CONFLICT',
-          `its next version was imported, and people have to agree to that one: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
+          `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
         );
       await waitForConsumers(row, options);
       requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
@@ -147,7 +147,7 @@ async function prepareNext(row: RotationRequest, options: DeedOptions): Promise<
     if (frozen !== undefined)
       throw new Failure(
         'CONFLICT',
-        `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} makes the next version without it`,
+        `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`,
       );
     return await recorded('Admin.PrepareKeyVersion', row, {}, options, () =>
       administration.prepareNext(key, [], algorithm),

@@ -5,9 +5,9 @@ import type { VersionUse } from '../../audit/entry/version-use.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
 /** Operations that produce no lasting output. */
-const READING = operationsReturning('verdict', 'plaintext');
+const READ_OPERATIONS = operationsReturning('verdict', 'plaintext');
 /** The broker's own operations. An issuer signs CRLs while it is active, so they must not keep it active. */
-const UPKEEP: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
+const BROKER_OPERATIONS: ReadonlySet<string> = new Set(['sign-csr', 'sign-crl']);
 
 export interface Made {
   /** Signatures, ciphertexts, data keys and MACs, including attempts that may have produced one. */
@@ -24,7 +24,8 @@ export interface Made {
 export function madeWith({ version, provenance }: KeyVersion, uses: readonly VersionUse[]): Made {
   let [count, unexpiring, expiresAt, pinnedAt] = [0, 0, 0, 0];
   for (const use of uses) {
-    if (use.version !== version || READING.has(use.operation) || UPKEEP.has(use.operation)) continue;
+    if (use.version !== version || READ_OPERATIONS.has(use.operation) || BROKER_OPERATIONS.has(use.operation))
+      continue;
     count += use.uses;
     unexpiring += use.unexpiring;
     expiresAt = Math.max(expiresAt, use.expiresAt);

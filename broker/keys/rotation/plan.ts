@@ -100,7 +100,7 @@ export function restarted(row: RotationRow, since: number, hurryMs: LostVersion[
 function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: PlanOptions): number {
   const versions = catalog.versions(key);
   const newest = versions.at(-1);
-  if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such key of workloads');
+  if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such workload key');
   if (isReservedKeyName(key))
     throw new Failure(
       'REQUEST_INVALID',
@@ -118,7 +118,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   if (overlapMs < shortest && catalog.find(key, 0) !== undefined)
     throw new Failure(
       'REQUEST_INVALID',
-      `verifiers are told that they may go on with what they have for ${formatDuration(shortest)}: the overlap cannot be shorter`,
+      `verifiers may cache the key set for ${formatDuration(shortest)}: the overlap cannot be shorter`,
     );
   return overlapMs;
 }

@@ -34,9 +34,9 @@ export interface RotationsOptions extends DeedOptions {
 /** Retry interval for blocked steps, because no event signals that a token or the audit log has recovered. */
 const RETRY_MS = 15_000;
 /** How often to check for automatic rotations. Under a minute, because windows have one-minute resolution. */
-const POLICY_MS = 55_000;
+const POLICY_POLL_MS = 55_000;
 /** Node timers cannot exceed 2^31 ms. */
-const LONGEST_WAIT_MS = 24 * 3_600_000;
+const MAX_TIMER_MS = 24 * 3_600_000;
 
 export class Rotations {
   readonly #options: RotationsOptions;
@@ -61,9 +61,9 @@ export class Rotations {
   /** Loads and resumes the stored rotations. */
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
-    await rotations.#takeOver();
+    await rotations.#reload();
     if (options.cluster !== undefined) rotations.#share(options.cluster);
-    rotations.#lookAtPolicy(0);
+    rotations.#schedulePolicyCheck(0);
     options.consumers.follow((key) => {
       if (rotations.#problems.has(key)) rotations.#wake(key, 0);
     });
@@ -72,7 +72,7 @@ export class Rotations {
 
   #share(cluster: Cluster): void {
     this.#shared = new SharedRotations(cluster, {
-      takeOver: (keys) => this.#takeOver(keys),
+      takeOver: (keys) => this.#reload(keys),
       wakeAll: () => {
         for (const key of this.#rows.keys()) this.#wake(key, 0);
       },
@@ -88,7 +88,7 @@ export class Rotations {
   }
 
   /** Reloads and resumes the rotations of these keys, or of all keys. */
-  async #takeOver(keys?: readonly string[]): Promise<void> {
+  async #reload(keys?: readonly string[]): Promise<void> {
     const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
     const stored = new Map(rows.map((row) => [row.key, row]));
     for (const key of keys ?? new Set([...this.#rows.keys(), ...stored.keys()])) {
@@ -116,7 +116,7 @@ export class Rotations {
       return await change();
     } finally {
       // Reload after a failure too: the write may have succeeded even though its response was lost.
-      await this.#takeOver(keys).finally(release);
+      await this.#reload(keys).finally(release);
     }
   }
 
@@ -127,16 +127,16 @@ export class Rotations {
       if (row?.step === 'queued')
         await this.#change({ ...row, step: 'prepare', since: this.#options.clock.now() }, row);
     });
-    await this.#goOn(key);
+    await this.#advance(key);
   }
 
   of(key: string): Rotation | undefined {
     const row = this.#rows.get(key);
-    return row && this.#described(row);
+    return row && this.#describe(row);
   }
 
   list(): readonly Rotation[] {
-    return [...this.#rows.values()].map((row) => this.#described(row));
+    return [...this.#rows.values()].map((row) => this.#describe(row));
   }
 
   /**
@@ -169,15 +169,15 @@ export class Rotations {
         isBegun = await store.begin(row);
       } finally {
         // The write may have succeeded even though its response was lost.
-        if (!isBegun || this.#shared !== undefined) await this.#takeOver([key]);
+        if (!isBegun || this.#shared !== undefined) await this.#reload([key]);
       }
       if (!isBegun) throw rotatesAlready(this.#rows.get(key) ?? row);
       if (this.#shared === undefined) this.#remember(key, row);
     });
-    await this.#attend(key);
+    await this.#advanceOnLeader(key);
     // A rotation with no waits has already finished, and its row is gone.
     const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
-    return this.#described(this.#rows.get(row.key) ?? { ...row, version });
+    return this.#describe(this.#rows.get(row.key) ?? { ...row, version });
   }
 
   #requireFree(key: string): void {
@@ -185,11 +185,11 @@ export class Rotations {
     if (rotation !== undefined && !givesWay(rotation)) throw rotatesAlready(rotation);
   }
 
-  #lookAtPolicy(afterMs: number): void {
+  #schedulePolicyCheck(afterMs: number): void {
     if (this.#isClosed) return;
     this.#policyTimer = setTimeout(() => {
       const isToGoOn = (): boolean => !this.#isClosed && this.#options.cluster?.isSteward !== false;
-      void beginDue(this, this.#options, isToGoOn).then(() => this.#lookAtPolicy(POLICY_MS));
+      void beginDue(this, this.#options, isToGoOn).then(() => this.#schedulePolicyCheck(POLICY_POLL_MS));
     }, afterMs).unref();
   }
 
@@ -215,13 +215,13 @@ export class Rotations {
           isUrgent || planned === undefined
             ? { ...lost, ...again, ...URGENT, algorithm }
             : restarted(planned, again.since, hurryMs);
-        if (await store.begin(row)) await this.#written(key, row, true);
+        if (await store.begin(row)) await this.#afterWrite(key, row, true);
         else await this.#change(row);
         return true;
       });
-      if (isPlanned) await this.#attend(key);
+      if (isPlanned) await this.#advanceOnLeader(key);
     } catch (error) {
-      log('error', 'a key that was given up is not replaced', { key, error: String(error) });
+      log('error', 'cannot replace a compromised or lost key', { key, error: String(error) });
       if (isDiskFull(error)) setTimeout(() => this.#isClosed || this.replaceLost(request), RETRY_MS).unref();
     }
   }
@@ -241,8 +241,8 @@ export class Rotations {
       this.#wake(key, 0);
       return row;
     });
-    if (!isPaused && changed.step !== 'queued') await this.#attend(key);
-    return this.#described(this.#rows.get(key) ?? changed);
+    if (!isPaused && changed.step !== 'queued') await this.#advanceOnLeader(key);
+    return this.#describe(this.#rows.get(key) ?? changed);
   }
 
   /** @throws Failure see `RestrictionWrites.restrict` */
@@ -285,7 +285,7 @@ export class Rotations {
         await bring('suspend', next, row, this.#options, before.version);
       }
       await this.#end(row, row.version);
-      return this.#described(row);
+      return this.#describe(row);
     });
   }
 
@@ -301,7 +301,10 @@ export class Rotations {
   #rowOf(key: string): RotationRow {
     const row = this.#rows.get(key);
     if (row === undefined)
-      throw new Failure('CONFLICT', `${key} does not rotate; ${lastmile`keys show ${key}`} has its versions`);
+      throw new Failure(
+        'CONFLICT',
+        `${key} is not rotating; ${lastmile`keys show ${key}`} lists its versions`,
+      );
     return row;
   }
 
@@ -310,7 +313,7 @@ export class Rotations {
     return note ?? { awaited: '', ...this.#waits.get(row), problem: this.#problems.get(row.key) ?? '' };
   }
 
-  #described(row: RotationRow): Rotation {
+  #describe(row: RotationRow): Rotation {
     const { awaited, problem, until = dueAt(row) } = this.#noteOf(row);
     const [isPaused, isOver] = [this.#isPaused(row), !this.#rows.has(row.key)];
     return { ...row, isPaused, awaited, step: row.step as Step, dueAt: until, problem, isOver };
@@ -323,17 +326,17 @@ export class Rotations {
   #wake(key: string, afterMs: number): void {
     clearTimeout(this.#timers.get(key));
     if (this.#isClosed) return;
-    const goOn = (): void => {
+    const advance = (): void => {
       const canWait =
         this.#rows.get(key)?.step === 'prepare' && this.#options.catalog.find(key, 0) !== undefined;
-      void (canWait ? this.#background.inTurn('', () => this.#goOn(key)) : this.#goOn(key));
+      void (canWait ? this.#background.inTurn('', () => this.#advance(key)) : this.#advance(key));
     };
-    const timer = setTimeout(goOn, Math.min(Math.max(0, afterMs), LONGEST_WAIT_MS));
+    const timer = setTimeout(advance, Math.min(Math.max(0, afterMs), MAX_TIMER_MS));
     this.#timers.set(key, timer.unref());
   }
 
   /** Runs the due steps, or waits for the leader to run them. */
-  async #attend(key: string): Promise<void> {
+  async #advanceOnLeader(key: string): Promise<void> {
     await this.#shared?.attended(() => {
       const now = this.of(key);
       return (
@@ -343,11 +346,11 @@ export class Rotations {
         now.dueAt > this.#options.clock.now()
       );
     });
-    await this.#goOn(key);
+    await this.#advance(key);
   }
 
   /** Runs the due steps. Never rejects: failures are reported and retried. */
-  #goOn(key: string): Promise<void> {
+  #advance(key: string): Promise<void> {
     return this.#work.inTurn(key, async () => {
       for (;;) {
         const row = this.#rows.get(key);
@@ -364,7 +367,7 @@ export class Rotations {
         try {
           // With an uncertain clock, the waiting period may not really have passed.
           if (isTimed && !Number.isFinite(clock.doubtMs()))
-            throw new Failure('CONFLICT', 'the clock is in doubt');
+            throw new Failure('CONFLICT', 'the clock is uncertain');
           const outcome = await (key === logKey?.key ? logKey : DEEDS)[step](row, this.#options);
           if (outcome === 'over') await this.#end(row);
           else if ('step' in outcome) await this.#change(outcome, row);
@@ -372,14 +375,14 @@ export class Rotations {
         } catch (error) {
           // Another broker changed the rotation during the step.
           if (this.#rows.get(key) !== row) continue;
-          const isSayable = error instanceof Failure || error instanceof AuditError;
-          const problem = isSayable
+          const isReportable = error instanceof Failure || error instanceof AuditError;
+          const problem = isReportable
             ? error.message
             : isDiskFull(error)
               ? whyNotStored(error)
               : 'internal error';
           const isNew = this.#problems.get(key) !== problem;
-          if (isNew) log('warn', 'a rotation waits', { key, step: row.step, why: told(error) });
+          if (isNew) log('warn', 'a rotation waits', { key, step: row.step, why: errorForLog(error) });
           if (error instanceof Unaware && error.isStopped && !this.#stopped.has(row)) {
             this.#stopped.add(row);
             this.#options.onStopped?.(row);
@@ -403,23 +406,23 @@ export class Rotations {
 
   /** @param before in a cluster, the row that must still be stored for the write to succeed */
   async #change(row: RotationRow, before?: RotationRow): Promise<void> {
-    await this.#written(row.key, row, await this.#options.store.change(row, this.#shared && before));
+    await this.#afterWrite(row.key, row, await this.#options.store.change(row, this.#shared && before));
   }
 
   /** @param inactive in a cluster, a version that must not have been activated meanwhile */
   async #end(row: RotationRow, inactive = 0): Promise<void> {
     const isEnded = await this.#options.store.end(row.key, this.#shared && row, this.#shared && inactive);
-    await this.#written(row.key, undefined, isEnded);
+    await this.#afterWrite(row.key, undefined, isEnded);
   }
 
   /**
    * Updates memory after a write. A cluster rereads the row, because a peer's change may have followed before the write
    * returned.
    */
-  async #written(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
-    if (this.#shared !== undefined) await this.#takeOver([key]);
+  async #afterWrite(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
+    if (this.#shared !== undefined) await this.#reload([key]);
     else if (isDone) this.#remember(key, row);
-    const why = this.#shared === undefined ? 'ended' : 'changed at another broker: look at it again';
+    const why = this.#shared === undefined ? 'ended' : 'changed at another broker: check it again';
     if (!isDone) throw new Failure('CONFLICT', `the rotation of ${key} has ${why}`);
   }
 
@@ -432,6 +435,6 @@ export class Rotations {
 }
 
 /** Formats an error for the operational log, revealing the cause that callers see only as an internal error. */
-function told(error: unknown): string {
+function errorForLog(error: unknown): string {
   return String(error instanceof Failure && error.reason === 'INTERNAL' ? error.cause : error);
 }

@@ -6,9 +6,9 @@ import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows
 import { type Note, onTakingOver, StewardNotes, until } from '../cluster/steward.ts';
 
 /** Long enough for another broker to take over from a crashed leader. */
-const ATTEND_MS = 8000;
+const LEADER_WAIT_MS = 8000;
 
-interface Driven {
+interface RotationCallbacks {
   /** Reloads and resumes the rotations of these keys, or of all keys. */
   readonly takeOver: (keys?: readonly string[]) => Promise<void>;
   readonly wakeAll: () => void;
@@ -24,7 +24,7 @@ export class SharedRotations implements Disposable {
   readonly #opened = new DisposableStack();
   readonly #notes: StewardNotes;
 
-  constructor(cluster: Cluster, { takeOver, wakeAll, waiting }: Driven) {
+  constructor(cluster: Cluster, { takeOver, wakeAll, waiting }: RotationCallbacks) {
     this.#cluster = cluster;
     const notes = () => waiting().map(([row, note]) => ({ ...note, about: about(row) }));
     this.#notes = this.#opened.use(new StewardNotes(cluster, 'rotations', notes));
@@ -49,7 +49,11 @@ export class SharedRotations implements Disposable {
   /** Waits until the leader has run the due steps or reported them blocked, or until a timeout. */
   attended(isDone: () => boolean): Promise<void> {
     const cluster = this.#cluster;
-    return until(cluster, () => isDone() || cluster.isSteward || cluster.obstacle !== undefined, ATTEND_MS);
+    return until(
+      cluster,
+      () => isDone() || cluster.isSteward || cluster.obstacle !== undefined,
+      LEADER_WAIT_MS,
+    );
   }
 
   [Symbol.dispose](): void {

@@ -25,7 +25,7 @@ export interface Rotation extends RotationRow {
 export function rotatesAlready({ key, plan }: RotationRow): Failure {
   return new Failure(
     'CONFLICT',
-    `${key} rotates already${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} says what it waits for, ${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`,
+    `${key} is already rotating${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} shows what it waits for, ${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`,
   );
 }
 

@@ -21,16 +21,16 @@ export async function acceptToken(
   const token = tokens.find((candidate) => candidate.name === name);
   if (token === undefined) throw invalid('there is no token of that name');
   if (token.stranger === undefined)
-    throw invalid(`no other token stands where token ${name} did: there is nothing to accept`);
+    throw invalid(`token ${name} has not been replaced by another device: there is nothing to accept`);
   if (token.stranger !== serial)
     throw invalid(`the token that waits to be accepted as ${name} has serial ${token.stranger}`);
   const isNamed = device === undefined ? serial !== token.knownSerial : device === deviceText(token.info!);
   if (!isNamed)
-    throw new Failure('CONFLICT', `that is not what token ${name} says of itself: ${token.advice}`);
+    throw new Failure('CONFLICT', `that does not match what token ${name} reports: ${token.advice}`);
   const owner = tokens.find((other) => other !== token && other.knownSerial === serial);
   if (owner !== undefined)
     throw invalid(
-      `that serial is the one of token ${owner.name}: put their labels right, or say in lastmile.yaml by \`serial\` which is which`,
+      `that serial belongs to token ${owner.name}: correct their labels, or set \`serial\` for each in lastmile.yaml`,
     );
   await token.accept(serial);
 }

@@ -34,7 +34,7 @@ const SETTLE_MS = 10_000;
  * How many times a token may go down before startup stops waiting for it. One failure may be transient, but the other
  * tokens are needed.
  */
-const CHANCES = 2;
+const MAX_START_FAILURES = 2;
 /**
  * The queue key that serializes drains. Two concurrent drains could each rely on the other token staying in service.
  */
@@ -87,7 +87,13 @@ export class ConfiguredTokens {
       known: new KnownTokenRows(options.store),
       audit: options.audit,
     });
-    return new ConfiguredTokens(options, store, await learnFromLog(options), await store.drains(), pins);
+    return new ConfiguredTokens(
+      options,
+      store,
+      await recoverSerialsFromLog(options),
+      await store.drains(),
+      pins,
+    );
   }
 
   private constructor(
@@ -116,7 +122,8 @@ export class ConfiguredTokens {
     this.#journal = new TokenJournal({
       audit,
       clock: systemClock,
-      onFailure: (error) => log('error', 'what became of a token is not on record', { error: String(error) }),
+      onFailure: (error) =>
+        log('error', 'cannot write a token event to the audit log', { error: String(error) }),
     });
     for (const [i, token] of config.tokens.entries())
       this.#all.push(this.#start(token, users.workers[i], drained.has(token.name)));
@@ -209,10 +216,8 @@ export class ConfiguredTokens {
         pinSource(config.pin, () => undefined),
         undefined,
       );
-    if ((await learnFromLog({ ...this.#options, config: { tokens } })).size > 0)
-      throw new Error(
-        'the log cannot be read, so that it is not known which devices these tokens were before',
-      );
+    if ((await recoverSerialsFromLog({ ...this.#options, config: { tokens } })).size > 0)
+      throw new Error('cannot read the audit log to find which devices these tokens used before');
   }
 
   /**
@@ -272,7 +277,8 @@ export class ConfiguredTokens {
     const isSettled = (): boolean =>
       tokens.every(
         (token) =>
-          (token.state !== 'starting' && token.state !== 'down') || (ends.get(token) ?? 0) >= CHANCES,
+          (token.state !== 'starting' && token.state !== 'down') ||
+          (ends.get(token) ?? 0) >= MAX_START_FAILURES,
       );
     if (isSettled()) return Promise.resolve();
     return new Promise((resolve) => {
@@ -382,7 +388,7 @@ const PAGE = 1000;
  *
  * @returns the names of the tokens whose history could not be read
  */
-async function learnFromLog({
+async function recoverSerialsFromLog({
   config,
   store,
   audit,
@@ -419,7 +425,7 @@ async function learnFromLog({
   } catch (error) {
     log(
       'error',
-      'the log does not tell which tokens there were: none is logged into that the state does not know',
+      'cannot read token history from the audit log: tokens unknown to the state will not be logged in to',
       {
         tokens: [...wanted.keys()].join(', '),
         error: String(error),

@@ -27,7 +27,7 @@ export interface TokenFacts {
   readonly module: string;
 }
 
-interface Saying extends TokenFacts {
+interface FirmwareRecord extends TokenFacts {
   /** The runtime manifest's leaf index. */
   readonly generation: number;
   /** Unix milliseconds. */
@@ -42,10 +42,10 @@ const PAGE = 1000;
  */
 export class FirmwareHistory {
   /** Keyed by serial, newest first. */
-  readonly #sayings: ReadonlyMap<string, readonly Saying[]>;
+  readonly #records: ReadonlyMap<string, readonly FirmwareRecord[]>;
 
-  private constructor(sayings: ReadonlyMap<string, readonly Saying[]>) {
-    this.#sayings = sayings;
+  private constructor(sayings: ReadonlyMap<string, readonly FirmwareRecord[]>) {
+    this.#records = sayings;
   }
 
   /** @throws errors from the audit log */
@@ -69,8 +69,8 @@ export class FirmwareHistory {
   }
 
   /** Keyed by serial, newest first. */
-  get sayings(): ReadonlyMap<string, readonly Saying[]> {
-    return this.#sayings;
+  get sayings(): ReadonlyMap<string, readonly FirmwareRecord[]> {
+    return this.#records;
   }
 
   /**
@@ -82,7 +82,7 @@ export class FirmwareHistory {
     const at = Date.parse(version.createdAt);
     return originalObjects(version).map(
       ({ tokenSerial }) =>
-        this.#sayings.get(tokenSerial)?.find(({ since }) => since <= at) ?? unknown(tokenSerial),
+        this.#records.get(tokenSerial)?.find(({ since }) => since <= at) ?? unknown(tokenSerial),
     );
   }
 
@@ -97,13 +97,13 @@ export class FirmwareHistory {
    */
   usedOn(serial: string, generation: number): TokenFacts {
     return (
-      this.#sayings.get(serial)?.findLast((saying) => saying.generation >= generation) ?? unknown(serial)
+      this.#records.get(serial)?.findLast((saying) => saying.generation >= generation) ?? unknown(serial)
     );
   }
 
   /** Returns the facts that a version created now would have. Undefined if the log does not know the token yet. */
   latest(serial: string): TokenFacts | undefined {
-    return this.#sayings.get(serial)?.[0];
+    return this.#records.get(serial)?.[0];
   }
 }
 

@@ -20,7 +20,7 @@ interface StoredLedgerOptions {
 }
 
 /** A login with no outcome after this long will never get one, because its worker has died or hung. */
-const LOGIN_MS = 5_000;
+const LOGIN_TIMEOUT_MS = 5_000;
 
 /**
  * A token locks when its PIN retries run out. Every worker and every restart sends the same PIN, so a wrong PIN must
@@ -75,13 +75,13 @@ export class StoredLedger implements LoginLedger {
     isUncounted: boolean,
   ): Promise<number | 'rejected' | 'unfinished'> {
     const { store, writes } = this.#options;
-    if (this.#isClosed) throw new Error('the broker is ending');
+    if (this.#isClosed) throw new Error('the broker is shutting down');
     const attempt = await writes.inTurn(`login ${tokenSerial}`, () =>
       store.beginLogin(tokenSerial, pinReference, isUncounted),
     );
     if (typeof attempt === 'number') {
       const login = Promise.withResolvers<void>();
-      setTimeout(login.resolve, LOGIN_MS).unref();
+      setTimeout(login.resolve, LOGIN_TIMEOUT_MS).unref();
       this.#open.set(tokenSerial, login);
     }
     return attempt;
@@ -170,7 +170,7 @@ export class StoredLedger implements LoginLedger {
     const { labels, untold } = this.#options;
     if (untold.has(name) && labels.knownSerial(name, label) === undefined)
       throw new Error(
-        'which token it was before cannot be told, because the log cannot be read: mend the log, then restart the broker',
+        'cannot tell which device this token was before, because the audit log cannot be read: repair the log, then restart the broker',
       );
     labels.putKnownSerial(name, label, tokenSerial);
   }

@@ -25,9 +25,9 @@ export class LoginNotes {
   readonly #clock: Clock;
   readonly #quietMs: number;
   #attempt = 0;
-  #isTold = false;
+  #isAudited = false;
   #pending: Pending | undefined;
-  #untold = 0;
+  #mergedAttempts = 0;
   #cancel: (() => void) | undefined;
 
   constructor(about: NoteDetail, options: { write: WriteNote; clock: Clock; quietMs: number }) {
@@ -41,31 +41,31 @@ export class LoginNotes {
   attempted(number: number): void {
     this.#attempt = number;
     const note = this.#note('login', 'allow', 'unknown');
-    this.#isTold = this.#cancel === undefined;
-    if (this.#isTold) {
-      this.#tell(note);
+    this.#isAudited = this.#cancel === undefined;
+    if (this.#isAudited) {
+      this.#emit(note);
       return;
     }
     this.#pending = note;
-    this.#untold += 1;
+    this.#mergedAttempts += 1;
   }
 
   ended(outcome: 'accepted' | 'rejected'): void {
     const note = this.#note(`login-${outcome}`, outcome === 'accepted' ? 'allow' : 'deny', outcome);
-    if (this.#isTold) this.#tell(note);
+    if (this.#isAudited) this.#emit(note);
     else this.#pending = note;
-    this.#isTold = false;
+    this.#isAudited = false;
   }
 
   /** Writes the pending entry, if any. */
   flush(): void {
     const pending = this.#pending;
     if (pending === undefined) return;
-    this.#isTold = pending.operation === 'login';
+    this.#isAudited = pending.operation === 'login';
     this.#pending = undefined;
-    const changes = this.#untold;
-    this.#untold = 0;
-    this.#tell(changes > 1 ? { ...pending, detail: { ...pending.detail, changes } } : pending);
+    const changes = this.#mergedAttempts;
+    this.#mergedAttempts = 0;
+    this.#emit(changes > 1 ? { ...pending, detail: { ...pending.detail, changes } } : pending);
   }
 
   close(): void {
@@ -78,7 +78,7 @@ export class LoginNotes {
     return { operation, decision, detail: { ...this.#about, attempt: this.#attempt, outcome } };
   }
 
-  #tell({ operation, decision, detail }: Pending): void {
+  #emit({ operation, decision, detail }: Pending): void {
     this.#write(operation, decision, detail);
     this.#cancel ??= this.#clock.after(this.#quietMs, () => {
       this.#cancel = undefined;

@@ -19,7 +19,7 @@ export class Quarantine {
     // Many signatures in flight may report the same token. Quarantine and audit it only once.
     if (token.state === 'blocked' && this.#since.get(token) === token.loginGeneration) return;
     this.#since.set(token, token.loginGeneration);
-    this.#log('error', 'a token returned wrong bytes and leaves service', { token: token.name, finding });
+    this.#log('error', 'a token returned a wrong result and is quarantined', { token: token.name, finding });
     token.quarantine(finding);
     this.#audit
       .append({
@@ -30,6 +30,8 @@ export class Quarantine {
         performed: 'yes',
         detail: { token: token.info?.serial ?? '', finding },
       })
-      .catch((error) => this.#log('error', 'a finding is not on record', { finding, error: String(error) }));
+      .catch((error) =>
+        this.#log('error', 'cannot write a finding to the audit log', { finding, error: String(error) }),
+      );
   }
 }

@@ -45,18 +45,18 @@ export function remedyFor(
   rotation: Rotation | undefined,
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
   if (isReservedKeyName(key)) return 'none';
-  const isShort = (version: KeyVersion | undefined): boolean =>
+  const lacksReplica = (version: KeyVersion | undefined): boolean =>
     version !== undefined && lostOn(version, keys).length > 0;
   const inUse = catalog.find(key, 0);
   // A new rotation may supersede one that is only waiting to deactivate the previous version.
   if (rotation === undefined || givesWay(rotation)) {
-    return isShort(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
+    return lacksReplica(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
   }
   // Until its first step is stored, a rotation will adopt any prepared version.
   const next = rotation.version === 0 ? preparedVersion(catalog, key) : catalog.find(key, rotation.version);
   // An operator who suspended the next version does not want another one activated.
   if (next?.state === 'suspended') return 'wait';
-  if (isShort(next)) return 'redo';
+  if (lacksReplica(next)) return 'redo';
   const isDown = inUse !== undefined && isLost(inUse, keys);
   return isDown && (rotation.version === 0 || rotation.waitMs !== undefined) ? 'hurry' : 'wait';
 }

@@ -21,14 +21,18 @@ interface Copy {
  */
 export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: KeyVersion): Promise<Copy> {
   const { name, state, knownSerial: serial, advice = 'try again when it serves' } = token;
-  if (isGivenUp(version.state)) throw new Failure('CONFLICT', `${version.id} is ${version.state}, for good`);
+  if (isGivenUp(version.state))
+    throw new Failure('CONFLICT', `${version.id} is ${version.state}, permanently`);
   if (!isLoggedIn(token) || serial === undefined)
     throw new Failure('TOKEN_UNREACHABLE', `token ${name} is ${state}: ${advice}`);
   if (keys.tokenOf(serial) !== token)
     throw new Failure('CONFLICT', `token ${name} has the serial of another token`);
   const isHere = ({ tokenSerial }: TokenObject): boolean => tokenSerial === serial;
   if (version.takenOff.some(isHere))
-    throw new Failure('KEY_UNUSABLE', `serial ${serial} was taken off ${version.id} for good`);
+    throw new Failure(
+      'KEY_UNUSABLE',
+      `serial ${serial} was permanently removed from the replicas of ${version.id}`,
+    );
   // A version that cannot be replicated has a different key on each token, and the copy may match any of them.
   const originals = version.objects.some(isHere) ? version.objects.filter(isHere) : originalObjects(version);
   const findings = new Set<string>();

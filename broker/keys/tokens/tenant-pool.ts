@@ -11,10 +11,10 @@ export interface TenantShare {
   readonly limits: { readonly sessions: number; readonly rate: number };
 }
 
-type Asked = Parameters<TokenPool['choose']>;
+type ChooseArguments = Parameters<TokenPool['choose']>;
 
 interface Waiting {
-  readonly asked: Asked;
+  readonly asked: ChooseArguments;
   readonly resolve: (binding: Binding | Promise<Binding>) => void;
   readonly reject: (failure: unknown) => void;
 }
@@ -55,10 +55,10 @@ export class TenantPool extends TokenPool {
     this.#tenantOf = tenantOf;
   }
 
-  override choose(...asked: Asked): Binding | Promise<Binding> {
-    const [subject, version] = asked;
+  override choose(...request: ChooseArguments): Binding | Promise<Binding> {
+    const [subject, version] = request;
     const tenant = version === undefined ? undefined : this.#tenantOf(version.name);
-    if (tenant === undefined || !subject.startsWith('spiffe://')) return super.choose(...asked);
+    if (tenant === undefined || !subject.startsWith('spiffe://')) return super.choose(...request);
     const account = this.#account(tenant);
     const { sessions, rate } = tenant.limits;
     if (account.left < 1)
@@ -69,9 +69,11 @@ export class TenantPool extends TokenPool {
         `too much work waits for the ${sessions} sessions of this key's tenant: slow down`,
       );
     account.left--;
-    if (account.taken < sessions && account.waiting.size === 0) return this.#enter(account, asked);
+    if (account.taken < sessions && account.waiting.size === 0) return this.#enter(account, request);
     account.sweep ??= setInterval(() => this.#sweep(account), SWEEP_MS);
-    return new Promise((resolve, reject) => account.waiting.push(subject, { asked, resolve, reject }));
+    return new Promise((resolve, reject) =>
+      account.waiting.push(subject, { asked: request, resolve, reject }),
+    );
   }
 
   override release(binding: Binding, error?: unknown): void {
@@ -109,8 +111,8 @@ export class TenantPool extends TokenPool {
   }
 
   /** @throws errors from the pool, in which case nothing is reserved */
-  #enter(account: Account, asked: Asked): Binding | Promise<Binding> {
-    const choice = super.choose(...asked);
+  #enter(account: Account, request: ChooseArguments): Binding | Promise<Binding> {
+    const choice = super.choose(...request);
     account.taken++;
     const given = (binding: Binding): Binding => {
       this.#accountOf.set(binding, account);
@@ -131,7 +133,7 @@ export class TenantPool extends TokenPool {
   #admit(account: Account, sessions: number): void {
     const serve = (waiting: Waiting): boolean => {
       try {
-        if (!isOver(waiting)) waiting.resolve(this.#enter(account, waiting.asked));
+        if (!rejectIfExpired(waiting)) waiting.resolve(this.#enter(account, waiting.asked));
       } catch (failure) {
         waiting.reject(failure);
       }
@@ -144,13 +146,13 @@ export class TenantPool extends TokenPool {
   }
 
   #sweep(account: Account): void {
-    account.waiting.sweep(isOver);
+    account.waiting.sweep(rejectIfExpired);
     this.#admit(account, account.limits.sessions);
   }
 }
 
 /** Rejects the operation and returns true if it was cancelled or its deadline has passed. */
-function isOver({ asked: [, , { signal, deadline }], reject }: Waiting): boolean {
+function rejectIfExpired({ asked: [, , { signal, deadline }], reject }: Waiting): boolean {
   if (signal?.aborted === true) reject(new Failure('CANCELLED', 'the caller went away'));
   else if (deadline <= performance.now())
     reject(

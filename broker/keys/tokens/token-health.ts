@@ -26,7 +26,7 @@ export interface Stay {
 }
 
 /** Differences below this are measurement noise. */
-const LEAST_SERVICE_MS = 0.2;
+const MIN_SERVICE_MS = 0.2;
 /** Consecutive failures that open the circuit. */
 const FAILURES_TO_OPEN = 5;
 /** How long the circuit stays open. Keys that exist only on this token are unavailable for that long. */
@@ -123,13 +123,13 @@ export class TokenHealth {
   }
 
   ended(stay: Stay, verdict: Verdict, now: number, error?: unknown): void {
-    this.#note(verdict, error);
+    this.#countError(verdict, error);
     if (stay.login !== this.#login) return;
     if (stay.isTrial) this.#trialsOut--;
     switch (verdict) {
       case 'answered':
         this.#progressAt = now;
-        this.#learn((now - stay.givenAt) / stay.rounds);
+        this.#updateEstimate((now - stay.givenAt) / stay.rounds);
         this.#failuresInRow = 0;
         if (this.#circuit === 'half-open' && stay.isTrial && ++this.#goodTrials >= TRIALS_TO_CLOSE)
           this.#circuit = 'closed';
@@ -141,7 +141,7 @@ export class TokenHealth {
         break;
       case 'unanswered':
         // The elapsed time is a lower bound. `serviceMs` separately accounts for a token that has stopped responding.
-        this.#learn(Math.max(this.#serviceMs, (now - stay.givenAt) / stay.rounds));
+        this.#updateEstimate(Math.max(this.#serviceMs, (now - stay.givenAt) / stay.rounds));
         if (stay.isTrial) this.#open(now);
         break;
       case 'nothing':
@@ -151,7 +151,7 @@ export class TokenHealth {
     }
   }
 
-  #note(verdict: Verdict, error: unknown): void {
+  #countError(verdict: Verdict, error: unknown): void {
     // Do not count rejected ciphertexts. These counts are public, and the return code would be a decryption oracle.
     if (!(error instanceof AdapterError) || error.reason === 'CIPHERTEXT_REJECTED') return;
     if (verdict === 'failed' || error.ckr !== undefined) {
@@ -174,8 +174,8 @@ export class TokenHealth {
    */
   serviceMs(now: number, isBusy: boolean): number {
     const silenceMs = isBusy ? now - this.#progressAt : 0;
-    if (this.#answers === 0 && silenceMs < LEAST_SERVICE_MS) return 0;
-    return Math.max(LEAST_SERVICE_MS, this.#serviceMs, silenceMs);
+    if (this.#answers === 0 && silenceMs < MIN_SERVICE_MS) return 0;
+    return Math.max(MIN_SERVICE_MS, this.#serviceMs, silenceMs);
   }
 
   /** The estimate from responses alone. Undefined until there are enough to reject requests on. */
@@ -183,7 +183,7 @@ export class TokenHealth {
     return this.#answers < ANSWERS_TO_ESTIMATE ? undefined : this.#serviceMs;
   }
 
-  #learn(ms: number): void {
+  #updateEstimate(ms: number): void {
     if (this.#answers === 0) this.#serviceMs = ms;
     else {
       const weight = ms < this.#serviceMs ? WEIGHT_OF_FASTER : WEIGHT_OF_SLOWER;
@@ -229,7 +229,7 @@ export function verdictOf(error: unknown): Verdict {
 }
 
 const IDLE_PROBE_MS = 5000;
-const LOOK_MS = 250;
+const POLL_MS = 250;
 const PROBE_DEADLINE_MS = 2000;
 const PROBE_BYTES = 8;
 
@@ -239,7 +239,7 @@ const PROBE_BYTES = 8;
  */
 export class TokenProbe {
   readonly #timer: NodeJS.Timeout;
-  readonly #asked = new Set<TokenAdapter>();
+  readonly #probing = new Set<TokenAdapter>();
   readonly #lastAt = new WeakMap<TokenAdapter, number>();
 
   constructor(
@@ -254,15 +254,19 @@ export class TokenProbe {
         if (!isServing(token)) continue;
         const health = healthOf(token);
         const isIdle = token.inFlight === 0 && health.quietMs(now) >= idleMs;
-        const isSick = token.state === 'degraded' || health.circuit(now) === 'open';
+        const isUnhealthy = token.state === 'degraded' || health.circuit(now) === 'open';
         const sinceLast = now - (this.#lastAt.get(token) ?? Number.NEGATIVE_INFINITY);
-        if (this.#asked.has(token) || !(isIdle || isSick) || (isIdle && !isSick && sinceLast < idleMs))
+        if (
+          this.#probing.has(token) ||
+          !(isIdle || isUnhealthy) ||
+          (isIdle && !isUnhealthy && sinceLast < idleMs)
+        )
           continue;
         this.#lastAt.set(token, now);
-        this.#asked.add(token);
-        void this.#ask(token, health).then(changed);
+        this.#probing.add(token);
+        void this.#probe(token, health).then(changed);
       }
-    }, LOOK_MS);
+    }, POLL_MS);
     this.#timer.unref();
   }
 
@@ -270,14 +274,14 @@ export class TokenProbe {
     clearInterval(this.#timer);
   }
 
-  async #ask(token: TokenAdapter, health: TokenHealth): Promise<void> {
+  async #probe(token: TokenAdapter, health: TokenHealth): Promise<void> {
     try {
       await token.random(PROBE_BYTES, { deadline: performance.now() + PROBE_DEADLINE_MS });
       health.probed('answered', performance.now());
     } catch (error) {
       health.probed(verdictOf(error), performance.now());
     } finally {
-      this.#asked.delete(token);
+      this.#probing.delete(token);
     }
   }
 }

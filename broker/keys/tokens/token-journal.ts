@@ -50,11 +50,11 @@ export class TokenJournal {
       if (state === 'starting' || state === 'draining' || state === this.#states.get(token)) return;
       this.#states.set(token, state);
       const serves = state === 'ready' || state === 'degraded';
-      this.#note('state', token.name, serves ? 'allow' : 'deny', {
+      this.#appendThrottled('state', token.name, serves ? 'allow' : 'deny', {
         state,
         ...(token.info === undefined ? {} : { token: token.info.serial }),
         login: token.loginGeneration,
-        ...(token.advice === undefined ? {} : { advice: cut(token.advice) }),
+        ...(token.advice === undefined ? {} : { advice: truncate(token.advice) }),
       });
     };
     token.watch(look);
@@ -83,27 +83,27 @@ export class TokenJournal {
       clear: async (tokenSerial) => {
         await inner.clear(tokenSerial);
         for (const [about, notes] of this.#logins) if (about.startsWith(`${tokenSerial} `)) notes.flush();
-        this.#tell('login-cleared', 'allow', { name: cut(name), token: tokenSerial });
+        this.#appendWithRetry('login-cleared', 'allow', { name: truncate(name), token: tokenSerial });
       },
       recordFinding: (tokenSerial, finding) => inner.recordFinding(tokenSerial, finding),
       finding: (tokenSerial) => inner.finding(tokenSerial),
       clearFinding: async (tokenSerial) => {
         await inner.clearFinding(tokenSerial);
-        this.#tell('quarantine-cleared', 'allow', { name: cut(name), token: tokenSerial });
+        this.#appendWithRetry('quarantine-cleared', 'allow', { name: truncate(name), token: tokenSerial });
       },
       devices: (token) => inner.devices(token),
       rememberDevice: (token, device) => {
         inner.rememberDevice(token, device);
         const { serial, firmware, mode } = device;
-        this.#tell('device', 'allow', { name: cut(name), token: serial, firmware, mode });
+        this.#appendWithRetry('device', 'allow', { name: truncate(name), token: serial, firmware, mode });
       },
       knownSerial: (token, label) => inner.knownSerial(token, label),
       rememberSerial: (token, label, tokenSerial) => {
         const before = inner.knownSerial(token, label);
         inner.rememberSerial(token, label, tokenSerial);
-        this.#note('known', name, 'allow', {
+        this.#appendThrottled('known', name, 'allow', {
           token: tokenSerial,
-          label: cut(label),
+          label: truncate(label),
           ...(before === undefined ? {} : { before }),
         });
       },
@@ -128,9 +128,9 @@ export class TokenJournal {
     const about = `${tokenSerial} ${pinReference}`;
     let notes = this.#logins.get(about);
     if (notes === undefined) {
-      const detail = { name: cut(name), token: tokenSerial, pin: cut(pinReference, MAX_PIN_TEXT) };
+      const detail = { name: truncate(name), token: tokenSerial, pin: truncate(pinReference, MAX_PIN_TEXT) };
       notes = new LoginNotes(detail, {
-        write: (operation, decision, said) => this.#tell(operation, decision, said),
+        write: (operation, decision, said) => this.#appendWithRetry(operation, decision, said),
         clock: this.#options.clock,
         quietMs: QUIET_MS,
       });
@@ -139,14 +139,23 @@ export class TokenJournal {
     return notes;
   }
 
-  #note(operation: string, name: string, decision: EntryDraft['decision'], detail: NoteDetail): void {
+  #appendThrottled(
+    operation: string,
+    name: string,
+    decision: EntryDraft['decision'],
+    detail: NoteDetail,
+  ): void {
     if (this.#isClosed) return;
     const subject = `${operation} ${name}`;
     const write = (changes: number): void =>
-      this.#append(operation, decision, { name: cut(name), ...detail, ...(changes > 1 ? { changes } : {}) });
+      this.#append(operation, decision, {
+        name: truncate(name),
+        ...detail,
+        ...(changes > 1 ? { changes } : {}),
+      });
     const quiet = this.#quiet.get(subject);
     if (quiet === undefined) {
-      this.#keepQuiet(subject);
+      this.#throttle(subject);
       write(1);
       return;
     }
@@ -154,12 +163,12 @@ export class TokenJournal {
     quiet.pending = () => write(quiet.count);
   }
 
-  #keepQuiet(subject: string): void {
+  #throttle(subject: string): void {
     const cancel = this.#options.clock.after(QUIET_MS, () => {
       const pending = this.#quiet.get(subject)?.pending;
       this.#quiet.delete(subject);
       if (pending === undefined) return;
-      this.#keepQuiet(subject);
+      this.#throttle(subject);
       pending();
     });
     this.#quiet.set(subject, { pending: undefined, count: 0, cancel });
@@ -172,21 +181,21 @@ export class TokenJournal {
   }
 
   /** Like `#append`, but retries a failed write and preserves order. */
-  #tell(operation: string, decision: EntryDraft['decision'], detail: NoteDetail): void {
+  #appendWithRetry(operation: string, decision: EntryDraft['decision'], detail: NoteDetail): void {
     if (this.#isClosed) return;
     const draft = draftOf(operation, decision, detail);
     if (this.#unwritten.length === 0) this.#write(draft);
-    else this.#keep(draft);
+    else this.#queueRetry(draft);
   }
 
   #write(draft: EntryDraft): void {
     this.#options.audit.append(draft).catch((error) => {
       this.#options.onFailure(error);
-      this.#keep(draft);
+      this.#queueRetry(draft);
     });
   }
 
-  #keep(draft: EntryDraft): void {
+  #queueRetry(draft: EntryDraft): void {
     this.#unwritten.push(draft);
     if (this.#unwritten.length > MAX_UNWRITTEN) this.#unwritten.shift();
     if (this.#isClosed) return;
@@ -201,6 +210,6 @@ function draftOf(operation: string, decision: EntryDraft['decision'], detail: No
   return { kind: 'token', subject: 'lastmile', operation, decision, performed: 'yes', detail };
 }
 
-function cut(text: string, max: number = MAX_TEXT): string {
+function truncate(text: string, max: number = MAX_TEXT): string {
   return text.length <= max ? text : `${text.slice(0, max - 1)}…`;
 }

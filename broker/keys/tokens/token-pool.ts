@@ -33,7 +33,7 @@ interface Queue {
 }
 
 /** A reserved slot at a token. */
-interface Place extends Binding {
+interface Slot extends Binding {
   readonly stay: Stay;
 }
 
@@ -55,9 +55,9 @@ const MAX_WAITING = 16_384;
  */
 export const PIPELINING = 4;
 /** A generous estimate of the round trip to a worker. A slow token needs only enough extra work to hide this. */
-const WAY_MS = 1;
+const ROUND_TRIP_MS = 1;
 /** Tokens whose latencies are within this factor count as equal, and load alone decides between them. */
-const EQUALS = 2;
+const EQUAL_LATENCY_FACTOR = 2;
 /** Latency multiplier for a degraded token. */
 const DEGRADED_FACTOR = 2;
 /**
@@ -143,7 +143,7 @@ export class TokenPool {
     const placement = only === undefined ? placementOf(version) : [...only].sort().join(' ');
     let queue = this.#queues.get(placement);
     if (queue === undefined || queue.items.size === 0) {
-      const free = this.#free(candidates, 0, now);
+      const free = this.#bestAvailable(candidates, 0, now);
       if (free !== undefined) return this.#take(free, now);
     }
     if (queue === undefined) {
@@ -173,7 +173,7 @@ export class TokenPool {
   release(binding: Binding, error?: unknown): void {
     const { token } = binding;
     this.#taken.set(token, (this.#taken.get(token) ?? 1) - 1);
-    if (isPlace(binding)) {
+    if (isSlot(binding)) {
       const now = performance.now();
       this.health(token, now).ended(binding.stay, verdictOf(error), now, error);
     }
@@ -221,7 +221,7 @@ export class TokenPool {
 
   /** Returns true if `waiting` got a token or was rejected. */
   #serve(waiting: Waiting, queue: Queue): boolean {
-    if (this.#isOver(waiting)) {
+    if (this.#rejectIfExpired(waiting)) {
       this.#waiting--;
       return true;
     }
@@ -229,7 +229,7 @@ export class TokenPool {
     let binding: Binding | undefined;
     try {
       const candidates = this.#candidates(waiting.version, waiting.except, waiting.only, now);
-      binding = this.#free(candidates, queue.items.size - 1, now);
+      binding = this.#bestAvailable(candidates, queue.items.size - 1, now);
     } catch (error) {
       waiting.reject(
         error instanceof Failure ? error : new Failure('INTERNAL', 'internal error', { cause: error }),
@@ -264,7 +264,7 @@ export class TokenPool {
     return ahead / perMs + least;
   }
 
-  #isOver(waiting: Waiting): boolean {
+  #rejectIfExpired(waiting: Waiting): boolean {
     const { context } = waiting;
     if (waiting.isOver) return true;
     if (context.signal?.aborted === true) waiting.reject(new Failure('CANCELLED', 'the caller went away'));
@@ -278,7 +278,7 @@ export class TokenPool {
   #sweepAll(): void {
     for (const queue of this.#queues.values()) {
       const before = queue.items.size;
-      queue.items.sweep((waiting) => this.#isOver(waiting));
+      queue.items.sweep((waiting) => this.#rejectIfExpired(waiting));
       this.#waiting -= before - queue.items.size;
     }
     this.pump();
@@ -293,7 +293,7 @@ export class TokenPool {
     this.#sweep = undefined;
   }
 
-  #take({ token, object, permitted }: Binding, now: number): Place {
+  #take({ token, object, permitted }: Binding, now: number): Slot {
     const before = this.#inFlight(token);
     this.#taken.set(token, (this.#taken.get(token) ?? 0) + 1);
     return { token, object, permitted, stay: this.health(token, now).given(now, before, token.capacity) };
@@ -334,7 +334,7 @@ export class TokenPool {
    * Returns the token expected to finish soonest, or undefined if it is faster to wait for a full one. A slow token
    * therefore gets only overflow and occasional trials.
    */
-  #free(candidates: readonly Binding[], waiting: number, now: number): Binding | undefined {
+  #bestAvailable(candidates: readonly Binding[], waiting: number, now: number): Binding | undefined {
     let fastest = Number.POSITIVE_INFINITY;
     for (const { token } of candidates) fastest = Math.min(fastest, this.#serviceMs(token, now));
     let best: Binding | undefined;
@@ -347,7 +347,7 @@ export class TokenPool {
       if (!health.admits(now)) continue;
       const inFlight = this.#inFlight(token);
       const known = this.#serviceMs(token, now);
-      const isEqual = known <= fastest * EQUALS;
+      const isEqual = known <= fastest * EQUAL_LATENCY_FACTOR;
       const isDegraded = token.state === 'degraded';
       const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
       const hasRoom = inFlight < this.#depth(token, health);
@@ -372,11 +372,11 @@ export class TokenPool {
    * queuing, so a slow token gets little extra.
    */
   #depth(token: TokenAdapter, { estimateMs }: TokenHealth): number {
-    const more = estimateMs === undefined ? PIPELINING : WAY_MS / estimateMs;
+    const more = estimateMs === undefined ? PIPELINING : ROUND_TRIP_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));
   }
 }
 
-function isPlace(binding: Binding): binding is Place {
+function isSlot(binding: Binding): binding is Slot {
   return 'stay' in binding;
 }

@@ -41,7 +41,7 @@ export interface Question {
   readonly requestFor: (key: string) => RotationRequest & { readonly agreement?: string | undefined };
 }
 
-interface Knowledge extends PlanSources {
+interface ForecastSources extends PlanSources {
   readonly history: FirmwareHistory;
   readonly earlier: readonly PlanRow[];
 }
@@ -52,7 +52,7 @@ interface Knowledge extends PlanSources {
  */
 export async function forecast(
   question: Question,
-  known: Knowledge,
+  known: ForecastSources,
   signal: AbortSignal,
 ): Promise<readonly Foreseen[]> {
   const { catalog, reader, keys, earlier } = known;
@@ -67,7 +67,13 @@ export async function forecast(
     if (!question.selection.isNamed(key)) continue;
     signal.throwIfAborted();
     const uses = await reader.versionUses(key);
-    for (const one of foresee(key, uses, question.isAgain ? undefined : planned.get(key), question, known)) {
+    for (const one of forecastKey(
+      key,
+      uses,
+      question.isAgain ? undefined : planned.get(key),
+      question,
+      known,
+    )) {
       const { version, outlook } = one;
       const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
       ranked.push({
@@ -89,12 +95,12 @@ export async function forecast(
 }
 
 /** @param planned the version of this key that the last plan with the same selectors targeted */
-function* foresee(
+function* forecastKey(
   key: string,
   uses: readonly VersionUse[],
   planned: { readonly id: string; readonly version: number } | undefined,
   question: Question,
-  known: Knowledge,
+  known: ForecastSources,
 ): Generator<Foreseen> {
   const { catalog, history } = known;
   const { selection } = question;
@@ -104,26 +110,26 @@ function* foresee(
     );
     return selection.holds({ version, usedOn, bornOn: history.bornOn(version) });
   };
-  const hindrance = (version: KeyVersion, isSure: boolean): string | undefined => {
+  const exclusionReason = (version: KeyVersion, isSure: boolean): string | undefined => {
     const rotation = known.rotations().of(key);
     const next = catalog.versions(key).at(-1)!;
     if (isReservedKeyName(key))
       return `the log's key, which has its own command: ${lastmile`audit rotate-key --reason '…'`}`;
     if (version.state === 'suspended')
-      return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} keeps it from coming back`;
+      return `suspended: ${lastmile`keys compromise KEY@VERSION --reason '…'`} prevents it from being resumed`;
     if (version.state === 'pre-activation')
-      return `not in use yet, and a rotation would activate it: give it up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
+      return `not in use yet, and a rotation would activate it: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (version !== catalog.find(key, 0))
-      return `replaced before, and still active for who names it: ${lastmile`keys deactivate KEY@VERSION --reason '…'`}`;
+      return `already replaced, but still active for callers that pin it: ${lastmile`keys deactivate KEY@VERSION --reason '…'`}`;
     if (planned !== undefined && planned.version < version.version && !(isSure && selection.isOfPast))
       return `plan ${planned.id} with the same selectors has replaced it; --again does it once more`;
     if (!isSure && !question.withUnknown)
-      return 'nobody can tell whether it is affected: it was made elsewhere, or its token said too little; --with-unknown takes it too';
+      return 'cannot tell whether it is affected: it was created elsewhere, or its token reported too little; --with-unknown includes it';
     if (next.state === 'pre-activation' && selection.isOfPast && isAffected(next) === true)
-      return `its next version is made already and is affected too: give that up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
+      return `its next version already exists and is affected too: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
     if (rotation === undefined || givesWay(rotation)) return undefined;
     return rotation.plan === ''
-      ? `rotates already: ${lastmile`keys rotation list`}`
+      ? `already rotating: ${lastmile`keys rotation list`}`
       : `plan ${rotation.plan} has it: ${lastmile`rotate status ${rotation.plan}`}`;
   };
   const inUse = catalog.find(key, 0);
@@ -135,7 +141,7 @@ function* foresee(
       (state === 'active' || state === 'suspended' || (state === 'pre-activation' && isNextListed)) &&
       isAffected(version);
     if (answer === false) continue;
-    const why = hindrance(version, answer === true);
+    const why = exclusionReason(version, answer === true);
     yield why === undefined
       ? outlookOf(version, madeWith(version, uses), question, known)
       : { version, outlook: 'left-out', why };
@@ -146,7 +152,7 @@ function outlookOf(
   version: KeyVersion,
   { pinnedAt }: Made,
   { requestFor, selection }: Question,
-  known: Knowledge,
+  known: ForecastSources,
 ): Foreseen {
   const { name: key } = version;
   const now = known.clock.now();

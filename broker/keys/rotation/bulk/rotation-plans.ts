@@ -39,7 +39,7 @@ export interface RotationPlansOptions extends PlanSources {
 }
 
 /** Poll interval while a plan is open, because no event signals a recovered token or a missed deadline. */
-const LOOK_MS = 2_000;
+const POLL_MS = 2_000;
 const MEASURE_MS = 60_000;
 
 export class RotationPlans {
@@ -56,7 +56,7 @@ export class RotationPlans {
   readonly #work = new SerialWork();
   readonly #closing = new AbortController();
   #timer: NodeJS.Timeout | undefined;
-  #isAwaited = false;
+  #isScheduled = false;
   #following: Disposable | undefined;
 
   private constructor(options: RotationPlansOptions) {
@@ -173,14 +173,17 @@ export class RotationPlans {
 
   /** Schedules a check for queued keys that can start. */
   wake(afterMs = 0): void {
-    if (this.#closing.signal.aborted || this.#isAwaited) return;
+    if (this.#closing.signal.aborted || this.#isScheduled) return;
     clearTimeout(this.#timer);
-    this.#isAwaited = afterMs === 0;
-    this.#timer = setTimeout(() => void this.#work.inTurn('turns', () => this.#giveTurns()), afterMs).unref();
+    this.#isScheduled = afterMs === 0;
+    this.#timer = setTimeout(
+      () => void this.#work.inTurn('turns', () => this.#startQueued()),
+      afterMs,
+    ).unref();
   }
 
   async close(): Promise<void> {
-    this.#closing.abort(new Failure('CANCELLED', 'the broker ends'));
+    this.#closing.abort(new Failure('CANCELLED', 'the broker is shutting down'));
     this.#following?.[Symbol.dispose]();
     clearTimeout(this.#timer);
     await this.#work.settled();
@@ -226,10 +229,10 @@ export class RotationPlans {
   }
 
   /** Starts one key from each plan. Any rotation change schedules another run. Never rejects. */
-  async #giveTurns(): Promise<void> {
+  async #startQueued(): Promise<void> {
     const { rotations, onLate, clock, log, cluster } = this.#options;
     const { signal } = this.#closing;
-    this.#isAwaited = false;
+    this.#isScheduled = false;
     const open = this.#open();
     try {
       for (const plan of open) {
@@ -245,11 +248,11 @@ export class RotationPlans {
       }
       this.#problem = '';
     } catch (error) {
-      const problem = `rotation plans cannot go on, and try again: ${String(error)}`;
+      const problem = `rotation plans cannot continue and will retry: ${String(error)}`;
       if (problem !== this.#problem && !signal.aborted) log('error', problem);
       this.#problem = problem;
     }
-    if (open.length > 0) this.wake(LOOK_MS);
+    if (open.length > 0) this.wake(POLL_MS);
   }
 
   /** Returns the next key to start. Blocked keys do not count towards `atMost`. */

@@ -62,7 +62,7 @@ export function obstacleTo(
     const flaw = flawOf(next, algorithm, isAffected, history);
     return (
       flaw &&
-      `an operator: its next version is made already and is ${flaw}: give that up with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`
+      `an operator: its next version already exists and is ${flaw}: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`
     );
   }
   try {
@@ -77,7 +77,7 @@ export function obstacleTo(
     });
     if (unfit.length === 0) return undefined;
     const names = unfit.map(({ name }) => `token ${name}`).sort();
-    return `${names.join(' and ')} to be updated or replaced: a version that is made there now is affected too`;
+    return `${names.join(' and ')} to be updated or replaced: a version created there now would be affected too`;
   } catch (error) {
     if (error instanceof Failure) return error.message;
     throw error;

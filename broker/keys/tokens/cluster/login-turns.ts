@@ -5,7 +5,7 @@ import { holdsLoginsOf } from '../../../state/tables/serial-rows.ts';
 import { type SerialView, unlessAway } from './serial-view.ts';
 
 /** Frees a turn whose worker never reports back. Longer than the supervisor's default worker start timeout. */
-const TURN_MS = 60_000;
+const TURN_TIMEOUT_MS = 60_000;
 
 /**
  * Adds a cluster-wide login lock above the broker's own ledger, which identifies PINs by source.
@@ -37,12 +37,12 @@ export class LoginTurns {
   async take(serial: string, pin: string, flags: PinFlags): Promise<Hindrance | undefined> {
     const hindrance = this.#busy.has(serial)
       ? waitFor('another login of this broker')
-      : await this.#ask(serial, pin, flags);
+      : await this.#requestTurn(serial, pin, flags);
     if (hindrance?.isPassing === true) await this.#view.nextLook();
     return hindrance;
   }
 
-  async #ask(serial: string, pin: string, flags: PinFlags): Promise<Hindrance | undefined> {
+  async #requestTurn(serial: string, pin: string, flags: PinFlags): Promise<Hindrance | undefined> {
     await this.settle(serial);
     const { cluster, steps, own } = this.#view;
     const last = this.#view.turn(serial);
@@ -61,7 +61,7 @@ export class LoginTurns {
       if (!wasAccepted || !flags.isUncounted || plan.step !== 'none')
         return waitFor(`the shared database (${cluster.obstacle})`);
       requireFresh(flags);
-      this.#occupy(serial);
+      this.#markBusy(serial);
       return undefined;
     }
     const isUnderWay = turn.origin === cluster.origin || this.#view.isLive(turn.origin);
@@ -75,35 +75,35 @@ export class LoginTurns {
       if (!flags.isUncounted && (flags.isCounted || !wasAccepted || unknown > 1))
         return {
           isPassing: false,
-          why: `a login was begun at ${turn.origin} and its outcome is not known: make sure that every broker has the right PIN`,
+          why: `a login was started at ${turn.origin} and its outcome is not known: make sure that every broker has the right PIN`,
         };
     }
-    this.#occupy(serial);
+    this.#markBusy(serial);
     let isTaken: boolean | undefined;
     try {
       isTaken = await unlessAway(
         steps.takeTurn(serial, cluster.origin, pin, { number: turn.number }, changes),
       );
     } finally {
-      if (isTaken !== true) this.#vacate(serial);
+      if (isTaken !== true) this.#clearBusy(serial);
     }
     if (isTaken === undefined) this.#known.set(serial, { number: turn.number + 1, outcome: 'harmless' });
     else this.#known.delete(serial);
     return isTaken === true ? undefined : waitFor('its turn to log in');
   }
 
-  #occupy(serial: string): void {
-    this.#busy.set(serial, setTimeout(() => this.#busy.delete(serial), TURN_MS).unref());
+  #markBusy(serial: string): void {
+    this.#busy.set(serial, setTimeout(() => this.#busy.delete(serial), TURN_TIMEOUT_MS).unref());
   }
 
-  #vacate(serial: string): void {
+  #clearBusy(serial: string): void {
     clearTimeout(this.#busy.get(serial));
     this.#busy.delete(serial);
   }
 
   /** Ends the turn. Call it after the local ledger has recorded everything that it will learn about the login. */
   async end(serial: string, isAccepted: boolean): Promise<void> {
-    this.#vacate(serial);
+    this.#clearBusy(serial);
     if (isAccepted) this.#known.set(serial, { number: this.#view.turn(serial).number, outcome: 'accepted' });
     await this.settle(serial);
   }
@@ -179,5 +179,5 @@ function waitFor(what: string): Hindrance {
 }
 
 function requireFresh({ isFresh }: PinFlags): void {
-  if (!isFresh) throw new Error('the token is asked again whether it has counted a wrong PIN');
+  if (!isFresh) throw new Error('rechecking whether the token has counted a wrong PIN');
 }

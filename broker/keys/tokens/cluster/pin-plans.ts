@@ -77,10 +77,10 @@ export class PinPlans {
       await this.#view.nextLook();
     const objections = others().flatMap(({ origin, isLive, joined, problem }) => {
       if (joined === plan) return problem === '' ? [] : `${origin} cannot join: ${problem}`;
-      if (isLive) return `${origin} has not said that it holds its logins`;
+      if (isLive) return `${origin} has not confirmed that it holds its logins`;
       return othersHold
         ? []
-        : `${origin} is silent, and might send the old PIN: start it, or see that it stays down until it reaches the shared database, and ${lastmile`tokens change-pin ${token.name} --others-hold --reason '…'`}`;
+        : `${origin} is not responding, and might send the old PIN: start it, or keep it down until it can reach the shared database and run ${lastmile`tokens change-pin ${token.name} --others-hold --reason '…'`}`;
     });
     if (objections.length > 0) throw conflict(token, objections.join('; '));
   }
@@ -123,12 +123,12 @@ export class PinPlans {
       await this.#options.changes.release(token, use, async () => {
         const { number, step, changes, changer, isHeld } = this.#view.plan(serial);
         if (step !== 'none' && this.#view.isLive(changer))
-          throw conflict(token, `${changer} is changing its PIN: say it there`);
+          throw conflict(token, `${changer} is changing its PIN: run the command there`);
         // Clear first. Clearing after the release could erase a new rejection at a broker that has already resumed.
         await this.#options.clearLogins(token, serial);
         const isOpen = step !== 'none' || isHeld;
         if (isOpen && !(await steps.release(serial, { number, step, changes }, use === 'next_pin')))
-          throw conflict(token, `its plan has just gone on; see ${lastmile`status`}`);
+          throw conflict(token, `its PIN change has just advanced; see ${lastmile`status`}`);
         followed = changes + Number(isOpen && use === 'next_pin');
         if (this.#rowOf(token).isHeld)
           this.#view.noteFollowed(serial, { changes: followed, afterHold: use === 'pin' ? 'same' : use });
@@ -203,7 +203,7 @@ export class PinPlans {
     }
     if (plan.step === 'none') return undefined;
     return plan.changes === this.#view.followed(serial).changes
-      ? this.#objectionToNext(token)
+      ? this.#nextPinProblem(token)
       : `it has not taken the PIN of an earlier change; ${releaseAdvice(serial)}`;
   }
 
@@ -232,13 +232,13 @@ export class PinPlans {
       return undefined;
     }
     await this.#holdOwn(token, serial);
-    if (missed !== 1 || !hasSent || this.#objectionToNext(token) !== undefined)
-      return `its PIN was changed by another broker, and this one cannot tell where it has the new one: put it where \`pin\` or \`next_pin\` leads; at this broker, ${releaseAdvice(serial)}`;
+    if (missed !== 1 || !hasSent || this.#nextPinProblem(token) !== undefined)
+      return `its PIN was changed by another broker, and this one cannot tell which source has the new PIN: store it in the source for \`pin\` or \`next_pin\`; at this broker, ${releaseAdvice(serial)}`;
     this.#view.noteFollowed(serial, { changes, afterHold: 'next_pin' });
     return undefined;
   }
 
-  #objectionToNext({ current: { config } }: SwappingToken): string | undefined {
+  #nextPinProblem({ current: { config } }: SwappingToken): string | undefined {
     if (config.nextPin === undefined) return NO_NEXT_PIN;
     if (pinName(this.#options.pins.pinOf(config)) !== pinName(config.nextPin)) return undefined;
     return 'its `next_pin` is the PIN in use: make that `pin` in lastmile.yaml, and name another `next_pin`';
@@ -265,7 +265,7 @@ export class PinPlans {
     const lines = others.map(({ origin, isLive, problem }) =>
       isLive
         ? `${origin}: ${problem || 'a fresh worker is taking over'}`
-        : `${origin}: it is silent, and takes its \`next_pin\` when it is back`,
+        : `${origin}: not responding; it will switch to its \`next_pin\` when it is back`,
     );
     if (isEnding)
       lines.push('all others: they hold their logins until this broker has told them the outcome');
@@ -279,7 +279,7 @@ export class PinPlans {
     const problem = this.#problems.get(serial);
     const found = problem === undefined ? [] : [problem];
     if (step === 'none' || changer === this.#view.cluster.origin) return found;
-    const silent = `, and is silent: it goes on when it is started again; if it is lost, ${releaseAdvice(serial)}`;
+    const silent = `, and is not responding: the change resumes when it restarts; if it is lost, ${releaseAdvice(serial)}`;
     return [...found, `${changer} is changing its PIN${this.#view.isLive(changer) ? '' : silent}`];
   }
 

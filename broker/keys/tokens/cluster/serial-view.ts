@@ -21,30 +21,30 @@ export class SerialView {
   readonly steps: SerialStore;
   /** This broker's logins and drains, and the findings of all brokers. */
   readonly own: TokenRows;
-  readonly #copy: SerialRows;
+  readonly #replica: SerialRows;
   readonly #followed: FollowedRows;
 
   constructor(store: StateStore, cluster: Cluster) {
     this.cluster = cluster;
     this.steps = portOf(SerialRows, store);
     this.own = new TokenRows(store);
-    this.#copy = new SerialRows(store);
+    this.#replica = new SerialRows(store);
     this.#followed = new FollowedRows(store);
   }
 
   turn(serial: string): LoginTurn {
-    const turn = this.#copy.turn(serial);
+    const turn = this.#replica.turn(serial);
     const [, refusedAt, refusedPin = ''] = this.#unsent('putRefusal', serial) ?? [];
     return refusedAt === undefined ? turn : { ...turn, refusedAt, refusedPin };
   }
 
   plan(serial: string): PinPlan {
-    const plan = this.#copy.plan(serial);
+    const plan = this.#replica.plan(serial);
     return this.#unsent('putHold', serial) === undefined ? plan : { ...plan, isHeld: true };
   }
 
   isDrained(serial: string): boolean {
-    return this.#copy.isDrained(serial) || this.#unsent('putDrain', serial) !== undefined;
+    return this.#replica.isDrained(serial) || this.#unsent('putDrain', serial) !== undefined;
   }
 
   finding(serial: string): string | undefined {
@@ -71,7 +71,7 @@ export class SerialView {
   followed(serial: string): Followed {
     return (
       this.#followed.find(serial) ?? {
-        unblocks: this.#copy.turn(serial).unblocks,
+        unblocks: this.#replica.turn(serial).unblocks,
         changes: 0,
         isDrained: false,
         afterHold: '',

@@ -17,7 +17,7 @@ export interface SharedLogins {
   readonly turns: LoginTurns;
 }
 
-interface Sharing {
+interface ShareOptions {
   readonly store: StateStore;
   readonly cluster: Cluster;
   readonly ledger: { shared: SharedLogins | undefined };
@@ -29,7 +29,7 @@ interface Sharing {
 }
 
 /** Call before any worker can request a login from this broker's ledger. */
-export function shareTokens({ store, cluster, ledger, ledgerOf, workers, pins, log }: Sharing): void {
+export function shareTokens({ store, cluster, ledger, ledgerOf, workers, pins, log }: ShareOptions): void {
   const view = new SerialView(store, cluster);
   const turns = new LoginTurns(view);
   const changes = workers.pins;

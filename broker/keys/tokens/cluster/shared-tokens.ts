@@ -32,8 +32,8 @@ export class SharedTokens {
   readonly #view: SerialView;
   readonly #following = new DisposableStack();
   /** The login blockers at the last poll. A blocked token retries when they change. */
-  readonly #standing = new WeakMap<SwappingToken, string>();
-  #said = '';
+  readonly #blockers = new WeakMap<SwappingToken, string>();
+  #lastReport = '';
   #failure = '';
 
   constructor(options: SharedTokensOptions) {
@@ -43,10 +43,10 @@ export class SharedTokens {
     for (const token of options.tokens()) this.add(token);
     this.#following.use(cluster.follow(SerialRows, () => this.#restrictAll()));
     this.#following.use(cluster.follow(TokenRows, () => this.#restrictAll()));
-    this.#following.use(cluster.watch(() => this.#look()));
+    this.#following.use(cluster.watch(() => this.#poll()));
     // Never disposed, so that a stopped broker's last heartbeat still lists its tokens.
-    cluster.report(TOKENS_REPORT, () => JSON.parse(this.#said || 'null'));
-    this.#look();
+    cluster.report(TOKENS_REPORT, () => JSON.parse(this.#lastReport || 'null'));
+    this.#poll();
   }
 
   /**
@@ -90,7 +90,7 @@ export class SharedTokens {
     const finding = view.finding(serial);
     if (finding !== undefined && token.state !== 'blocked') token.quarantine(finding);
     if (view.isDrained(serial)) token.drain();
-    if (!view.hasFollowed(serial)) this.#bringIn(token, serial);
+    if (!view.hasFollowed(serial)) this.#publishLocalState(token, serial);
     const isDrained = view.isDrained(serial);
     if (isDrained && !view.own.drains().has(token.name)) view.own.putDrain(token.name);
     if (isDrained === view.followed(serial).isDrained) return;
@@ -104,7 +104,7 @@ export class SharedTokens {
   }
 
   /** Publishes the restrictions recorded while this broker was standalone or had not reached the token. */
-  #bringIn(token: SwappingToken, serial: string): void {
+  #publishLocalState(token: SwappingToken, serial: string): void {
     const view = this.#view;
     const isSuccessor = token.devices.some((device) => view.hasFollowed(device.serial));
     if (token.isDrained && !isSuccessor && !view.isDrained(serial)) this.#start(view.steps.putDrain(serial));
@@ -115,7 +115,7 @@ export class SharedTokens {
     view.noteFollowed(serial, {});
   }
 
-  #look(): void {
+  #poll(): void {
     const { tokens, turns, plans } = this.#options;
     const reports: Record<string, unknown> = {};
     try {
@@ -123,7 +123,7 @@ export class SharedTokens {
         const serial = token.knownSerial;
         if (serial === undefined) continue;
         this.#restrict(token);
-        this.#free(token, serial);
+        this.#unblockIfCleared(token, serial);
         this.#start(turns.settle(serial));
         plans.look(token, serial);
         reports[serial] = plans.report(token, serial);
@@ -133,19 +133,19 @@ export class SharedTokens {
       return;
     }
     const said = JSON.stringify(reports);
-    if (said !== this.#said) this.#view.cluster.announce();
-    this.#said = said;
+    if (said !== this.#lastReport) this.#view.cluster.announce();
+    this.#lastReport = said;
   }
 
-  #free(token: SwappingToken, serial: string): void {
+  #unblockIfCleared(token: SwappingToken, serial: string): void {
     this.#options.turns.followUnblocks(serial);
     const view = this.#view;
     const { refusedAt, unknown, isOpen, origin } = view.turn(serial);
     const isInDoubt = unknown > 0 || (isOpen && origin !== view.cluster.origin && !view.isLive(origin));
     const isOut = isInDoubt || refusedAt !== '' || view.finding(serial) !== undefined;
     const standing = [isOut, view.followed(serial).unblocks].join();
-    const before = this.#standing.get(token) ?? standing;
-    this.#standing.set(token, standing);
+    const before = this.#blockers.get(token) ?? standing;
+    this.#blockers.set(token, standing);
     if (isOut || standing === before) return;
     this.#start(token.unblock({ isCleared: true }).then(() => this.#options.onUnblocked(token)));
   }
@@ -156,7 +156,7 @@ export class SharedTokens {
 
   #failed(error: unknown): void {
     if (String(error) !== this.#failure)
-      this.#options.log('error', 'what the cluster says of a token is not followed', {
+      this.#options.log('error', "cannot apply the cluster's state for a token", {
         error: String(error),
       });
     this.#failure = String(error);

@@ -14,7 +14,7 @@ export interface TokenReport {
   readonly problem: string;
 }
 
-const NOTHING_SAID: TokenReport = { joined: 0, changes: 0, problem: '' };
+const EMPTY_REPORT: TokenReport = { joined: 0, changes: 0, problem: '' };
 
 /** Returns the peers that have this token or have not reported their tokens. */
 export function brokersWith(
@@ -23,10 +23,10 @@ export function brokersWith(
 ): readonly (TokenReport & Pick<Peer, 'origin' | 'isLive'>)[] {
   return peers.flatMap(({ origin, isLive, reports }) => {
     const all = reports[TOKENS_REPORT];
-    if (typeof all !== 'object' || all === null) return { origin, isLive, ...NOTHING_SAID };
+    if (typeof all !== 'object' || all === null) return { origin, isLive, ...EMPTY_REPORT };
     if (!Object.hasOwn(all, serial)) return [];
     const { joined, changes, problem } = Object(Reflect.get(all, serial)) as Record<string, unknown>;
     const isRead = typeof joined === 'number' && typeof changes === 'number' && typeof problem === 'string';
-    return { origin, isLive, ...(isRead ? { joined, changes, problem } : NOTHING_SAID) };
+    return { origin, isLive, ...(isRead ? { joined, changes, problem } : EMPTY_REPORT) };
   });
 }

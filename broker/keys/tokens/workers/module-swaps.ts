@@ -50,7 +50,7 @@ export class ModuleSwaps {
   problem({ name, current }: SwappingToken): string {
     const why = this.#failures.get(current);
     if (why === undefined) return '';
-    return `it keeps its old worker: ${why}. A restart loads ${current.config.module} as it is: see that it works, then ${lastmile`tokens swap-module ${name} --reason '…'`}`;
+    return `it keeps its old worker: ${why}. A restart loads ${current.config.module} as it is: make sure that it works, then run ${lastmile`tokens swap-module ${name} --reason '…'`}`;
   }
 
   /** Describes a blocked swap for `lastmile status`. Empty if there is none. */
@@ -168,7 +168,7 @@ export class ModuleSwaps {
   /** Stops starting new swaps. */
   close(): void {
     this.#isClosed = true;
-    this.#closed.resolve('the broker is ending');
+    this.#closed.resolve('the broker is shutting down');
   }
 }
 

@@ -88,7 +88,7 @@ export class PinChanges {
       if (row.step === 'done' && isSame)
         throw conflict(
           token,
-          `its PIN was changed to that of ${next} already. To change it again, make that \`pin\` in lastmile.yaml, and name another \`next_pin\`. If it gives another PIN by now, the next login would be wrong: put the PIN that the token has where \`pin\` leads, then ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
+          `its PIN was changed to that of ${next} already. To change it again, make that \`pin\` in lastmile.yaml, and name another \`next_pin\`. If that source now holds a different PIN, the next login would fail: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`,
         );
       if (next === '') throw conflict(token, NO_NEXT_PIN);
       if (row.step === 'waiting' && !isSame)
@@ -195,7 +195,7 @@ export class PinChanges {
     const running = this.#turns
       .inTurn(serial, () => this.#advance(token))
       .catch((error: unknown) => {
-        this.#note(
+        this.#reportProblem(
           token,
           `the change of its PIN is not finished: ${error instanceof Error ? error.message : error}`,
         );
@@ -244,7 +244,7 @@ export class PinChanges {
         : await token.betweenSwaps(() => setPin(token, row, this.#receipt(row), this.#options));
       if (this.#isClosed) return;
       await this.#put(token, { step: why === undefined ? 'changed' : 'none' });
-      if (why !== undefined) this.#note(token, `its PIN was not changed: ${why}`);
+      if (why !== undefined) this.#reportProblem(token, `its PIN was not changed: ${why}`);
     }
     const { step, isHeld } = this.#rowOf(token);
     // Reconnect a worker that started during the hold and could not log in.
@@ -307,7 +307,7 @@ export class PinChanges {
     await replaceFile(pinNoticeFile(directory, row.serial), JSON.stringify(row));
   }
 
-  #note(token: SwappingToken, problem: string): void {
+  #reportProblem(token: SwappingToken, problem: string): void {
     this.#problems.set(this.#rowOf(token).serial, problem);
     this.#options.log('error', problem, { token: token.name });
   }
@@ -321,7 +321,7 @@ export class PinChanges {
   }
 }
 
-export const NO_NEXT_PIN = `the configuration in force has no \`next_pin\` for it: say in lastmile.yaml where the new PIN comes from, then ${lastmile`config reload`}`;
+export const NO_NEXT_PIN = `the active configuration has no \`next_pin\` for it: set the new PIN's source in lastmile.yaml, then run ${lastmile`config reload`}`;
 
 export function conflict({ name }: SwappingToken, why: string): Failure {
   return new Failure('CONFLICT', `nothing is changed for token ${name}: ${why}`);

@@ -32,7 +32,7 @@ export function writtenAt(pin: PinReference | undefined): string {
 /** Returns an explanation and a fix if the `next_pin` file changed after the row recorded it, or undefined. */
 export function rewritten({ serial, next, written }: PinRow, { nextPin }: TokenConfig): string | undefined {
   if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
-  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: put the PIN that the token has now where \`pin\` leads, then ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
+  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
 }
 
 interface PinsOptions {
@@ -124,7 +124,7 @@ export class PinsInForce {
     if (!(await this.#options.store.put(row)))
       throw new Failure(
         'CONFLICT',
-        `somebody else has just changed the PIN plan of serial ${row.serial}; see ${lastmile`status`}`,
+        `the PIN plan of serial ${row.serial} was changed concurrently; see ${lastmile`status`}`,
       );
     this.#rows.set(row.serial, row);
     this.#unrecorded.add(row.serial);

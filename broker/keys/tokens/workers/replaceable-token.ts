@@ -70,7 +70,7 @@ export class ReplaceableToken implements TokenAdapter {
     else next.adapter.undrain();
     if (this.#finding !== undefined) next.adapter.quarantine(this.#finding);
     this.#unwatch = this.#follow(next);
-    this.#tell();
+    this.#notify();
   }
 
   #follow(worker: TokenWorker): () => void {
@@ -82,11 +82,11 @@ export class ReplaceableToken implements TokenAdapter {
         this.loginGeneration++;
       }
       this.guard?.();
-      if (worker === this.#current) this.#tell();
+      if (worker === this.#current) this.#notify();
     });
   }
 
-  #tell(): void {
+  #notify(): void {
     for (const watcher of [...this.#watchers]) {
       try {
         watcher();

@@ -25,7 +25,7 @@ const CATCH_UP_MS = 250;
 /**
  * Minimum self-tests of a new module before it serves requests, because a trial on an idle broker would test nothing.
  */
-const LEAST_PROOFS = 32;
+const MIN_SELF_TESTS = 32;
 
 /** Returns why the device that a worker found must not be sent a PIN, or undefined if it may. */
 export type LoginObjection = (found: TokenInfo) => string | undefined;
@@ -146,12 +146,12 @@ export class SwappingToken extends ReplaceableToken {
     this.#step('proving');
     await keys().settled();
     const module = adapter.info!.moduleSha256;
-    let proofs = module === moduleSha256 ? LEAST_PROOFS : 0;
+    let proofs = module === moduleSha256 ? MIN_SELF_TESTS : 0;
     do {
       next.refs.clear();
-      check(await this.#prove(next));
+      check(await this.#selfTest(next));
       proofs += next.refs.size;
-    } while (proofs < LEAST_PROOFS && next.refs.size > 0);
+    } while (proofs < MIN_SELF_TESTS && next.refs.size > 0);
     await this.#record('worker-replaced', 'allow', { module, before: moduleSha256, keys: next.refs.size });
     check();
     this.swap(next);
@@ -197,10 +197,10 @@ export class SwappingToken extends ReplaceableToken {
         await sleep(CATCH_UP_MS);
         const { swaps, current, previous } = this;
         isLast = isOver && previous!.administering + previous!.adapter.inFlight === 0;
-        const finding = await this.#prove(current);
+        const finding = await this.#selfTest(current);
         if (finding !== undefined) this.guard?.(finding);
         // Some modules never see objects that another process created, so stop after the first failure.
-        if (!isOver && isFollowing) isFollowing = (await this.#prove(old)) === undefined;
+        if (!isOver && isFollowing) isFollowing = (await this.#selfTest(old)) === undefined;
         isLast &&= this.swaps === swaps;
       }
       clearTimeout(timer);
@@ -228,7 +228,7 @@ export class SwappingToken extends ReplaceableToken {
     return ended;
   }
 
-  #prove({ adapter, refs }: TokenWorker): Promise<string | undefined> {
+  #selfTest({ adapter, refs }: TokenWorker): Promise<string | undefined> {
     return this.#options.keys().proveIn(this, adapter, refs);
   }
 
@@ -239,9 +239,12 @@ export class SwappingToken extends ReplaceableToken {
   async #failed(operation: string, why: string): Promise<void> {
     const { log } = this.#options;
     this.failure = why;
-    log('error', 'worker swap: the old worker goes on', { token: this.name, why });
+    log('error', 'worker swap: keeping the old worker', { token: this.name, why });
     await this.#record(operation, 'deny', { why: why.slice(0, 256) }).catch((error) =>
-      log('error', 'a failed worker swap is not on record', { token: this.name, error: String(error) }),
+      log('error', 'cannot write a failed worker swap to the audit log', {
+        token: this.name,
+        error: String(error),
+      }),
     );
   }
 

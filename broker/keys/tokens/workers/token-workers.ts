@@ -18,7 +18,7 @@ import { PinChanges } from './pin-changes.ts';
 import { hasChanged, type PinsInForce, rewritten } from './pins-in-force.ts';
 import { type LoginObjection, type Swapped, SwappingToken } from './swapping-token.ts';
 
-const LOOK_AT_MODULES_MS = 5000;
+const MODULE_POLL_MS = 5000;
 
 /** Starts a supervised worker by calling `createTokenAdapter` with the token's user and ledger. */
 type Supervise = (options: {
@@ -40,7 +40,7 @@ interface TokenWorkersOptions {
 }
 
 /** The operations that are coordinated with the cluster's other brokers. */
-interface WithOthers {
+interface ClusterOperations {
   readonly plans: Pick<PinChanges, 'change' | 'hold' | 'release'> & {
     behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean };
   };
@@ -58,10 +58,10 @@ export class TokenWorkers {
   readonly pins: PinChanges;
   readonly modules: ModuleSwaps;
   /** Set in a cluster, where operators' PIN commands go to the cluster's plans. */
-  shared: WithOthers | undefined;
+  shared: ClusterOperations | undefined;
   readonly #options: TokenWorkersOptions;
   readonly #supervisors = new Map<string, Supervise>();
-  #looking: NodeJS.Timeout | undefined;
+  #moduleTimer: NodeJS.Timeout | undefined;
 
   constructor(options: TokenWorkersOptions) {
     this.#options = options;
@@ -118,7 +118,7 @@ export class TokenWorkers {
 
   /** Resumes interrupted PIN changes and starts watching the module files. */
   async begin(): Promise<void> {
-    this.#looking ??= setInterval(() => this.modules.look(), LOOK_AT_MODULES_MS).unref();
+    this.#moduleTimer ??= setInterval(() => this.modules.look(), MODULE_POLL_MS).unref();
     await this.pins.resume();
   }
 
@@ -240,7 +240,7 @@ export class TokenWorkers {
   }
 
   close(): Promise<void> {
-    clearInterval(this.#looking);
+    clearInterval(this.#moduleTimer);
     this.modules.close();
     return this.pins.close();
   }
@@ -251,7 +251,7 @@ export class TokenWorkers {
       ['module', module],
       ['token-directory', directory],
       ...Object.values(environment).map((value) => ['module-variable', resolve(directory, value)] as const),
-      ...[pin, nextPin].flatMap(placesOfPin),
+      ...[pin, nextPin].flatMap(pathsOfPin),
     ];
     for (const [kind, path] of places) {
       const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
@@ -261,7 +261,7 @@ export class TokenWorkers {
 }
 
 /** Returns the PIN paths to check. A systemd credential needs none, because it cannot change while the service runs. */
-function placesOfPin(pin: PinReference | undefined): readonly (readonly [PlaceKind, string])[] {
+function pathsOfPin(pin: PinReference | undefined): readonly (readonly [PlaceKind, string])[] {
   return pin?.kind === 'file'
     ? [['pin', pin.path]]
     : pin?.kind === 'command'
