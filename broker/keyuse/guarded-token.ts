@@ -33,20 +33,20 @@ export class GuardedToken {
   #hasUsedKey = false;
 
   /**
-   * @param look rechecks the use and throws to end the attempt. Its argument is true if a key operation was already
+   * @param recheck rechecks the use and throws to end the attempt. Its argument is true if a key operation was already
    * sent.
    * @param reserve durably reserves the content, and throws or rejects if the content is not allowed
    * @param isForKey false if the request is for random bytes and uses no key
    */
   constructor(
     token: TokenAdapter,
-    look: (hasUsedKey: boolean) => void,
+    recheck: (hasUsedKey: boolean) => void,
     reserve: (contentSha256: () => Uint8Array) => Promise<void> | undefined,
     isForKey: boolean,
   ) {
     this.#isForKey = isForKey;
     this.#token = token;
-    this.#recheck = look;
+    this.#recheck = recheck;
     this.#reserve = reserve;
   }
 
@@ -65,7 +65,7 @@ export class GuardedToken {
   }
 
   /** Rechecks the use, and throws if it may no longer proceed. */
-  look(): void {
+  recheck(): void {
     this.#recheck(this.#hasUsedKey);
   }
 
@@ -112,7 +112,7 @@ export class GuardedToken {
   async random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     const reservation = this.#isForKey ? undefined : this.#ensureReserved();
     if (reservation !== undefined) await reservation;
-    this.look();
+    this.recheck();
     try {
       return await this.#token.random(bytes, context);
     } catch (error) {
@@ -130,7 +130,7 @@ export class GuardedToken {
   }
 
   #recheckAndSend<T>(send: () => Promise<T>): Promise<T> {
-    this.look();
+    this.recheck();
     this.#hasUsedKey = true;
     return send();
   }

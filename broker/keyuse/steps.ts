@@ -11,18 +11,19 @@
  *
  * The order is a security property. It maintains four invariants:
  *
- * 1. Policy comes before key lookup. A caller without a rule gets the same error whether or not the key exists, and the
- * broker makes no catalog lookup for it that could reveal the difference.
+ * 1. Policy comes before key lookup. A caller without a rule gets the same error whether or not the key exists, and
+ *    the broker makes no catalog lookup for it that could reveal the difference.
  *
  * 2. Reservation comes before the token call. If uses were counted afterwards, concurrent requests could all pass a
- * limit of one, and a crash could lose a use. A reservation is released only if the operation provably did not run.
+ *    limit of one, and a crash could lose a use. A reservation is released only if the operation provably did not
+ *    run.
  *
  * 3. The checks run again after every wait. While a request waits for approvers, a session or a token's response, its
- * certificate can expire, a freeze can start or the policy can change. `GuardedToken` calls `recheck` and sends the
- * operation in the same turn of the event loop, so nothing can happen between the two.
+ *    certificate can expire, a freeze can start or the policy can change. `GuardedToken` calls `recheck` and sends
+ *    the operation in the same turn of the event loop, so nothing can happen between the two.
  *
  * 4. The audit entry is durable before the result is returned. Even after a crash, no caller holds a token's result
- * that the audit log lacks.
+ *    that the audit log lacks.
  *
  * See docs/concepts/request-lifecycle.md.
  */
@@ -113,7 +114,7 @@ export class Steps {
   }
 
   /** Runs one request. If it throws `Refused`, audits the refusal before rejecting with the error for the caller. */
-  recorded<T>(run: () => Promise<T>): Promise<T> {
+  audited<T>(run: () => Promise<T>): Promise<T> {
     return run().catch(this.#auditRefusal);
   }
 
@@ -121,9 +122,7 @@ export class Steps {
     throw error instanceof Refused ? await this.refuse(error) : error;
   };
 
-  /**
-   * Audits a refusal and returns the error for the caller, which is an audit failure if the entry cannot be written.
-   */
+  /** Audits a refusal and returns the error for the caller. If the entry cannot be written, returns that failure. */
   async refuse({ use, failure, decision, notes }: Refused): Promise<Failure> {
     const { audit, generation, policy } = this.#options;
     use.call.trace?.enter('entry');
@@ -143,10 +142,7 @@ export class Steps {
     return this.#successors.whenDue(use, failure);
   }
 
-  /**
-   * Creates the `Use` for a request. It captures the caller, the operation and the time at which the policy is
-   * evaluated.
-   */
+  /** Creates the `Use` for a request, which fixes the caller, the operation and the time that the policy sees. */
   use(caller: Caller, call: Call, intent: Intent): Use {
     const { operation, request, content, bytes, typed, recordedAs, stands, expiresAt } = intent;
     const { clock } = this.#options;
@@ -201,7 +197,9 @@ export class Steps {
   }
 
   /**
-   * Evaluates the policy for the caller, the operation and the key name, without looking up the key. @throws Refused
+   * Evaluates the policy for the caller, the operation and the key name, without looking up the key.
+   *
+   * @throws Refused
    */
   decide(use: Use, onRefusal: Objecting = throwRefusal): Decision {
     const decision = this.#evaluate(use, use.circumstances, this.viewAgeMs);
@@ -212,8 +210,10 @@ export class Steps {
         return decision;
       }
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
-      const unsaid = deniedWords(decision.rule, decision.missing);
-      onRefusal(new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, unsaid));
+      const operatorDetail = deniedWords(decision.rule, decision.missing);
+      onRefusal(
+        new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, operatorDetail),
+      );
     }
     return decision;
   }
@@ -239,9 +239,10 @@ export class Steps {
         onRefusal(new Refused(use, noneInUse(key, catalog), decision));
         return undefined;
       }
-      const unsaid = exists ? 'the key has no such version' : 'there is no such key';
-      if (exists && isOpening(use)) onRefusal(new Refused(use, ciphertextRejected(), decision, {}, unsaid));
-      else onRefusal(new Refused(use, denied(), { ...decision, rule: '' }, { absent: true }, unsaid));
+      const operatorDetail = exists ? 'the key has no such version' : 'there is no such key';
+      if (exists && isOpening(use))
+        onRefusal(new Refused(use, ciphertextRejected(), decision, {}, operatorDetail));
+      else onRefusal(new Refused(use, denied(), { ...decision, rule: '' }, { absent: true }, operatorDetail));
       return undefined;
     }
     if (freezes.isFrozen('key', key)) onRefusal(new Refused(use, keyFrozen(), decision));
@@ -298,10 +299,7 @@ export class Steps {
     return algorithms?.length === 1 ? { ...use, algorithm: algorithms[0]! } : use;
   }
 
-  /**
-   * True if the key may sign raw bytes. A key named in a typed-signing rule may not, unless its catalog entry allows
-   * it.
-   */
+  /** A key named in a typed-signing rule may not sign raw bytes, unless its catalog entry allows it. */
   #allowsRawSigning({ key, version }: Permitted): boolean {
     return this.#options.policy().takesRawSigning(key) || version?.rawSigning === true;
   }
@@ -337,10 +335,7 @@ export class Steps {
     return this.#options.freshness?.ageMs();
   }
 
-  /**
-   * True if the local replica is staler than the grace period, or than the `freshness` of a rule that the use depends
-   * on.
-   */
+  /** True if the local replica's age exceeds the grace period or the `freshness` of one of the use's rules. */
   #isStale(permitted: Permitted, consumed: Consumed): boolean {
     const { freshness, policy } = this.#options;
     if (freshness === undefined) return false;
@@ -554,7 +549,7 @@ export class Steps {
         started = performance.now();
         guarded = this.#guardToken(binding.token, permitted, consumed);
         // The use may have become invalid in the queue. Check before the operation builds or counts anything.
-        if (choice instanceof Promise) guarded.look();
+        if (choice instanceof Promise) guarded.recheck();
         token = binding.token;
         trace?.enter('token', token.name);
         const value = await run(guarded, binding, permitted.call);
@@ -671,7 +666,7 @@ export class Steps {
       const { leafIndex } = await audit.append(draft, pool.waiting > 0 ? permitted.call.slackMs : 0);
       permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
-      this.used(permitted);
+      this.recordConsumer(permitted);
       if (request !== undefined) {
         request.used(consumed.record, attempts, leafIndex);
         request.released = this.released(permitted, leafIndex);
@@ -687,7 +682,7 @@ export class Steps {
    * Records the caller as a consumer of the key version, for use during rotation. Updates memory only and does not
    * wait.
    */
-  used(permitted: Permitted): void {
+  recordConsumer(permitted: Permitted): void {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
     const { id } = caller.identity.spiffeId;

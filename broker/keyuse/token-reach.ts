@@ -41,7 +41,9 @@ export class TokenReach {
   }
 
   /**
-   * Like `within`, for the broker's own signatures. No rule applies to those, so only residency counts. @throws Failure
+   * Like `within`, for the broker's own signatures. No rule applies to those, so only residency counts.
+   *
+   * @throws Failure
    */
   withinResidency(version: KeyVersion, only: ReadonlySet<string>): ReadonlySet<string> | undefined {
     return this.#isRestricted(version) ? this.#serials(version, only, undefined) : only;

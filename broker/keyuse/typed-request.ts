@@ -53,7 +53,7 @@ export interface TypedRequest {
    * The content that approvers see, in the form in which it is signed, without timestamps and random values. Defaults
    * to `facts`.
    */
-  readonly forPeople?: object | undefined;
+  readonly forApprovers?: object | undefined;
   /**
    * For a version with a different key on each token, returns the keys that can sign this request, which restricts the
    * choice of token. If it returns none, `build` reports the reason. If it is absent, any key can sign.
@@ -62,7 +62,9 @@ export interface TypedRequest {
    */
   signers?(publicKeys: readonly Uint8Array[]): readonly Uint8Array[];
   /**
-   * Returns the same request as of another time, in Unix milliseconds. Absent if the content has no timestamp. @throws
+   * Returns the same request as of another time, in Unix milliseconds. Absent if the content has no timestamp.
+   *
+   * @throws
    * Failure
    */
   atMoment?(at: number): TypedRequest | Promise<TypedRequest>;

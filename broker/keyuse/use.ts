@@ -90,17 +90,17 @@ export class Refused extends Error {
   /** Extra `inputs` for the audit entry, needed to replay the decision under another policy. */
   readonly notes: { readonly [name: string]: EntryValue };
   /** An explanation for operators that is withheld from the caller. May be empty. */
-  readonly unsaid: string;
+  readonly operatorDetail: string;
   constructor(
     use: Use,
     failure: Failure,
     decision?: Decision,
     notes: { readonly [name: string]: EntryValue } = {},
-    unsaid = '',
+    operatorDetail = '',
   ) {
     super(failure.message);
     this.notes = notes;
-    this.unsaid = unsaid;
+    this.operatorDetail = operatorDetail;
     this.use = use;
     this.failure = failure;
     this.decision = decision;

@@ -126,7 +126,9 @@ export class Certificates {
   }
 
   /**
-   * Records a certificate. Await it before returning the certificate, so that every issued one can be revoked. @throws
+   * Records a certificate. Await it before returning the certificate, so that every issued one can be revoked.
+   *
+   * @throws
    * if the store fails
    */
   async issued(certificate: Omit<IssuedCertificate, 'issuedAt'>): Promise<void> {
@@ -237,7 +239,7 @@ export class Certificates {
         keys: this.keys,
         crls: () => [...this.#crls.values()],
       });
-    await this.#feed.bring();
+    await this.#feed.sync();
   }
 
   /** Runs a background task. A failure is reported as a warning until a later tick succeeds. */

@@ -35,7 +35,7 @@ export class Feed {
   }
 
   /** Resolves when the gateway is up to date or has exited. Calls must not overlap. @throws if the store fails */
-  async bring(): Promise<void> {
+  async sync(): Promise<void> {
     const { store, clock, keys, crls } = this.#sources;
     for (let isComplete = false; !isComplete; ) {
       // Send CRLs before each page, so that a revocation does not wait for a new process to receive all certificates.

@@ -126,7 +126,7 @@ export class ConsumedNow implements Consumed {
     const guards = this.#content === undefined ? this.allowance.guards : [];
     // A guard value is stored with the request's full record, even if none of its other reservations is durable.
     if (guards.length > 0) request?.take(this.record);
-    const writes = request?.leave(content, token) ?? [];
+    const writes = request?.beforeSend(content, token) ?? [];
     return guards.length + writes.length === 0 ? undefined : this.#reserve(guards, content, writes);
   }
 
@@ -207,7 +207,7 @@ export class ConsumedBefore implements Consumed {
 
   reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined {
     const content = contentSha256();
-    const writes = this.#options.request.leave(content, token);
+    const writes = this.#options.request.beforeSend(content, token);
     const { guards } = this.allowance;
     return guards.length + writes.length === 0 ? undefined : this.#reserve(guards, content, writes);
   }

@@ -76,7 +76,7 @@ export class Consumption {
   }
 
   /** Returns a dry-run instance, which decides from the same stores but reserves nothing. */
-  looking(): Consumption {
+  dryRun(): Consumption {
     return new Consumption(lookingAt(this.#options));
   }
 
@@ -95,7 +95,9 @@ export class Consumption {
   }
 
   /**
-   * Resolves when the approval is granted. @throws Failure if it is not granted, or if the call is cancelled or times
+   * Resolves when the approval is granted.
+   *
+   * @throws Failure if it is not granted, or if the call is cancelled or times
    * out
    */
   async approved(id: string, call: Call): Promise<void> {
@@ -121,7 +123,9 @@ export class Consumption {
   }
 
   /**
-   * Reserves the limits and approval for a use. @throws Failure RATE_LIMITED with `retry_after`, or APPROVAL_REQUIRED
+   * Reserves the limits and approval for a use.
+   *
+   * @throws Failure RATE_LIMITED with `retry_after`, or APPROVAL_REQUIRED
    * with `approval`
    */
   take(costs: Costs): Consumed | Promise<Consumed> {
@@ -284,7 +288,7 @@ export class Consumption {
     request: RequestUse,
   ): Promise<ConsumedBefore | undefined> {
     await request.lookUp();
-    const allowance = request.again(alternatives);
+    const allowance = request.reusableAllowance(alternatives);
     if (allowance === undefined) return undefined;
     const { record } = request.earlier ?? {};
     const approval =

@@ -98,8 +98,8 @@ class Slot {
     this.digest = use.digest;
     this.state = use;
     this.workload = workload;
-    this.amongOwn = workload.line.join(this);
-    this.amongAll = all.join(this);
+    this.amongOwn = workload.line.append(this);
+    this.amongAll = all.append(this);
     this.expiresAt = Math.ceil(expiresAt);
     workload.slots.set(use.id, this);
   }
@@ -297,9 +297,9 @@ export class Answers {
   }
 
   #dropOldest(line: Line<Slot>, isTooMuch: () => boolean): void {
-    for (let place = line.first; place !== undefined && isTooMuch(); ) {
-      const slot = place.value;
-      place = place.behind;
+    for (let node = line.first; node !== undefined && isTooMuch(); ) {
+      const slot = node.value;
+      node = node.next;
       if (slot.waiting === undefined) this.#drop(slot);
     }
   }
@@ -317,8 +317,8 @@ export class Answers {
     // Already dropped, or cleared by `close`.
     if (this.#find(workload.subject, id) !== slot) return;
     workload.slots.delete(id);
-    workload.line.leave(slot.amongOwn);
-    this.#all.leave(slot.amongAll);
+    workload.line.remove(slot.amongOwn);
+    this.#all.remove(slot.amongAll);
     this.#count(slot, -bytes);
     if (workload.slots.size === 0) this.#workloads.delete(workload.subject);
   }

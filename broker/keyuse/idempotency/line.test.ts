@@ -2,21 +2,21 @@ import fc from 'fast-check';
 import { expect, test } from 'vitest';
 import { Line, type Place } from './line.ts';
 
-test('has the order of a Map, whoever joins and leaves, also while it is walked', () => {
+test('has the order of a Map, after any appends and removals, also during iteration', () => {
   fc.assert(
     fc.property(fc.array(fc.nat(7)), (values) => {
       const line = new Line<number>();
-      const places = new Map<number, Place<number>>();
+      const nodes = new Map<number, Place<number>>();
       for (const value of values) {
-        const place = places.get(value);
-        if (place === undefined) places.set(value, line.join(value));
+        const node = nodes.get(value);
+        if (node === undefined) nodes.set(value, line.append(value));
         else {
-          line.leave(place);
-          places.delete(value);
+          line.remove(node);
+          nodes.delete(value);
         }
-        expect([line.size, ...line]).toEqual([places.size, ...places.keys()]);
+        expect([line.size, ...line]).toEqual([nodes.size, ...nodes.keys()]);
       }
-      for (const value of line) line.leave(places.get(value)!);
+      for (const value of line) line.remove(nodes.get(value)!);
       expect([line.size, ...line]).toEqual([0]);
     }),
   );

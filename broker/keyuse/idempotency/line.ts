@@ -3,8 +3,8 @@
 /** A list node. Only `Line` modifies it. */
 export interface Place<T> {
   readonly value: T;
-  before: Place<T> | undefined;
-  behind: Place<T> | undefined;
+  previous: Place<T> | undefined;
+  next: Place<T> | undefined;
 }
 
 /**
@@ -24,34 +24,34 @@ export class Line<T> implements Iterable<T> {
     return this.#first;
   }
 
-  join(value: T): Place<T> {
-    const place: Place<T> = { value, before: this.#last, behind: undefined };
-    if (this.#last === undefined) this.#first = place;
-    else this.#last.behind = place;
-    this.#last = place;
+  append(value: T): Place<T> {
+    const node: Place<T> = { value, previous: this.#last, next: undefined };
+    if (this.#last === undefined) this.#first = node;
+    else this.#last.next = node;
+    this.#last = node;
     this.#size++;
-    return place;
+    return node;
   }
 
-  /** @param place a node that is still in this list */
-  leave(place: Place<T>): void {
-    const { before, behind } = place;
-    if (before === undefined) this.#first = behind;
-    else before.behind = behind;
-    if (behind === undefined) this.#last = before;
-    else behind.before = before;
+  /** @param node a node that is still in this list */
+  remove(node: Place<T>): void {
+    const { previous, next } = node;
+    if (previous === undefined) this.#first = next;
+    else previous.next = next;
+    if (next === undefined) this.#last = previous;
+    else next.previous = previous;
     // Unlink the node, so that a leftover reference to it keeps no other nodes alive.
-    place.before = undefined;
-    place.behind = undefined;
+    node.previous = undefined;
+    node.next = undefined;
     this.#size--;
   }
 
   /** Iterates from the oldest value. The current value may be removed during iteration. */
   *[Symbol.iterator](): Iterator<T> {
-    for (let place = this.#first; place !== undefined; ) {
-      const { value, behind } = place;
+    for (let node = this.#first; node !== undefined; ) {
+      const { value, next } = node;
       yield value;
-      place = behind;
+      node = next;
     }
   }
 }

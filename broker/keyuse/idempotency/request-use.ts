@@ -201,7 +201,7 @@ export class RequestUse implements RequestKey {
   }
 
   /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */
-  again(alternatives: readonly Allowance[]): Allowance | undefined {
+  reusableAllowance(alternatives: readonly Allowance[]): Allowance | undefined {
     const { record, countedBy } = this.earlier ?? {};
     if (record !== undefined) return alternatives.find((allowance) => costsOf(allowance) === record.costs);
     if (countedBy === undefined) return undefined;
@@ -227,7 +227,7 @@ export class RequestUse implements RequestKey {
    *
    * @throws Failure POLICY_DENIED if an earlier try may have used different content
    */
-  leave(content: Uint8Array, token: string): readonly Write[] {
+  beforeSend(content: Uint8Array, token: string): readonly Write[] {
     // The request digest already covers caller-supplied content. That content may be secret, so its hash is not stored.
     if (this.isBuilt) {
       const before = this.#content ?? this.earlier?.content;

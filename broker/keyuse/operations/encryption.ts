@@ -81,7 +81,7 @@ export class Encryption {
     call: Call,
     request: EncryptRequest,
   ): Promise<Done & { readonly ciphertext: Uint8Array }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const { plaintext, associatedData } = request;
       const use = this.#steps.use(caller, call, {
         operation: 'encrypt',
@@ -113,7 +113,7 @@ export class Encryption {
     call: Call,
     request: DataKeyRequest,
   ): Promise<Done & { readonly plaintext: Uint8Array; readonly wrapped: Uint8Array }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const length = request.length === 0 ? 32 : request.length;
       const use = this.#steps.use(caller, call, {
         operation: 'generate-data-key',
@@ -143,7 +143,7 @@ export class Encryption {
     call: Call,
     request: DecryptRequest,
   ): Promise<Done & { readonly plaintext: Uint8Array }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const opened = await this.#decrypt(this.#permitCiphertext(caller, call, request, 'decrypt'), request);
       const { value: plaintext, permitted } = opened;
       const leafIndex = await this.#steps.conclude(opened, { kind: 'plaintext', bytes: plaintext.length });
@@ -160,7 +160,7 @@ export class Encryption {
     call: Call,
     request: DecryptRequest,
   ): Promise<Done & { readonly ciphertext: Uint8Array }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const readable = this.#permitCiphertext(caller, call, request, 're-encrypt');
       const { associatedData } = request;
       const sealing = (bytes: number) => () => {

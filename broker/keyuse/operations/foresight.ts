@@ -66,7 +66,7 @@ export class Foresight {
         const consumed = await this.#steps.consume(
           permitted,
           () => hypotheticalContent(use),
-          this.#consumption.looking(),
+          this.#consumption.dryRun(),
         );
         rule = consumed.rule;
         // Use random content, because guards always admit content that was signed before.
@@ -108,6 +108,6 @@ function hypotheticalContent({ operation, circumstances: { content } }: Use): Co
 }
 
 /** Prefers the operator-only explanation to the message that a caller would get. */
-function forOperators({ failure, unsaid }: Refused): DryRunResult['refusals'][number] {
-  return { reason: failure.reason, text: unsaid === '' ? failure.message : unsaid };
+function forOperators({ failure, operatorDetail }: Refused): DryRunResult['refusals'][number] {
+  return { reason: failure.reason, text: operatorDetail === '' ? failure.message : operatorDetail };
 }

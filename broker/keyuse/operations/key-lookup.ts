@@ -58,7 +58,7 @@ export class KeyLookup {
    * signatures.
    */
   publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'verify',
         recordedAs: 'get-public-key',
@@ -99,7 +99,7 @@ export class KeyLookup {
 
   /** Returns the keys that the caller may use, each with its allowed operations. */
   usableKeys(caller: Caller, call: Call): Promise<readonly UsableKey[]> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       this.#steps.wellFormed(
         this.#steps.use(caller, call, {
           operation: 'verify',

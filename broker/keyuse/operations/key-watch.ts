@@ -115,7 +115,7 @@ export class KeyWatch {
   ): Promise<KeyUpdates> {
     const { accepts = [] } = asked;
     const { steps } = this.#options;
-    return steps.recorded(async () => {
+    return steps.audited(async () => {
       for (let isFirst = true; ; isFirst = false) {
         const use = steps.use(caller, call, {
           operation: 'verify',

@@ -33,7 +33,7 @@ export class MessageAuthentication {
   }
 
   compute(caller: Caller, call: Call, request: MacRequest): Promise<Done & { readonly mac: Uint8Array }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'mac',
         request,
@@ -48,7 +48,7 @@ export class MessageAuthentication {
   }
 
   verify(caller: Caller, call: Call, request: VerifyMacRequest): Promise<Done & { readonly valid: boolean }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'verify-mac',
         request,

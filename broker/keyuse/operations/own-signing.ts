@@ -90,7 +90,9 @@ export class OwnSigning {
   }
 
   /**
-   * Returns the signature (r‖s for ECDSA) after at most two attempts. @throws Failure, audited if a token was called
+   * Returns the signature (r‖s for ECDSA) after at most two attempts.
+   *
+   * @throws Failure, audited if a token was called
    */
   async sign(request: OwnRequest): Promise<Uint8Array> {
     const { audit, generation, policy } = this.#options;

@@ -21,7 +21,7 @@ export class RandomBytes {
     call: Call,
     length: number,
   ): Promise<{ readonly random: Uint8Array; readonly leafIndex: number }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'random',
         request: NO_KEY,

@@ -28,7 +28,9 @@ export class SignatureCheck {
   }
 
   /**
-   * Returns a finding if the token's signature is invalid, or else undefined. @throws Failure if the verifier is
+   * Returns a finding if the token's signature is invalid, or else undefined.
+   *
+   * @throws Failure if the verifier is
    * unavailable
    */
   async findingIn(

@@ -34,7 +34,7 @@ export class Signing {
   }
 
   sign(caller: Caller, call: Call, request: SignRequest): Promise<Signed> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'sign',
         request,

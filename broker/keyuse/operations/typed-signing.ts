@@ -59,7 +59,7 @@ export class TypedSigning {
   }
 
   sign(caller: Caller, call: Call, wanted: TypedRequest): Promise<Result> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const { request: idempotent } = call;
       let request = wanted;
       let permitted = this.#permit(caller, call, request);
@@ -113,7 +113,7 @@ export class TypedSigning {
         },
         ({ content, data, signature }, token) =>
           this.#check.findingIn(permitted, content, data, signature, token),
-        () => factsForApprovers(request.type, request.forPeople ?? request.facts),
+        () => factsForApprovers(request.type, request.forApprovers ?? request.facts),
       );
       const { finish, certificate, input, signature } = performed.value;
       const output = describeSignature(jose, signature);
@@ -211,7 +211,9 @@ export class TypedSigning {
 }
 
 /**
- * If the version has a different key on each token, restricts the use to the tokens that can sign this request. @throws
+ * If the version has a different key on each token, restricts the use to the tokens that can sign this request.
+ *
+ * @throws
  * Refused
  */
 function restrictToSigners({ signers }: TypedRequest, permitted: KeyPermitted): KeyPermitted {

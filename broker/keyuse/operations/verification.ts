@@ -42,7 +42,7 @@ export class Verification {
     call: Call,
     request: VerifyRequest,
   ): Promise<{ readonly valid: boolean; readonly version: number }> {
-    return this.#steps.recorded(async () => {
+    return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'verify',
         request,
@@ -64,7 +64,7 @@ export class Verification {
         throw new Refused(use, change, permitted.decision);
       }
       await consumed.settle('yes');
-      this.#steps.used(permitted);
+      this.#steps.recordConsumer(permitted);
       this.#consumption.counted(consumed, { identity: caller.identity, key: request.key });
       if (call.request !== undefined) call.request.released = this.#steps.released(permitted, undefined);
       const { curve, hash } = FACTS[jose];

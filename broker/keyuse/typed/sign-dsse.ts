@@ -92,7 +92,7 @@ export function dsseRequest(input: DsseInput): TypedRequest {
     type: 'dsse',
     bytes: payload.length,
     facts,
-    forPeople: { ...facts, payload: readable(payload) ?? { base64: body.toString('base64') } },
+    forApprovers: { ...facts, payload: readable(payload) ?? { base64: body.toString('base64') } },
     build: async (signer) => ({
       content: { kind: 'message', bytes: message },
       finish: (signature) => envelope(payloadType, body, signature, signer),

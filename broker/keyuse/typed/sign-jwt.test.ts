@@ -166,7 +166,7 @@ describe('F17: `nbf`', () => {
     const request = jwtRequest(input({ sub: 'a' }, { notBefore: 'now' }), NOW);
     expect(decodeJwt(await text(request))).toMatchObject({ iat: IAT, nbf: IAT, exp: IAT + 900 });
     expect(request.facts['nbf']).toBe(BigInt(IAT));
-    expect(request.forPeople).toMatchObject({ notBefore: 'now' });
+    expect(request.forApprovers).toMatchObject({ notBefore: 'now' });
   });
 
   test.each(['', 'none'])(
@@ -175,7 +175,7 @@ describe('F17: `nbf`', () => {
       const request = jwtRequest(input({ sub: 'a' }, { notBefore }), NOW);
       expect(decodeJwt(await text(request))).not.toHaveProperty('nbf');
       expect(request.facts).not.toHaveProperty('nbf');
-      expect(request.forPeople).not.toHaveProperty('notBefore');
+      expect(request.forApprovers).not.toHaveProperty('notBefore');
       for (const claims of [{ nbf: IAT }, { nbf: null }, { nbf: 'now' }]) {
         expect(refusal(() => jwtRequest(input(claims, { notBefore }), NOW))).toBe(
           'claims must not have `nbf`: request it with not_before, and the broker sets it to the signing time',

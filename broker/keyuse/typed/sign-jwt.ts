@@ -50,13 +50,13 @@ export interface JwtInput {
  * and `header.typ`.
  *
  * @param now Unix milliseconds
- * @param usualNotBefore the policy's default, used if the request does not set `notBefore`
+ * @param defaultNotBefore the policy's default, used if the request does not set `notBefore`
  * @throws Failure REQUEST_INVALID
  */
 export function jwtRequest(
   input: JwtInput,
   now: number,
-  usualNotBefore: JwtNotBefore = 'none',
+  defaultNotBefore: JwtNotBefore = 'none',
 ): TypedRequest {
   const claims = parseClaims(input.claims);
   const { lifetimeSeconds } = input;
@@ -66,7 +66,7 @@ export function jwtRequest(
   const typ = input.type === '' ? 'JWT' : input.type;
   if (!TYPE.test(typ)) throw invalid('type is not a media type without `application/`, such as `at+jwt`');
   const { notBefore: asked = '' } = input;
-  const notBefore = asked === '' ? usualNotBefore : asked;
+  const notBefore = asked === '' ? defaultNotBefore : asked;
   if (notBefore !== 'now' && notBefore !== 'none') throw invalid('not_before must be now or none');
   const iat = Math.floor(now / 1000);
   const exp = iat + lifetimeSeconds;
@@ -80,7 +80,7 @@ export function jwtRequest(
     header: { typ },
   });
   // Approvers see the claims exactly as signed: numbers stay numbers, and a single audience is not turned into a list.
-  const forPeople = {
+  const forApprovers = {
     claims,
     lifetime: lifetimeSeconds,
     header: { typ },
@@ -108,8 +108,8 @@ export function jwtRequest(
     bytes: input.claims.length,
     facts,
     expiresAt: exp * 1000,
-    forPeople,
-    atMoment: (at) => jwtRequest(input, at, usualNotBefore),
+    forApprovers,
+    atMoment: (at) => jwtRequest(input, at, defaultNotBefore),
     build,
   };
 }

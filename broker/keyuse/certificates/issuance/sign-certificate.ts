@@ -163,7 +163,7 @@ export function certificateRequest(
     facts,
     expiresAt: validity.notAfter,
     atMoment: (at) => certificateRequest(input, profile, at),
-    ...(applied.kid === '' ? {} : { forPeople: { ...facts, kid: applied.kid } }),
+    ...(applied.kid === '' ? {} : { forApprovers: { ...facts, kid: applied.kid } }),
     signers,
     build,
   };

@@ -46,7 +46,7 @@ export class Ages {
    * Records a sighting. Call it whenever the local replica may have new rows, because a late call makes them look
    * younger.
    */
-  look(): void {
+  observe(): void {
     const number = this.#rows.lastNumber();
     if (number <= (this.#sightings.at(-1)?.[0] ?? 0)) return;
     this.#sightings.push([number, Math.ceil(this.#runMs)]);
@@ -90,7 +90,7 @@ export class Ages {
    * @param lowest the lowest number that an existing row has or started with
    * @throws if the state cannot be written
    */
-  keep(lowest: number): void {
+  save(lowest: number): void {
     this.#sightings = this.#sightings.filter(([number]) => number >= lowest);
     this.#seen.put({ runMs: Math.floor(this.#runMs), sightings: this.#sightings });
   }

@@ -19,7 +19,7 @@ export interface LeaseParts {
   /** Returns monotonic milliseconds. */
   readonly now: () => number;
   /**
-   * Leases that are waiting for other brokers to return capacity. `look` is called on each when the local replica
+   * Leases that are waiting for other brokers to return capacity. `checkRecall` is called on each when the local replica
    * changes.
    */
   readonly recalling: Set<Lease>;
@@ -146,7 +146,7 @@ export class Lease {
   }
 
   /** Ends the recall once the other brokers have responded or it has timed out. */
-  look(): void {
+  checkRecall(): void {
     const recall = this.#recall!;
     const isAnswered = this.#capacity(0).others.every(({ number }) => number > this.#recalled.upTo);
     if (isAnswered || this.#parts.now() >= recall.untilMs) this.#endRecall();
@@ -156,7 +156,7 @@ export class Lease {
    * Renews the lease if it is in use and returns it if idle. Call it every second. Returns true if the lease can be
    * discarded.
    */
-  tend(): boolean {
+  maintain(): boolean {
     if (this.#inFlight !== undefined || this.#waiting > 0) return false;
     const now = this.#parts.now();
     const isIdle = now - this.#usedAt >= this.#leaseMs;
@@ -270,7 +270,7 @@ export class Lease {
         this.#held = held;
         this.#left = Math.max(0, held - this.#batch.used);
         this.#untilMs = askedAt + this.#leaseMs;
-        ages.look();
+        ages.observe();
         if (isRecall || wasRecalled) cluster.announce();
         this.#refill();
       },

@@ -86,11 +86,11 @@ export class SharedLimits {
         if (!(error instanceof Failure)) onError('shared limits cannot be written', error);
       },
     };
-    this.#ages.look();
-    this.#following.use(cluster.follow(WriteRows, () => this.#ages.look()));
+    this.#ages.observe();
+    this.#following.use(cluster.follow(WriteRows, () => this.#ages.observe()));
     this.#following.use(
       cluster.follow(WindowRows, (calls) => {
-        this.#ages.look();
+        this.#ages.observe();
         for (const call of calls) {
           if (call.method !== 'lease') continue;
           const [{ isRecall, holder, perMs, counter, subject }] = call.parameters;
@@ -100,7 +100,7 @@ export class SharedLimits {
               ?.get(subject)
               ?.recalled();
         }
-        for (const lease of this.#parts.recalling) lease.look();
+        for (const lease of this.#parts.recalling) lease.checkRecall();
       }),
     );
     this.#following.use(cluster.watch(() => this.#maintain()));
@@ -197,7 +197,7 @@ export class SharedLimits {
           } satisfies WindowClaim);
     });
     const refusal = await this.#state.reserve(claims, writes);
-    this.#ages.look();
+    this.#ages.observe();
     if (refusal === undefined)
       return { ok: true, returns: claims.map((claim) => ({ kind: 'give-back', claim })), giveBack };
     if (refusal.why !== 'used-up') throw tooMany();
@@ -235,7 +235,7 @@ export class SharedLimits {
 
   #maintain(): void {
     try {
-      for (const lease of this.#parts.recalling) lease.look();
+      for (const lease of this.#parts.recalling) lease.checkRecall();
     } catch (error) {
       this.#parts.onFailure(error);
     }
@@ -243,7 +243,7 @@ export class SharedLimits {
     if (now < this.#due.tend) return;
     this.#due.tend = now + MAINTENANCE_MS;
     for (const [name, family] of this.#leases) {
-      for (const [subject, lease] of family) if (lease.tend()) family.delete(subject);
+      for (const [subject, lease] of family) if (lease.maintain()) family.delete(subject);
       if (family.size === 0) this.#leases.delete(name);
     }
     if (now < this.#due.prune) return;
@@ -262,7 +262,7 @@ export class SharedLimits {
         return number <= (isHeld ? runOut.heldUpTo : runOut.spentUpTo) ? [runOut] : [];
       });
       if (due.length > 0) this.#store.prune(due).catch(onFailure);
-      this.#ages.keep(Math.min(...oldest.map(({ began }) => began)));
+      this.#ages.save(Math.min(...oldest.map(({ began }) => began)));
     } catch (error) {
       onFailure(error);
     }
