@@ -93,8 +93,8 @@ describe('of a key that is everywhere', () => {
     await expect(sign()).rejects.toMatchObject(unreachable('pinned to region mars'));
     inForce('', 'eu');
     expect(residencyWarnings(fixture.catalog, fixture.keys).map((line) => line.slice(0, 48))).toEqual([
-      'token us is outside the residency of app/k#1, wh',
-      'token ap is outside the residency of app/k#1, wh',
+      'token us holds app/k#1 outside the allowed resid',
+      'token ap holds app/k#1 outside the allowed resid',
     ]);
   });
 
@@ -146,7 +146,7 @@ test('without regions in lastmile.yaml a pinned key is neither made nor used', a
 
 test('both are part of what a policy says: checked, shown as a difference, and bound by an approval', () => {
   expect(() => policyOf(text('[US]'))).toThrow('a-z, 0-9 and dash');
-  expect(() => policyOf(text('[us], effect: deny'))).toThrow('a deny rule has no `other-regions`');
+  expect(() => policyOf(text('[us], effect: deny'))).toThrow('a deny rule cannot have `other-regions`');
   const result = diffPolicies(Buffer.from(text()), Buffer.from(text('[us]', 'eu')));
   const fields = result.ok ? result.diff.parts.flatMap((part) => part.fields.map(({ field }) => field)) : [];
   expect(fields).toEqual(expect.arrayContaining(['other-regions', 'residency']));

@@ -88,7 +88,7 @@ it('explain names it, and an approval is bound to it', () => {
     viewAgeMs: 2001,
   } as const;
   expect(policyOf(STRICT).explain(question).considered[0]!.missing).toEqual([
-    "the broker's view of its cluster is older than freshness: 2s",
+    "the broker's local replica is older than freshness: 2s",
   ]);
   const authorities = [POLICY, STRICT, STRICT.replaceAll('2s', '3s')].map((text) =>
     policyOf(text).authorityOf('app-keys', API, KEYS.sign),
@@ -98,7 +98,7 @@ it('explain names it, and an approval is bound to it', () => {
 
 it.each([
   [STRICT.replaceAll('2s', '999ms'), '`freshness` is too short'],
-  [POLICY.replace('effect: deny', '$&\n    freshness: 2s'), 'a deny rule has no `freshness`'],
+  [POLICY.replace('effect: deny', '$&\n    freshness: 2s'), 'a deny rule cannot have `freshness`'],
 ])('a policy is refused whose freshness would mislead (%#)', (text, why) => {
   expect(() => policyOf(text)).toThrow(why);
 });

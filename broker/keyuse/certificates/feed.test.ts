@@ -99,7 +99,7 @@ it('holds a bounded number, denies none that it had no room for, and has room ag
   expect([ask().status, ask(second).status, ca.certificates.warnings()]).toEqual([
     '200',
     '503',
-    [expect.stringContaining('no room')],
+    [expect.stringContaining('no capacity')],
   ]);
   await ca.pass(31 * DAY);
   const third = await ca.issue();

@@ -3,7 +3,7 @@ import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { byCsr, CertificateFixture, issue, ROOT } from '../../../../test/fakes/certificate-fixture.ts';
 import { keyIdentifier } from './subject-key.ts';
 
-/** F8: what a CSR asks for is in the certificate, or refused by its name; it is never dropped. */
+/** what a CSR asks for is in the certificate, or refused by its name; it is never dropped. */
 
 let fixture: CertificateFixture;
 beforeAll(async () => {
@@ -76,7 +76,7 @@ const refusal = async (...attributes: readonly Uint8Array[]): Promise<string> =>
   return message;
 };
 
-describe('F8: names that are asked for', () => {
+describe('names that are asked for', () => {
   test.each([EXTENSION_REQUEST, CERT_EXTENSIONS])(
     'under the attribute %s are in the certificate',
     async (id) => {
@@ -109,7 +109,7 @@ describe('F8: names that are asked for', () => {
   });
 });
 
-describe('F8: an attribute', () => {
+describe('an attribute', () => {
   test.each([
     ['1.2.840.113549.1.9.7', 'challengePassword', [text('secret')]],
     ['1.2.840.113549.1.9.2', 'unstructuredName', [text('another name')]],
@@ -141,7 +141,7 @@ describe('F8: an attribute', () => {
   });
 });
 
-describe('F8: an extension that is asked for', () => {
+describe('an extension that is asked for', () => {
   test.each([
     ['what it is not known to be', extension('1.3.6.1.4.1.55555.1', NULL), '1.3.6.1.4.1.55555.1'],
     ['critical, what it is not known to be', extension('1.2.3.4', NULL, CRITICAL), '1.2.3.4'],
@@ -180,9 +180,13 @@ describe('F8: an extension that is asked for', () => {
     [
       'followed by what nobody would read',
       der(0x30, ...[oid('2.5.29.19'), der(0x04, der(0x30)), NULL]),
-      'not plain DER',
+      'not canonical DER',
     ],
-    ['one with more in it than is known', constraints(Buffer.of(0x02, 0x01, 0x00), NULL), 'not plain DER'],
+    [
+      'one with more in it than is known',
+      constraints(Buffer.of(0x02, 0x01, 0x00), NULL),
+      'not canonical DER',
+    ],
     ['a key usage twice', Buffer.concat([keyUsage(0x80), keyUsage(0x80)]), 'keyUsage more than once'],
   ])('and is %s is refused', async (_, asked, message) => {
     expect(await refusal(requested(EXTENSION_REQUEST, NAME, asked))).toContain(message);

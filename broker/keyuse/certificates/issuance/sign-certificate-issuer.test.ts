@@ -185,7 +185,7 @@ describe('an issuer', () => {
   }
 });
 
-describe('F5: of several certificates of an issuer, the one that carries the signing key and is valid decides', () => {
+describe('of several certificates of an issuer, the one that carries the signing key and is valid decides', () => {
   const YEAR = 365 * DAY * 1000;
   const applicant = (): Applicant => byCsr(fixture.csr('/CN=x', ''));
   /** One of the root's own, from `begin` on for so many days. */
@@ -233,7 +233,7 @@ describe('F5: of several certificates of an issuer, the one that carries the sig
     expect(leaf.validToDate.getTime()).toBe(Math.floor(NOW / 1000) * 1000 + 19 * DAY * 1000);
     const { message } = await fixture.refusal(profile, applicant(), { lifetimeSeconds: 21 * DAY });
     expect(message).toContain(
-      `ends at ${new Date(Math.floor(NOW / 1000) * 1000 + 20 * DAY * 1000).toISOString()}`,
+      `expires at ${new Date(Math.floor(NOW / 1000) * 1000 + 20 * DAY * 1000).toISOString()}`,
     );
   });
 
@@ -262,7 +262,7 @@ describe('F5: of several certificates of an issuer, the one that carries the sig
   });
 
   test.each([
-    ['has ended', -1, 'ended at '],
+    ['has ended', -1, 'expired at '],
     ['has not begun', YEAR, 'is not valid before '],
   ])(
     'what cannot issue because its only certificate %s is told so, by profile and moment',
