@@ -7,6 +7,7 @@
 import { currentName, isSignatureAlgorithm, SCHEMES } from '../../hsm-adapters/algorithms.ts';
 import { rsaProblem } from '../names/rsa-floor.ts';
 import type { ApproverKey } from '../quorum.ts';
+import { parseSshKey, SshFormatError, type SshKey } from './ssh-key.ts';
 
 /** An invalid approver key. The message completes "the key …" and never quotes key material. */
 export class ApproverKeyError extends Error {
@@ -95,88 +96,23 @@ function withoutLeadingZeros(bytes: Uint8Array): Uint8Array {
   return bytes.subarray(start);
 }
 
-/** Parses an authorized_keys line without options (RFC 4253, section 6.6; OpenSSH's PROTOCOL.u2f). */
 function readSshKey(line: string): ReadApproverKey {
-  const [type = '', encoded = ''] = line.trim().split(/[ \t]+/);
   if (line.endsWith('\n') && !line.trimEnd().includes('\n'))
     throw new ApproverKeyError(
       'must be one line, and a YAML block (`|` or `>`) adds a line break: write `|-`, or put the key after `publicKey:`',
     );
   if (/[\r\n]/.test(line)) throw new ApproverKeyError('must be one line');
-  const blob = base64(encoded);
-  if (blob === undefined) throw new ApproverKeyError('is not an OpenSSH public key line');
-  const reader = new SshReader(blob);
-  if (reader.text() !== type) throw new ApproverKeyError('has a type prefix that does not match its data');
-  const identity = sshIdentity(type, reader);
-  if (!reader.isDone) throw new ApproverKeyError('has trailing data');
-  return { key: { method: 'sshsig', publicKey: `${type} ${encoded}` }, identity };
-}
-
-function sshIdentity(type: string, reader: SshReader): string {
-  switch (type) {
-    case 'ssh-ed25519':
-      return ed25519Identity(reader.bytes());
-    case 'sk-ssh-ed25519@openssh.com': {
-      const identity = ed25519Identity(reader.bytes());
-      requireApplication(reader);
-      return identity;
-    }
-    case 'ecdsa-sha2-nistp256':
-    case 'ecdsa-sha2-nistp384':
-    case 'ecdsa-sha2-nistp521':
-      return sshPoint(type.slice('ecdsa-sha2-'.length), reader);
-    case 'sk-ecdsa-sha2-nistp256@openssh.com': {
-      const identity = sshPoint('nistp256', reader);
-      requireApplication(reader);
-      return identity;
-    }
-    case 'ssh-rsa': {
-      const exponent = reader.bytes();
-      return rsaIdentity(reader.bytes(), exponent);
-    }
-    default:
-      throw new ApproverKeyError(
-        'has an unsupported type; use ssh-ed25519, ecdsa-sha2-nistp256, -384 or -521, ssh-rsa, or their sk- variants',
-      );
+  try {
+    const { type, encoded, material } = parseSshKey(line);
+    return { key: { method: 'sshsig', publicKey: `${type} ${encoded}` }, identity: sshIdentity(material) };
+  } catch (error) {
+    throw error instanceof SshFormatError ? new ApproverKeyError(error.message) : error;
   }
 }
 
-function sshPoint(curve: string, reader: SshReader): string {
-  if (reader.text() !== curve) throw new ApproverKeyError('has a curve that does not match its type');
-  const point = reader.bytes();
-  const half = (point.length - 1) / 2;
-  if (point[0] !== 4 || !Number.isInteger(half)) throw new ApproverKeyError('is not an uncompressed point');
-  return ecIdentity(curve.replace('nistp', 'P-'), point.subarray(1, 1 + half), point.subarray(1 + half));
-}
-
-function requireApplication(reader: SshReader): void {
-  if (reader.text() === '') throw new ApproverKeyError('is a FIDO key without an application');
-}
-
-class SshReader {
-  readonly #blob: Uint8Array;
-  #at = 0;
-
-  constructor(blob: Uint8Array) {
-    this.#blob = blob;
-  }
-
-  get isDone(): boolean {
-    return this.#at === this.#blob.length;
-  }
-
-  bytes(): Uint8Array {
-    const start = this.#at + 4;
-    if (start > this.#blob.length) throw new ApproverKeyError('is truncated');
-    const length = new DataView(this.#blob.buffer, this.#blob.byteOffset + this.#at, 4).getUint32(0);
-    if (length > this.#blob.length - start) throw new ApproverKeyError('is truncated');
-    this.#at = start + length;
-    return this.#blob.subarray(start, this.#at);
-  }
-
-  text(): string {
-    return String.fromCharCode(...this.bytes().subarray(0, 256));
-  }
+function sshIdentity(key: SshKey['material']): string {
+  if (key.kty === 'RSA') return rsaIdentity(key.n, key.e);
+  return key.kty === 'EC' ? ecIdentity(key.crv, key.x, key.y) : ed25519Identity(key.x);
 }
 
 /** Returns the curve name, or `RSA`, of a JWK for this algorithm. Undefined if approvers cannot use the algorithm. */
@@ -315,15 +251,6 @@ export function readCborMap(encoded: Uint8Array): ReadonlyMap<number, number | U
   }
   if (at !== encoded.length) throw new ApproverKeyError('has trailing data');
   return members;
-}
-
-function base64(text: string): Uint8Array | undefined {
-  try {
-    return text === '' || /\s/.test(text) ? undefined : Uint8Array.fromBase64(text);
-  } catch (error) {
-    if (error instanceof SyntaxError) return undefined;
-    throw error;
-  }
 }
 
 function base64url(text: string, what: string): Uint8Array {

@@ -1,15 +1,8 @@
 /** Verifies SSH signatures as `ssh-keygen -Y sign` makes them: PROTOCOL.sshsig and PROTOCOL.u2f of OpenSSH. */
 
 import { constants, createHash, verify } from 'node:crypto';
-import {
-  parseSshPublicKey,
-  type SshCurveType,
-  SshFormatError,
-  type SshPublicKey,
-  SshReader,
-  sshCurve,
-  sshString,
-} from './ssh-wire.ts';
+import { SSH_CURVES, type SshCurveType, SshFormatError, SshReader } from '../../../policy/load/ssh-key.ts';
+import { parseSshPublicKey, type SshPublicKey, sshString } from './ssh-wire.ts';
 
 export interface Presence {
   /** The authenticator saw somebody touch it. */
@@ -45,9 +38,9 @@ function parseSshSignature(armored: string): SshSignature {
   // Node skips what is no base64: the same bytes must come out of what was read.
   if (blob.toString('base64') !== encoded) throw new SshFormatError('is not base64');
   const reader = new SshReader(blob);
-  if (reader.raw(MAGIC.length).toString('latin1') !== MAGIC) throw new SshFormatError('is no SSH signature');
+  if (reader.text(MAGIC.length) !== MAGIC) throw new SshFormatError('is no SSH signature');
   if (reader.uint32() !== 1) throw new SshFormatError('is of another version than 1');
-  const publicKey = reader.string();
+  const publicKey = Buffer.from(reader.string());
   const namespace = reader.text();
   if (reader.string().length > 0) throw new SshFormatError('uses a reserved field');
   const hash = reader.text();
@@ -116,7 +109,7 @@ function verifyBlob(
   let presence: Presence | undefined;
   let data: Uint8Array = signed;
   if (key.application !== undefined) {
-    const flags = reader.byte();
+    const flags = reader.raw(1)[0]!;
     const counter = reader.uint32();
     presence = { userPresent: (flags & 1) !== 0, userVerified: (flags & 4) !== 0, counter };
     const tail = Buffer.alloc(5);
@@ -129,14 +122,14 @@ function verifyBlob(
     return bytes.length === 64 && verify(null, data, key.key, bytes) ? { presence } : undefined;
   }
   const raw = fixedEcdsa(bytes, type);
-  return verify(sshCurve(type).hash, data, { key: key.key, dsaEncoding: 'ieee-p1363' }, raw)
+  return verify(SSH_CURVES[type].hash, data, { key: key.key, dsaEncoding: 'ieee-p1363' }, raw)
     ? { presence }
     : undefined;
 }
 
 /** Two numbers as SSH writes them, as r and s of fixed length. */
-function fixedEcdsa(bytes: Buffer, type: SshCurveType): Buffer {
-  const length = sshCurve(type).bytes;
+function fixedEcdsa(bytes: Uint8Array, type: SshCurveType): Buffer {
+  const length = SSH_CURVES[type].bytes;
   const reader = new SshReader(bytes);
   const fixed = (): Buffer => {
     const number = reader.positive(length);

@@ -4,11 +4,12 @@
  */
 
 import { createHash } from 'node:crypto';
+import { SshFormatError } from '../../../policy/load/ssh-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
 import { detached, JwsFormatError, jwkToKey, verifyJws } from './jws.ts';
 import { AssertionFormatError, coseToSpki, type RelyingParty, verifyAssertion } from './passkey.ts';
-import { parseSshPublicKey, SshFormatError } from './ssh-wire.ts';
+import { parseSshPublicKey } from './ssh-wire.ts';
 import { type Presence, verifySshSignature } from './sshsig.ts';
 
 export interface VerifiedVote {

@@ -1,0 +1,119 @@
+/** Parses SSH's binary encoding (RFC 4251, section 5) and public keys. The policy loader and the signature verifier share it. */
+
+/// <reference lib="esnext.typedarrays" />
+
+/** The message completes "the key …" or "the signature …". */
+export class SshFormatError extends Error {
+  override readonly name = 'SshFormatError';
+}
+
+export class SshReader {
+  readonly #bytes: Uint8Array;
+  #at = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  raw(length: number): Uint8Array {
+    if (length > this.#bytes.length - this.#at) throw new SshFormatError('is truncated');
+    this.#at += length;
+    return this.#bytes.subarray(this.#at - length, this.#at);
+  }
+
+  uint32(): number {
+    return this.raw(4).reduce((value, byte) => value * 256 + byte, 0);
+  }
+
+  string(): Uint8Array {
+    return this.raw(this.uint32());
+  }
+
+  /** Reads Latin-1 text. */
+  text(length: number = this.uint32()): string {
+    return Array.from(this.raw(length), (byte) => String.fromCharCode(byte)).join('');
+  }
+
+  /** Reads a canonical positive mpint and returns its magnitude. */
+  positive(maxBytes: number): Uint8Array {
+    const bytes = this.string();
+    if (bytes.length === 0 || bytes[0]! >= 0x80)
+      throw new SshFormatError('has a number that is not positive');
+    if (bytes[0] === 0 && (bytes.length === 1 || bytes[1]! < 0x80))
+      throw new SshFormatError('has a number with leading zeros');
+    const magnitude = bytes[0] === 0 ? bytes.subarray(1) : bytes;
+    if (magnitude.length > maxBytes) throw new SshFormatError('has a number that is too long');
+    return magnitude;
+  }
+
+  end(): void {
+    if (this.#at !== this.#bytes.length) throw new SshFormatError('has trailing data');
+  }
+}
+
+export const SSH_CURVES = {
+  'ecdsa-sha2-nistp256': { name: 'nistp256', crv: 'P-256', bytes: 32, hash: 'sha256' },
+  'ecdsa-sha2-nistp384': { name: 'nistp384', crv: 'P-384', bytes: 48, hash: 'sha384' },
+  'ecdsa-sha2-nistp521': { name: 'nistp521', crv: 'P-521', bytes: 66, hash: 'sha512' },
+  'sk-ecdsa-sha2-nistp256@openssh.com': { name: 'nistp256', crv: 'P-256', bytes: 32, hash: 'sha256' },
+} as const;
+export type SshCurveType = keyof typeof SSH_CURVES;
+
+/** The members of the key's JWK, as bytes. */
+type KeyMaterial =
+  | { readonly kty: 'OKP'; readonly crv: 'Ed25519'; readonly x: Uint8Array }
+  | { readonly kty: 'EC'; readonly crv: string; readonly x: Uint8Array; readonly y: Uint8Array }
+  | { readonly kty: 'RSA'; readonly e: Uint8Array; readonly n: Uint8Array };
+
+export interface SshKey {
+  readonly type: SshCurveType | 'ssh-ed25519' | 'sk-ssh-ed25519@openssh.com' | 'ssh-rsa';
+  /** The base64 field of the line. */
+  readonly encoded: string;
+  /** The decoded field, which a signature also embeds. */
+  readonly blob: Uint8Array;
+  readonly material: KeyMaterial;
+  /** The relying party of a FIDO key. */
+  readonly application: string | undefined;
+}
+
+/**
+ * Parses an authorized_keys line without options (RFC 4253, section 6.6; OpenSSH's PROTOCOL.u2f).
+ *
+ * @throws SshFormatError
+ */
+export function parseSshKey(line: string): SshKey {
+  const [type = '', encoded = ''] = line.trim().split(/[ \t]+/);
+  const blob = fromBase64(encoded);
+  const reader = new SshReader(blob);
+  if (reader.text() !== type) throw new SshFormatError('has a type prefix that does not match its data');
+  const material = readMaterial(type, reader);
+  const application = type.startsWith('sk-') ? reader.text() : undefined;
+  if (application === '') throw new SshFormatError('is a FIDO key without an application');
+  reader.end();
+  return { type: type as SshKey['type'], encoded, blob, material, application };
+}
+
+function fromBase64(text: string): Uint8Array {
+  try {
+    if (/^\S+$/.test(text)) return Uint8Array.fromBase64(text);
+  } catch (error) {
+    if (!(error instanceof SyntaxError)) throw error;
+  }
+  throw new SshFormatError('is not an OpenSSH public key line');
+}
+
+function readMaterial(type: string, reader: SshReader): KeyMaterial {
+  if (type === 'ssh-rsa') return { kty: 'RSA', e: reader.string(), n: reader.string() };
+  if (type === 'ssh-ed25519' || type === 'sk-ssh-ed25519@openssh.com')
+    return { kty: 'OKP', crv: 'Ed25519', x: reader.string() };
+  if (!Object.hasOwn(SSH_CURVES, type))
+    throw new SshFormatError(
+      'has an unsupported type; use ssh-ed25519, ecdsa-sha2-nistp256, -384 or -521, ssh-rsa, or their sk- variants',
+    );
+  const { name, crv, bytes } = SSH_CURVES[type as SshCurveType];
+  if (reader.text() !== name) throw new SshFormatError('has a curve that does not match its type');
+  const point = reader.string();
+  if (point[0] !== 4 || point.length !== 1 + 2 * bytes)
+    throw new SshFormatError(`is not an uncompressed point on ${crv}`);
+  return { kty: 'EC', crv, x: point.subarray(1, 1 + bytes), y: point.subarray(1 + bytes) };
+}
