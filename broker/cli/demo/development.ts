@@ -46,12 +46,11 @@ async function createKeys(directory: string, log: Log): Promise<void> {
       modulusBits: 0,
       verify: 'always',
     });
-    for (const { key, purpose, algorithms, rawSigning } of DEMO_KEYS) {
+    for (const { key, purpose, algorithms } of DEMO_KEYS) {
       await core.administration.create({
         key,
         purpose,
         algorithms,
-        rawSigning,
         tokens: [],
         modulusBits: 0,
         verify: 'always',

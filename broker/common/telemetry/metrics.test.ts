@@ -13,7 +13,6 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { sources } from '../../../test/fakes/metric-sources.ts';
 import { Metrics } from './metrics.ts';
 import { startMetricsFile } from './metrics-file.ts';
-import { RequestCounter } from './request-counter.ts';
 
 const HOUR_MS = 3_600_000;
 

@@ -22,13 +22,11 @@ interface DemoKey {
   readonly key: string;
   readonly purpose: 'sign' | 'encrypt' | 'mac';
   readonly algorithms: readonly string[];
-  readonly rawSigning?: boolean;
 }
 
 /** The keys that the generated policy.yaml refers to. Each is created on every token. */
 export const DEMO_KEYS: readonly DemoKey[] = [
-  // The examples sign both files and JWTs with it. A production key should do only one of the two.
-  { key: 'payments/jwt', purpose: 'sign', algorithms: ['ES256'], rawSigning: true },
+  { key: 'payments/jwt', purpose: 'sign', algorithms: ['ES256'] },
   { key: 'payments/data', purpose: 'encrypt', algorithms: ['A256GCM'] },
   { key: 'payments/webhook', purpose: 'mac', algorithms: ['HS256'] },
   { key: 'payments/ca', purpose: 'sign', algorithms: ['ES256'] },

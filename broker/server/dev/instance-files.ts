@@ -136,7 +136,7 @@ rules:
   - id: payments-mints-jwts
     description: The payments API has JWTs made of its claims, for an hour at most.
     workloads: [${CLIENTS[0].spiffeId}]
-    keys: [payments/jwt, payments/statements]
+    keys: [payments/statements]
     operations: [sign-jwt]
     when: 'request.jwt.lifetime <= duration("1h")'
 

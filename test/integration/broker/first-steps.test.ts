@@ -1,6 +1,7 @@
 // A newcomer's first commands, against a development instance.
 
 import { execFileSync } from 'node:child_process';
+import { readFileSync } from 'node:fs';
 import { afterAll, beforeAll, expect, test } from 'vitest';
 import { VERBS, words } from '../../conformance/lastmile-program.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
@@ -16,10 +17,12 @@ afterAll(() => instance.stop());
 const run = (line, stdin = 'hello') =>
   typeIn(instance.directory, words(line), stdin, { LASTMILE_INSTANCE: instance.directory });
 
-test('payments/jwt signs both a JWT and a file', async () => {
-  const jwt = await run('sign-jwt payments/jwt --lifetime 15m --as payments', '{"sub":"order-42"}');
-  expect(JSON.parse(Buffer.from(jwt.out.split('.')[1], 'base64url'))).toMatchObject({ sub: 'order-42' });
-  expect(await run('sign payments/jwt --as payments')).toMatchObject({ code: 0, err: '' });
+test("the README's JWT example works", async () => {
+  const readme = readFileSync(new URL('../../../README.md', import.meta.url), 'utf8');
+  const [, claims, line] = /^\$ echo '(.*)' \| npx lastmile (sign-jwt .*)$/m.exec(readme);
+  expect(await run(line, claims)).toMatchObject({ code: 0, err: '' });
+  const [, payload] = readFileSync(`${instance.directory}/token.jwt`, 'utf8').split('.');
+  expect(JSON.parse(Buffer.from(payload, 'base64url'))).toMatchObject(JSON.parse(claims));
 });
 
 test('init prints the next commands, for the directory that it created', async () => {
