@@ -18,6 +18,7 @@ interface Flags extends ConnectionFlags {
 export function addAuditRotateKey(audit: Command, context: CliContext): void {
   const command = audit
     .command('rotate-key')
+    .summary('rotate the key that signs the log')
     .description(
       `Rotate the key that signs the audit log. Both keys sign checkpoints during the overlap. The old key then signs a handover to the new key and is retired. The broker completes the rotation in the background; use ${commandName('keys rotation')} to view it, pause it or roll it back. For operators.`,
     )
