@@ -1,4 +1,6 @@
-/** The methods of Approvals: who calls, as what; everything else is the approval service's to say. */
+/**
+ * Implements the Approvals RPCs. The handlers identify the caller and delegate other decisions to the approval service.
+ */
 
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -37,7 +39,7 @@ const NO_SUCH = 'there is no such approval that you may see';
 const DEFAULT_LIMIT = 100;
 const MAX_LIMIT = 1000;
 
-/** Approvals as RPCs: who calls, as what; everything else is the service's to say. */
+/** Returns the Approvals handlers, keyed by gRPC path. */
 export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<string, Handler> {
   const { approvals } = services;
   const handlers = new Map<string, Handler>();
@@ -54,7 +56,9 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     });
   }
 
-  /** The caller as an approver. Whoever is none learns nothing else. @throws Failure POLICY_DENIED */
+  /**
+   * Returns the caller as a voter. A caller that is not an approver learns nothing more. @throws Failure POLICY_DENIED
+   */
   async function voter(caller: Caller, name: ApprovalsMethod): Promise<Voter> {
     const approver = approvals.approverOf(caller.identity.spiffeId.id);
     if (approver === undefined) throw await denied(caller, name);
@@ -129,7 +133,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     call.addEventListener('abort', stop);
     try {
       const changes = await approvals.changes(approver, cursor, giveUp.signal);
-      // Long ago by now: whoever was removed or frozen meanwhile hears nothing more.
+      // Check again after the long poll: an approver who was removed or frozen meanwhile must not receive the changes.
       if (approvals.approverOf(spiffeId) !== approver) throw await denied(caller, 'Watch');
       return { approvals: changes.views.map(wireApproval), cursor: changes.cursor };
     } finally {

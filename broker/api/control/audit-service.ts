@@ -1,4 +1,4 @@
-/** The methods of Audit: entries for operators, and what proves them. */
+/** Implements the Audit RPCs that return entries, evidence, checkpoints and proofs. */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { compileScope } from '../../../policy/rule/scope.ts';
@@ -24,7 +24,7 @@ import { instant } from './filter-values.ts';
 import { startOfLog } from './log-start.ts';
 import { bounded, type OperatorMethods } from './operator-methods.ts';
 
-/** The log as auditors read it. */
+/** Read access to the audit log for auditors. */
 interface PublishedLog extends Pick<LogReader, 'questions'> {
   readonly size: number;
   readonly keyLists: readonly string[];
@@ -45,16 +45,19 @@ export interface AuditServices {
   readonly heads: { commit(): Promise<unknown>; readonly history: Pick<HeadsHistory, 'readSnapshot'> };
   readonly evidence: Pick<KeptEvidence, 'read'>;
   readonly catalog: KeyCatalog;
-  /** C2SP vkeys of the keys that sign now. */
+  /** Returns the C2SP vkeys of the current signing keys. */
   readonly verifierKeys: () => readonly string[];
 }
 
-/** Audit: entries within the scope of the caller's role, each look on record first, and what proves them. */
+/**
+ * Registers the Audit RPCs. Entries are limited to the scope of the caller's role, and each read of entries is audited
+ * first.
+ */
 export function serveAudit({ serve, look }: OperatorMethods, services: AuditServices): void {
   serve<CountUsesRequest__Output>('Audit', 'CountUses', async (request, permission, call) => {
     const { key, version } = request;
     const { scope } = permission.decision;
-    // A mistyped name must not read as a key that nobody used. A role with a scope is not told which keys exist.
+    // A mistyped name must not look like an unused key. A scoped role must not learn which keys exist.
     if (
       !isKeyName(key) ||
       version === 0 ||
@@ -93,7 +96,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     if (!/^[0-9a-f]{64}$/.test(digest))
       throw new Failure('REQUEST_INVALID', 'a digest is a SHA-256 in 64 lower-case hex digits');
     await look(permission, { evidence: digest });
-    // To the log's beginning: a page that is cut short would read as no evidence.
+    // Scan the whole log, because a truncated scan would look like missing evidence.
     const filter = {
       ...KEPT,
       credential: digest,
@@ -148,7 +151,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
   });
   serve<ReadTileRequest__Output>('Audit', 'ReadTile', async ({ path, offset, maxBytes }, permission) => {
     const snapshotSize = parseSnapshotPath(path);
-    // Hashes may be public; entries and the names of subjects are for those who may see all of them.
+    // Hashes may be public. Entry bundles and subject names need an unscoped role.
     const isPrivate = path.includes('entries') || path === PRUNED || snapshotSize !== undefined;
     if (isPrivate && permission.decision.scope !== undefined) {
       throw new Failure(

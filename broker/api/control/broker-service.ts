@@ -1,4 +1,7 @@
-/** Admin's methods on the broker itself. None of them takes a path: a caller chooses when the program changes, never to which. */
+/**
+ * Implements the Admin RPCs that manage the broker process. None accepts a path, so a caller can trigger an upgrade but
+ * cannot choose the executable.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { DrainBrokerRequest__Output } from '../../proto/gen/lastmile/v1/DrainBrokerRequest.ts';
@@ -7,20 +10,20 @@ import { bounded, type OperatorMethods, requireReason } from './operator-methods
 
 export interface BrokerControl {
   readonly isDraining: boolean;
-  /** Begins an upgrade or a roll-back. @throws Failure CONFLICT */
+  /** Starts an upgrade or a rollback. @throws Failure CONFLICT */
   replace(by: 'installed' | 'previous'): Promise<{ readonly id: string; readonly program: string }>;
-  /** Fails health checks from now on, and ends the service after so long. @throws Failure CONFLICT */
+  /** Fails health checks immediately and stops the service after `afterMs`. @throws Failure CONFLICT */
   drain(afterMs: number): void;
-  /** GetUpgradeResponse of admin.proto. */
+  /** Returns a GetUpgradeResponse (admin.proto). */
   describe(): object;
   warnings(): readonly string[];
 }
 
-/** Copies of the state, for backups. */
+/** Creates snapshots of the state for backups. */
 export interface StateSnapshots {
-  /** `file` is a name in the state's directory, `sha256` hex. @throws Failure CONFLICT */
+  /** Returns the snapshot's file name in the state directory and its SHA-256 in hex. @throws Failure CONFLICT */
   take(): Promise<{ readonly file: string; readonly sha256: string }>;
-  /** Resolves when all entries until now are in the log's files, or cannot be brought there. */
+  /** Resolves once all earlier entries are published to the audit log's files, or publishing has failed. */
   publish(): Promise<unknown>;
 }
 

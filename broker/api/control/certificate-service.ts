@@ -1,4 +1,4 @@
-/** Admin's methods on the issuers of certificate profiles, and on what they have issued. */
+/** Implements the Admin RPCs that create issuer CSRs and list and revoke issued certificates. */
 
 import { randomUUID } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -27,7 +27,7 @@ import {
   requireReason,
 } from './operator-methods.ts';
 
-/** Of an entry's `detail`, less room for the operator's reason. */
+/** The size limit of an entry's `detail`, minus space for the operator's reason. */
 const MAX_REVOCATION_BYTES = BOUNDS.detail - 2048;
 const MAX_CRL_WAIT_MS = 30_000;
 const REASON_NAMES = new Map([...REASON_CODES].map(([name, code]) => [code, name]));
@@ -49,7 +49,7 @@ export function serveCertificates(
   const { catalog, keyUse, policy, certificates, clock } = services;
 
   serve<CreateCsrRequest__Output>('Admin', 'CreateCsr', async ({ key, version }, permission) => {
-    // Loaded by the first who asks: most brokers sign no certificates.
+    // Loaded lazily, because most brokers issue no certificates.
     const { issuerCsrs } = await import('../../keyuse/certificates/issuer-csr.ts');
     const { value, leafIndex } = await change(
       permission,
@@ -107,10 +107,11 @@ export function serveCertificates(
         byKey.map(([keyId, ofKey]) => [keyId, ofKey.map(({ serial }) => serial)]),
       );
       const revocation = { at, reasonCode, serials, adopted };
-      // The log would leave it out, and an older state could not be put right.
+      // The audit log would drop an oversized detail, and recovery from a backup could then not replay the revocation.
       if (Buffer.byteLength(JSON.stringify(revocation)) > MAX_REVOCATION_BYTES)
         throw invalid('these are more than one entry of the log has room for: name fewer, or one issuer');
-      // Half of the time that is left: the caller is to hear that the revocation holds, whatever becomes of the CRLs.
+      // Wait for at most half of the remaining time, so the caller learns of the revocation even if CRL publication
+      // stalls.
       const publish = (): Promise<boolean> =>
         certificates.refreshWithin(
           Math.max(0, Math.min(MAX_CRL_WAIT_MS, (call.answerBy - performance.now()) / 2)),
@@ -145,7 +146,7 @@ export function serveCertificates(
   );
 }
 
-/** @returns how many were not revoked before */
+/** @returns the number of newly revoked certificates */
 async function revoke(
   { certificates, writes }: CertificateServices,
   revocation: Revocation,
@@ -175,7 +176,7 @@ async function revoke(
   );
 }
 
-/** What one call is about. @throws Failure REQUEST_INVALID */
+/** Returns the certificates that one request selects. @throws Failure REQUEST_INVALID */
 async function toRevoke(services: CertificateServices, request: RevokeCertificatesRequest__Output) {
   const { certificates, policy } = services;
   const filter = filterOf(services, request.selection);
@@ -226,7 +227,7 @@ function filterOf(
   };
 }
 
-/** IssuedCertificate of admin.proto. */
+/** Converts a row to IssuedCertificate in admin.proto. */
 function describe({
   issuedAt,
   notAfter,

@@ -1,22 +1,22 @@
-/** Admin's methods on the broker's clock: what it says, and that the machine's time is right again. */
+/** Reports the broker's clock and implements Admin.AcceptClock, which declares the system time correct. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { AcceptClockRequest__Output } from '../../proto/gen/lastmile/v1/AcceptClockRequest.ts';
 import type { OperatorMethods } from './operator-methods.ts';
 
-/** The broker's idea of the time. */
+/** The broker's clock and its uncertainty. */
 export interface OperatorClock {
-  /** Milliseconds of the Unix epoch. */
+  /** Returns Unix time in milliseconds. */
   now(): number;
-  /** How far `now` may be wrong, milliseconds; Infinity: nobody knows. */
+  /** Returns the maximum error of `now` in milliseconds, or Infinity if it is unknown. */
   doubtMs(): number;
-  /** From now on the machine's time is right. */
+  /** Accepts the system time as correct. */
   accept(): void;
 }
 
 const MAX_REASON_BYTES = 256;
 
-/** ClockStatus of admin.proto. */
+/** Returns a ClockStatus (admin.proto). */
 export function describeClock(clock: OperatorClock): {
   readonly now: string;
   readonly machine: string;
@@ -32,7 +32,7 @@ export function describeClock(clock: OperatorClock): {
   };
 }
 
-/** Windows open and close by what is said here, so it is an entry, with the time before and after. */
+/** Accepting the clock can open or close time windows, so it is audited with the times before and after. */
 export function serveClock({ serve, change, position }: OperatorMethods, clock: OperatorClock): void {
   serve<AcceptClockRequest__Output>('Admin', 'AcceptClock', async ({ reason }, permission) => {
     if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES) {

@@ -1,12 +1,17 @@
-/** Admin's methods on lastmile.yaml. No content comes into force through them: the broker reads its own file. */
+/**
+ * Implements the Admin RPCs that diff and reload lastmile.yaml. Callers cannot apply their own content: a reload reads
+ * the broker's file.
+ */
 
 import type { DiffConfigurationRequest__Output } from '../../proto/gen/lastmile/v1/DiffConfigurationRequest.ts';
 import { bounded, type OperatorMethods, operatorOf } from './operator-methods.ts';
 
 export interface OperatorConfiguration {
-  /** ReloadConfigurationResponse, but for `log`. @throws Failure CONFLICT when the file is refused */
+  /** Returns a ReloadConfigurationResponse without `log`. @throws Failure CONFLICT if the file is rejected */
   reload(by: string): Promise<object>;
-  /** DiffConfigurationResponse; of the broker's own file when nothing is given. @throws Failure REQUEST_INVALID */
+  /**
+   * Returns a DiffConfigurationResponse. `content` defaults to the broker's own file. @throws Failure REQUEST_INVALID
+   */
   diff(content?: Uint8Array, name?: string): Promise<object>;
 }
 

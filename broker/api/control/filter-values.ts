@@ -1,4 +1,7 @@
-/** What entries and certificates are selected by. A value that nothing can have is refused: an empty answer would say nothing. */
+/**
+ * Validates the values that select audit entries and certificates. Impossible values are rejected, because an empty
+ * result would be misleading.
+ */
 
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';
@@ -6,7 +9,7 @@ import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts
 import { Failure } from '../../common/errors/failure.ts';
 import { UNAUTHENTICATED } from '../../identity/caller.ts';
 
-/** Empty: any. @throws Failure REQUEST_INVALID */
+/** An empty value matches everything. @throws Failure REQUEST_INVALID */
 export function requireExactNames({
   workload,
   credential,
@@ -28,7 +31,7 @@ export function requireExactNames({
     throw new Failure('REQUEST_INVALID', 'key is the name of one key, such as payments/jwt, and no pattern');
 }
 
-/** In UTC with milliseconds, as entries have it. @throws Failure REQUEST_INVALID */
+/** Normalises a timestamp to the audit entry format, UTC with milliseconds. @throws Failure REQUEST_INVALID */
 export function instant(text: string): string {
   const time = parseInstant(text);
   if (time === undefined)

@@ -1,4 +1,4 @@
-/** Admin's methods on freezes. */
+/** Implements the Admin RPCs that add, lift and list freezes. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
@@ -11,16 +11,15 @@ import { bounded, type OperatorMethods, requireReason } from './operator-methods
 
 export interface FreezeServices {
   readonly policy: () => PolicySet;
-  /** Whose workloads are served: a freeze of any other would freeze nothing. */
+  /** Returns the served trust domains. A freeze in any other domain would have no effect. */
   readonly trustDomains: () => readonly string[];
-  /** Names of `attestation.issuers` in force. */
+  /** Returns the names in the active `attestation.issuers`. */
   readonly issuers: () => readonly string[];
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
   readonly freezes: Freezes;
 }
 
-/** Admin's kill switch: freezing, lifting a freeze, and what is frozen. */
 export function serveFreezes({ serve, change, position }: OperatorMethods, services: FreezeServices): void {
   serve<FreezeRequest__Output>('Admin', 'Freeze', async ({ kind, subject, reason }, permission) => {
     requireReason(reason);
@@ -34,7 +33,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       since: new Date().toISOString(),
       ...(permission.decision.tenant && { replacesOnly: services.freezes.get(what, subject)?.by ?? by }),
     };
-    // Frozen first, recorded second: a freeze that can be neither stored nor logged still holds.
+    // Freeze before auditing, so the freeze takes effect even if it can be neither stored nor logged.
     const { leafIndex } = await change(
       permission,
       { what: row.kind, whom: row.subject, why: row.reason },
@@ -51,12 +50,13 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
   serve<FreezeRequest__Output>('Admin', 'Unfreeze', async ({ kind, subject, reason }, permission) => {
     requireReason(reason);
     const what = freezeKind(kind);
-    // As it was put, even if it is nobody's name any more; or by a token's serial for its name, and the reverse.
+    // Match the subject as it was frozen, even if it no longer exists. A token matches by either name or serial.
     const row =
       services.freezes.get(what, subject) ??
       (what === 'token' ? services.freezes.ofToken(tokenNamed(services, subject)?.name ?? '') : undefined);
     if (row === undefined) throw new Failure('REQUEST_INVALID', `${kind} ${bounded(subject)} is not frozen`);
-    // Read before it is on record, lifted after: what is not on record does not grant, and a newer freeze holds.
+    // Read the freeze before auditing and lift it afterwards. Access is never restored unaudited, and a newer freeze
+    // survives.
     const { leafIndex } = await change(
       permission,
       { what, whom: row.subject, why: bounded(reason) },
@@ -81,7 +81,10 @@ function freezeKind(kind: string): FreezeKind {
   return found;
 }
 
-/** A typing error in a kill switch must not pass for a freeze. Returns the subject as key use asks for it. */
+/**
+ * Validates the subject, so that a typo cannot look like a successful freeze. Returns it in the form that key use
+ * checks.
+ */
 function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: string): string {
   const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
   if (subject === '' || Buffer.byteLength(subject) > 2048) throw invalid('subject is missing or too long');

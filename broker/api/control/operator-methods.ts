@@ -1,4 +1,4 @@
-/** What the methods of Admin and Audit have in common: permission first, and an entry for what is done. */
+/** Provides the authorisation and auditing shared by all Admin and Audit RPCs. */
 
 import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
@@ -35,22 +35,24 @@ type Detail = { readonly [name: string]: EntryValue | undefined };
 interface ChangeOptions {
   readonly key?: string;
   readonly kind?: 'freeze' | 'unfreeze' | 'token';
-  /** The change only takes away. It is made even while the audit log cannot be written, and is logged afterwards. */
+  /**
+   * Marks a restrictive change. It is applied even while the audit log cannot be written, and is audited afterwards.
+   */
   readonly isRestrictive?: boolean;
 }
 
-/** How methods of Admin and Audit are served, whatever they do. */
+/** Helpers for implementing Admin and Audit RPCs. */
 export interface OperatorMethods {
-  /** Serves one method to whom the policy allows it. Whoever it does not learns nothing else. */
+  /** Registers a method. Callers that the policy denies receive only the denial. */
   serve<In>(
     service: 'Admin' | 'Audit',
     name: AdminMethod | AuditMethod,
     run: (request: In, permission: Permission, call: Call) => Promise<object> | object,
   ): void;
   /**
-   * Runs a change between two entries: that it is begun, before it is, and how it ended, before the caller hears of
-   * it. The second names the first (`begun`), and has what `run` noted. A freeze has the second alone: it comes before
-   * everything, a log that cannot be written included.
+   * Runs a change between two audit entries: an intent entry before it starts, and an outcome entry before the caller
+   * gets a response. The outcome refers to the intent in `begun` and includes the details that `run` noted. A freeze
+   * has only the outcome entry, because it must take effect even if the audit log cannot be written.
    */
   change<T>(
     permission: Permission,
@@ -58,17 +60,17 @@ export interface OperatorMethods {
     run: (note: Note) => T | Promise<T>,
     more?: ChangeOptions,
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
-  /** Puts a look into the log on record, to be awaited before anything of it is answered. Resolves to its leaf index. */
+  /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
   look(permission: Permission, detail: Detail): Promise<number>;
-  /** LogPosition of the contract: where an entry is. */
+  /** Returns the LogPosition message for an entry. */
   position(leafIndex: number): object;
 }
 
 const MAX_REASON_BYTES = 256;
 
 /**
- * The one way into Admin and Audit: the same default deny as key use, by `roles`, and the entries around what is done.
- * Owns nothing but what it puts into `handlers`, by gRPC path.
+ * The single entry point for Admin and Audit RPCs. Like key use, it denies by default: the policy's `roles` grant
+ * access. It only adds entries to `handlers`, keyed by gRPC path, and owns no resources.
  */
 export function operatorMethods(
   services: OperatorMethodsServices,
@@ -185,7 +187,7 @@ export function operatorMethods(
   return { serve, change, look, position };
 }
 
-/** Tells callers of themselves alone: a workload that was taken for an operator from an operator whose role lacks this. */
+/** Distinguishes a caller with no role from one whose role lacks the method. Reveals nothing about other callers. */
 function whyNot({ decision, caller, method }: Permission): string {
   const who = caller.identity.spiffeId.id;
   return decision.isMember === true
@@ -193,12 +195,12 @@ function whyNot({ decision, caller, method }: Permission): string {
     : `${method} is for operators and auditors, and ${who} has no role in the policy`;
 }
 
-/** What callers wrote, as an entry has room for it. */
+/** Truncates caller-supplied text to fit in an audit entry. */
 export function bounded(text: string): string {
   return Buffer.byteLength(text) <= MAX_REASON_BYTES ? text : `${text.slice(0, 200)}…`;
 }
 
-/** What an operator changes, the log says why. @throws Failure when nobody said */
+/** Every operator change is audited with a reason. @throws Failure if `reason` is blank */
 export function requireReason(reason: string): void {
   if (reason.trim() === '')
     throw new Failure('REQUEST_INVALID', 'a reason is required: it goes into the log');

@@ -1,4 +1,4 @@
-/** Admin's methods on the policy: what it is, what another would change, and bringing one into force. */
+/** Implements the Admin RPCs that read, check, propose and activate policies. */
 
 import { createHash } from 'node:crypto';
 import { AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';
@@ -16,27 +16,32 @@ import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
 import type { OperatorMethods } from './operator-methods.ts';
 
-/** The policy in force and those before it. */
+/** The active policy and its history. */
 export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
-  /** What is wrong in another one, and probably not meant, with the names that are known here. */
+  /** Returns the errors and warnings for a candidate policy, checked against the names that this broker knows. */
   check(content: Uint8Array, file: string): Promise<PolicyCheck>;
-  /** Reads the policy file now. @throws Failure with what is wrong in it */
+  /** Reloads the policy file. @throws Failure listing the file's errors */
   reload(): Promise<{ readonly hash: string }>;
-  /** Of the one in force for an empty hash; undefined: not kept. */
+  /** Returns a stored policy, or undefined if there is none. An empty hash selects the active policy. */
   read(hash: string): Promise<Uint8Array | undefined>;
   /** Newest first. */
   activations(limit: number): Promise<readonly object[]>;
-  /** Of the policy file for `undefined`. @throws Failure with what is wrong in it, or when nobody has to agree */
+  /**
+   * Proposes `content`, or the policy file if it is undefined. @throws Failure if the policy is invalid or needs no
+   * approval
+   */
   propose(
     content: Uint8Array | undefined,
     by: string,
-    /** For who is to agree. */
+    /** The reason shown to approvers. */
     why: string,
   ): Promise<Proposal>;
-  /** Puts into force what `edit` makes of the one in force. @throws PolicyError with what is wrong in that; Failure */
+  /**
+   * Applies `edit` to the active policy and activates the result. @throws PolicyError if the result is invalid; Failure
+   */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
-  /** @throws Failure when it is not kept or cannot be in force any more */
+  /** @throws Failure if the policy is not stored or can no longer be activated */
   activate(hash: string, by: string): Promise<{ readonly hash: string }>;
 }
 
@@ -55,7 +60,7 @@ interface StagePlan {
   readonly expectsDenials: boolean;
 }
 
-/** What takes the place of some of those methods in a cluster. Stages are PolicyStage of admin.proto. */
+/** The cluster's replacements for some `PolicyVersions` methods. Stages are PolicyStage messages (admin.proto). */
 export interface PolicyOfCluster extends Pick<PolicyVersions, 'read'> {
   propose(content: Uint8Array | undefined, by: string, why: string, isAtOnce: boolean): Promise<Proposal>;
   activate(
@@ -64,13 +69,13 @@ export interface PolicyOfCluster extends Pick<PolicyVersions, 'read'> {
     why: string,
     rollout: StagePlan | 'at-once' | undefined,
   ): Promise<{ readonly hash: string; readonly stage?: object | undefined }>;
-  /** What gives is only staged when it resolves. */
+  /** A permissive change is only staged, not yet active everywhere, when this resolves. */
   amend(
     edit: (inForce: Uint8Array) => Uint8Array,
     by: string,
     why: string,
   ): Promise<{ readonly hash: string; readonly isStaged: boolean }>;
-  /** The last. */
+  /** Returns the most recent staged rollout. */
   stage(): object | undefined;
   abort(by: string, why: string): Promise<void>;
 }
@@ -82,7 +87,7 @@ const HASH = /^sha256:[0-9a-f]{64}$/;
 const MAX_REASON_BYTES = 256;
 const DEFAULT_LIMIT = 50;
 const MAX_LIMIT = 1000;
-/** What a person reads; all of them are beside the act. */
+/** Limits the differences in the response. The approval request's attachment has all of them. */
 const MAX_DIFFERENCES = 1000;
 
 export function servePolicies(

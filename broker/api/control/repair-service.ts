@@ -1,4 +1,7 @@
-/** Admin's methods for when a cluster's database and its brokers disagree, and that does not mend itself. */
+/**
+ * Implements the Admin RPCs that repair a cluster whose database and brokers have diverged and cannot recover
+ * automatically.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { GoOnWithoutRequest__Output } from '../../proto/gen/lastmile/v1/GoOnWithoutRequest.ts';
@@ -6,7 +9,10 @@ import type { RewriteJournalRequest__Output } from '../../proto/gen/lastmile/v1/
 import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
 
 export interface Repairs {
-  /** @returns what counts as used up from now on @throws Failure CONFLICT, STATE_UNAVAILABLE */
+  /**
+   * @returns the approvals and rules that now count as exhausted
+   * @throws Failure CONFLICT, STATE_UNAVAILABLE
+   */
   goOnWithout(
     origins: readonly string[],
     isNothingLost: boolean,
@@ -15,14 +21,17 @@ export interface Repairs {
     readonly spentRules: readonly string[];
     readonly frozenRules: readonly string[];
   }>;
-  /** @returns the version that the database has from now on @throws Failure CONFLICT, STATE_UNAVAILABLE */
+  /**
+   * @returns the database's new version
+   * @throws Failure CONFLICT, STATE_UNAVAILABLE
+   */
   rewriteJournal(): Promise<number>;
 }
 
-/** As `cluster.members` has at most. */
+/** The maximum length of `cluster.members`. */
 const MAX_ORIGINS = 32;
 
-/** @param repairs undefined: this broker is alone */
+/** @param repairs undefined on a standalone broker */
 export function serveRepairs(
   { serve, change, position }: OperatorMethods,
   repairs: Repairs | undefined,
@@ -45,7 +54,7 @@ export function serveRepairs(
       const { value, leafIndex } = await change(permission, detail, async (note) => {
         const usedUp = await cluster.goOnWithout(origins, nothingLost);
         const { voidApprovals, spentRules, frozenRules } = usedUp;
-        // Counts: an entry drops a detail that is too long as a whole.
+        // Record only counts, because an audit entry drops an oversized detail entirely.
         note({ voidApprovals, spentRules: spentRules.length, frozenRules: frozenRules.length });
         return usedUp;
       });

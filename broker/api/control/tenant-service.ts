@@ -1,4 +1,4 @@
-/** Admin's methods on tenants: who owns what, and a tenant's own file within the policy. */
+/** Implements the Admin RPCs that list ownership and read and set a tenant's policy file. */
 
 import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -27,9 +27,12 @@ interface TenantServices {
   readonly catalog: Pick<KeyCatalog, 'names'>;
 }
 
-/** Each is a whole policy, kept for good. */
+/** Each change permanently stores a complete policy. */
 const MAX_CHANGES_AN_HOUR = 60;
-/** Nobody else changes the policy during a stage: a tenant must not have one running all the time. */
+/**
+ * A staged rollout counts as this many changes. It blocks all other policy changes, so a tenant must not keep one
+ * running constantly.
+ */
 const CHANGES_OF_A_STAGE = 10;
 const HOUR_MS = 3_600_000;
 const WHOLE = 'policy';
@@ -38,7 +41,7 @@ const ELSEWHERE = `the file is right by itself, and does not fit the rest of the
 export function serveTenants({ serve, change, position }: OperatorMethods, services: TenantServices): void {
   const { policy, policies, clusterPolicy, catalog } = services;
 
-  /** When the owners of each tenant changed its file of late, on the monotonic clock. */
+  /** The monotonic times of each tenant's recent policy changes. */
   const changes = new Map<string, readonly number[]>();
 
   function tenantOf(named: string, { decision }: Permission): string {
@@ -62,9 +65,9 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
   }
 
   /**
-   * Beside the platform's text alone, so that nothing that is found can tell of another tenant.
+   * Checks the file against the platform policy only, so that errors cannot reveal anything about other tenants.
    *
-   * @throws Failure REQUEST_INVALID with every mistake in it
+   * @throws Failure REQUEST_INVALID listing every error in the file
    */
   async function check(file: TenantFile, name: string): Promise<readonly SourceIssue[]> {
     const { platform, files } = splitPolicy((await inForce()).bytes);
@@ -100,7 +103,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
         `a tenant changes its file ${MAX_CHANGES_AN_HOUR} times an hour at most, and a stage counts as ${CHANGES_OF_A_STAGE}: freezes work meanwhile`,
       );
     const edit = (bytes: Uint8Array): Uint8Array => {
-      // It has waited for its turn, perhaps behind the policy that takes the tenant from this owner.
+      // Authorise again: this edit may have been queued behind a policy change that removed the caller as owner.
       const now = policy().decideMethod({ spiffeId: by, method: permission.method });
       if (now.effect === 'deny' || now.tenant?.id !== permission.decision.tenant?.id)
         throw new Failure('POLICY_DENIED', 'the policy does not allow this any more');

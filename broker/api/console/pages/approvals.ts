@@ -1,9 +1,9 @@
 /**
- * The approvers' page: sign in, read, approve or reject. Runs in the browser.
+ * Browser script for the approvals page, where approvers sign in, review requests and approve or reject them.
  *
- * Nothing here decides anything. The challenge is computed here from the document that is on display, so that a passkey
- * cannot sign another document than the one the page was given; whether the text is that document's is the broker's
- * word, and a control gateway that was taken over can show a false page altogether.
+ * The broker makes every decision. This script computes the WebAuthn challenge from the displayed document, so a
+ * passkey can sign only the document that the page received. The page trusts the broker to render that document
+ * faithfully, and a compromised control gateway can serve a fake page.
  */
 
 import type {
@@ -18,9 +18,9 @@ import type {
 } from '../../../proto/page-calls.ts';
 import { ask, element, fromBase64, passkeyTrouble, Refused, sha256, toBase64Url, toHex } from './wire.ts';
 
-/** `ACT_DOMAIN` of broker/approvals/request/act.ts; a test compares the two. */
+/** Must equal `ACT_DOMAIN` in broker/approvals/request/act.ts. A test compares them. */
 const ACT_DOMAIN = 'lastmile-act-v1\0';
-/** `CONTENT_DOMAIN` of broker/approvals/request/act.ts; a test compares the two. */
+/** Must equal `CONTENT_DOMAIN` in broker/approvals/request/act.ts. A test compares them. */
 const CONTENT_DOMAIN = 'lastmile-content-v1\0';
 const PASSKEY_TIMEOUT_MS = 120_000;
 
@@ -33,7 +33,7 @@ const message = element('message', HTMLElement);
 
 let signedIn: SignedIn | undefined;
 let current: ApprovalDetail | undefined;
-/** Shows the broker that the content of the act on display was fetched; empty: it was not. */
+/** Proves to the broker that the displayed request's attachment was fetched. Empty until then. */
 let contentProof = '';
 let savedUrl = '';
 
@@ -41,7 +41,7 @@ function show(view: keyof typeof views): void {
   for (const [name, section] of Object.entries(views)) section.hidden = name !== view;
   element('person', HTMLElement).hidden = signedIn === undefined;
   element('person-name', HTMLElement).textContent = signedIn?.approver ?? '';
-  // Whoever works by keyboard or by ear is taken to what has changed.
+  // Move focus to the new view for keyboard and screen reader users.
   views[view].querySelector('h1')?.focus();
 }
 
@@ -49,7 +49,7 @@ function say(text: string): void {
   message.textContent = text;
 }
 
-/** Runs what a button or a link asked for; one at a time, and what it is refused is said. */
+/** Runs a user action with all buttons disabled, so actions cannot overlap, and displays any error. */
 async function attempt(work: () => Promise<void>): Promise<void> {
   const buttons = [...document.querySelectorAll('button')].filter((button) => !button.disabled);
   for (const button of buttons) button.disabled = true;
@@ -74,7 +74,8 @@ async function passkey(challenge: BufferSource, credentialIds: readonly string[]
       publicKey: {
         challenge,
         rpId: location.hostname,
-        // Empty at sign-in: the device offers what it has, and nobody learns who is enrolled.
+        // Empty at sign-in: the device offers its discoverable credentials, so the page does not reveal who is
+        // enrolled.
         allowCredentials: credentialIds.map((id) => ({ type: 'public-key', id: fromBase64(id) })),
         userVerification: 'required',
         timeout: PASSKEY_TIMEOUT_MS,
@@ -232,7 +233,7 @@ async function leave(text: string): Promise<void> {
   say(text);
 }
 
-/** The fragment names the approval on display: a link in a notification leads to it, by way of the sign-in. */
+/** Shows the approval named by the URL fragment. Notifications link to it, and the fragment survives sign-in. */
 async function route(): Promise<void> {
   const id = location.hash.slice(1);
   const isList = id === '' || id === 'open';
@@ -262,7 +263,7 @@ window.addEventListener('hashchange', () => {
   void attempt(route);
 });
 
-// A reload within a sign-in goes on where it was; without one, this shows how to sign in.
+// A reload restores the current view if the approver is still signed in, and otherwise shows the sign-in view.
 void attempt(async () => {
   try {
     await route();

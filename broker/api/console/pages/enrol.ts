@@ -1,11 +1,12 @@
 /**
- * Makes a passkey and writes what the policy file needs of it. Runs in the browser and sends nothing: who may approve is
- * decided by whoever changes the policy, not by who visits this page.
+ * Browser script for the enrolment page, which creates a passkey and prints its entry for the policy file.
+ *
+ * The script sends nothing to the broker. Only a policy change can add an approver.
  */
 
 import { element, passkeyTrouble, sha256, toBase64Url, toHex } from './wire.ts';
 
-/** What the broker verifies (COSE algorithms): ES256, EdDSA with Ed25519, RS256. */
+/** The COSE algorithms that the broker verifies: ES256, EdDSA with Ed25519, and RS256. */
 const ALGORITHMS = [-7, -8, -257] as const;
 /** Authenticator data (WebAuthn level 3, section 6.1): RP id hash, flags, counter, AAGUID. */
 const CREDENTIAL_ID_LENGTH_AT = 32 + 1 + 4 + 16;
@@ -31,7 +32,7 @@ async function makePasskey(approver: string): Promise<Passkey> {
           name: approver,
           displayName: approver,
         },
-        // Nobody checks a signature over it: an administrator vouches for the key, not this page.
+        // The challenge is never verified. An administrator vouches for the key by adding it to the policy.
         challenge: crypto.getRandomValues(new Uint8Array(32)),
         pubKeyCredParams: ALGORITHMS.map((alg) => ({ type: 'public-key', alg })),
         authenticatorSelection: {
@@ -57,12 +58,12 @@ function readPasskey(data: Uint8Array<ArrayBuffer>): Passkey {
   const keyAt = idAt + view.getUint16(CREDENTIAL_ID_LENGTH_AT);
   return {
     credentialId: data.slice(idAt, keyAt),
-    // Extensions of the authenticator may follow the key.
+    // Authenticator extensions may follow the key.
     publicKey: data.slice(keyAt, endOfCbor(view, keyAt)),
   };
 }
 
-/** Where the CBOR item (RFC 8949) at `at` ends. */
+/** Returns the offset just past the CBOR item (RFC 8949) that starts at `at`. */
 function endOfCbor(view: DataView, at: number): number {
   const first = view.getUint8(at);
   const type = first >> 5;
@@ -89,7 +90,7 @@ async function enrol(): Promise<void> {
   const { credentialId, publicKey } = await makePasskey(approver);
   element('block', HTMLElement).textContent = [
     'approvers:',
-    // In quotes: some of these letters would make a number of it.
+    // Quoted, because YAML would parse some ids as numbers.
     `  - id: "${approver}"`,
     '    keys:',
     '      - method: webauthn',

@@ -1,8 +1,8 @@
-/** What both pages need of the browser. Runs in the browser: it imports nothing but types. */
+/** Browser helpers shared by both pages. This file runs in the browser, so it may import only types. */
 
 import type { PageAnswer, PageCallName, PageRefusal } from '../../../proto/page-calls.ts';
 
-/** What the broker, or the gateway in front of it, refused. The message is for the person. */
+/** An error returned by the broker or its gateway. The message is shown to the user. */
 export class Refused extends Error {
   readonly reason: PageRefusal;
 
@@ -12,7 +12,7 @@ export class Refused extends Error {
   }
 }
 
-/** @throws Refused */
+/** Calls the pages' JSON API. @throws Refused */
 export async function ask<T>(name: PageCallName, body: object): Promise<T> {
   let answer: PageAnswer;
   try {
@@ -57,7 +57,7 @@ export function toHex(bytes: Uint8Array): string {
   return [...bytes].map((byte) => byte.toString(16).padStart(2, '0')).join('');
 }
 
-/** Why a browser gave no passkey, in words. Browsers do not say more, on purpose. */
+/** Returns a message for a failed WebAuthn call. Browsers deliberately withhold the exact cause. */
 export function passkeyTrouble(error: unknown): string {
   if (error instanceof DOMException && error.name === 'NotAllowedError')
     return 'the passkey was not used: cancelled, too late, or none of this site is on this device';

@@ -1,4 +1,4 @@
-/** The approvals as the pages show them to one person. What may be seen and done is the service's to say. */
+/** Adapts the approval service for the approvers' pages. The service decides what each approver may see and do. */
 
 import { visible } from '../../../../policy/names/visible.ts';
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
@@ -12,7 +12,7 @@ import type { PageDesk, PagePerson } from './webauthn-pages.ts';
 
 interface ApprovalDeskOptions {
   readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
-  /** The policy in force. */
+  /** Returns the active policy. */
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
 }
@@ -37,7 +37,7 @@ export function approvalDesk({ service, policy, isFrozen }: ApprovalDeskOptions)
   const mayApprove = ({ state, quorum, act }: ApprovalView, approver: string): boolean =>
     state === 'open' &&
     quorum.methods.includes('webauthn') &&
-    // Only a button that is not shown: the service says it again, of the vote.
+    // This only hides the button. The service repeats the check when it receives a vote.
     approverObjection(approver, quorum, act, {
       policy: policy(),
       isFrozen,
@@ -78,6 +78,6 @@ function lostVotesOf({ votes }: ApprovalView): readonly string[] {
 }
 
 function voter({ approver, spiffeId, peer }: PagePerson): Voter {
-  // Whoever signs in to the pages may have no SPIFFE ID at all: the passkey is who it is.
+  // An approver may have no SPIFFE ID. On the pages, the passkey identifies the approver.
   return { approver, spiffeId: spiffeId ?? '', peer };
 }

@@ -1,4 +1,4 @@
-/** Answers the calls of the approvers' pages: who is there, what is open, and what people decide. */
+/** Handles the API calls of the approvers' pages: sign-in, listing approvals, and voting. */
 
 import type { Approver } from '../../../../policy/quorum.ts';
 import { renderContent, type VoteSignature } from '../../../approvals/request/act.ts';
@@ -18,35 +18,35 @@ import type {
 } from '../../../proto/page-calls.ts';
 import { type SignIn, SignInRefused, type SignIns } from './webauthn-sign-in.ts';
 
-/** Who has signed in. */
+/** A signed-in approver. */
 export interface PagePerson {
   readonly approver: string;
   readonly spiffeId: string | undefined;
   readonly peer: string;
 }
 
-/** What the pages show and take for one person: the approvals as they are for that person, no more. */
+/** The approval operations available to the pages. Each is limited to the approvals that the approver may see. */
 export interface PageDesk {
-  /** Open ones that this person may vote on. */
+  /** Returns the open approvals that this approver may vote on. */
   list(person: PagePerson): Promise<readonly ApprovalSummary[]>;
-  /** Undefined: there is none of that id for this person. */
+  /** Returns undefined if the approval does not exist or this approver may not see it. */
   get(person: PagePerson, id: string): Promise<ApprovalDetail | undefined>;
   attachment(person: PagePerson, id: string): Promise<Uint8Array | undefined>;
   /**
-   * The signature is verified over the act that the broker holds. Resolves to the approval's state once the vote is
-   * on record.
+   * Verifies the signature against the broker's copy of the approval request. Resolves to the approval's state once the
+   * vote is audited.
    *
    * @throws Failure
    */
   approve(person: PagePerson, id: string, signature: VoteSignature, contentProof: string): Promise<string>;
-  /** Final. @throws Failure */
+  /** A rejection is final. @throws Failure */
   reject(person: PagePerson, id: string, reason: string): Promise<string>;
 }
 
 interface ApproverPagesOptions {
   readonly signIns: SignIns;
   readonly desk: PageDesk;
-  /** Milliseconds of the Unix epoch, for people. */
+  /** Returns Unix time in milliseconds, used only for display. */
   readonly now: () => number;
   readonly log: Log;
 }
@@ -59,14 +59,14 @@ const SIGNED_OUT: PageAnswer = {
   signIn: null,
 };
 
-/** A body that no page of ours sends. */
+/** A request body that our pages would never send. */
 class Malformed extends Error {
   override readonly name = 'Malformed';
 }
 
 /**
- * The broker's side of the approvers' pages. A call says who it is by a sign-in; everything else is decided here and
- * by the approvals themselves. Before the sign-in nothing is told: no names, no approvals, not who is enrolled.
+ * The broker side of the approvers' pages. A sign-in secret authenticates each call, and this class and the approval
+ * service authorise it. Unauthenticated callers learn nothing about names, approvals or enrolled approvers.
  */
 export class ApproverPages {
   readonly #options: ApproverPagesOptions;
@@ -91,7 +91,7 @@ export class ApproverPages {
     }
   }
 
-  /** The gateway process has ended. */
+  /** Ends all sign-ins. Call this when the gateway process exits. */
   gatewayGone(): void {
     this.#options.signIns.endAll();
   }
@@ -124,7 +124,7 @@ export class ApproverPages {
 
   async #signIn(call: PageCall, assertion: PasskeyAssertion): Promise<PageAnswer> {
     const { signIns, log } = this.#options;
-    // Another one in the same browser: the old secret opens nothing any more.
+    // A new sign-in from the same browser invalidates the old secret.
     signIns.end(call.signIn);
     try {
       const { secret, signIn } = await signIns.signIn(assertion, call.peer);
@@ -167,7 +167,7 @@ export class ApproverPages {
       }
       case 'approve': {
         const assertion = assertionIn(body);
-        // With another one's passkey, it is another one's approval: nobody votes for somebody else by mistake.
+        // Another approver's passkey would cast that approver's vote, so reject it to prevent mistakes.
         if (!isPasskeyOf(signIn.approver, assertion.credentialId))
           throw new Failure('POLICY_DENIED', 'this passkey is not one of yours');
         const state = await desk.approve(

@@ -1,4 +1,4 @@
-/** Signs approvers in to the pages by their passkeys, and bounds how often somebody can try. */
+/** Authenticates approvers to the pages with passkeys and rate-limits sign-in attempts. */
 
 import { createHash, createHmac, randomBytes, timingSafeEqual } from 'node:crypto';
 import { peerNetwork } from '../../../../policy/names/peer-address.ts';
@@ -11,7 +11,7 @@ import {
 import type { IsFrozen } from '../../../approvals/signatures/tally.ts';
 import type { PasskeyAssertion } from '../../../proto/page-calls.ts';
 
-/** A passkey that the policy in force knows, and whose it is. */
+/** A passkey listed in the active policy, with its owner. */
 interface EnrolledPasskey {
   readonly approver: Approver;
   readonly credentialId: string;
@@ -20,21 +20,21 @@ interface EnrolledPasskey {
 }
 
 interface SignInOptions {
-  /** The policy in force, asked each time: whoever is no longer enrolled is signed out. */
+  /** Returns the active policy. Read on every call, so removing an approver signs them out. */
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
   readonly party: () => RelyingParty;
-  /** Of a cluster: a balancer may have sent the browser to another broker since it got its challenge. */
+  /** True in a cluster, where a load balancer may send the response to a broker that did not issue the challenge. */
   readonly isOneOfSeveral?: boolean | undefined;
-  /** Monotonic, milliseconds. */
+  /** Monotonic clock, in milliseconds. */
   readonly now?: (() => number) | undefined;
 }
 
-/** Somebody at a page. Not a session: those are PKCS#11's. */
+/** A signed-in approver. Not called a session, because that term is reserved for PKCS#11. */
 export interface SignIn {
   readonly approver: Approver;
   readonly credentialId: string;
-  /** Milliseconds until it ends at the latest. */
+  /** Maximum remaining lifetime, in milliseconds. */
   readonly leftMs: number;
 }
 
@@ -54,15 +54,15 @@ const IDLE_MS = 5 * 60_000;
 const MAX_PER_PERSON = 4;
 const WINDOW_MS = 60_000;
 /**
- * Wrong answers a minute, before an address is told to wait. Who has the right one is let in all the same: behind a balancer strangers
- * have the address of everybody.
+ * Failed attempts per minute before an address is told to wait. A valid assertion still succeeds, because behind a load
+ * balancer attackers share their address with all approvers.
  */
 const MAX_REFUSED_PER_ADDRESS = 20;
-/** More addresses than are counted in a minute: all begin again at none. */
+/** If more addresses than this fail within a minute, all counters reset. */
 const MAX_ADDRESSES = 100_000;
-/** Answers for one passkey that were wrong, a minute: nothing else costs more than a hash. */
+/** Failed signature checks per passkey per minute. Every other failure costs at most a hash. */
 const MAX_FAILED_PER_PASSKEY = 60;
-/** What one sign-in may ask in a minute. */
+/** Calls per sign-in per minute. */
 const MAX_CALLS = 120;
 
 const OF_ANOTHER_BROKER =
@@ -84,26 +84,30 @@ interface Kept {
 }
 
 /**
- * Who is at the pages. Only the broker knows: the gateway sees a secret pass, and nothing that it says makes a sign-in.
+ * Tracks the approvers who are signed in. Only the broker holds this state: the gateway relays secrets but cannot
+ * create a sign-in.
  *
  * Invariants:
- *   - before a passkey has answered, nothing is kept: a challenge carries its own proof (a MAC of this process), so that
- *     strangers can fill no table; it serves once and for three minutes
- *   - a sign-in ends after 15 minutes, 5 minutes after its last use, with the broker, with the gateway process, when it
- *     comes from another address, and when its passkey is no longer the policy's
- *   - it lists and rejects; it never approves: that takes the passkey again, over the act itself
+ * - No state is stored until a passkey responds, so unauthenticated clients cannot fill a table. A challenge carries a
+ *   MAC under a per-process key, is single-use, and expires after three minutes.
+ * - A sign-in ends after 15 minutes, after 5 idle minutes, when the broker or gateway exits, when it is used from
+ *   another address, or when its passkey is removed from the policy.
+ * - A sign-in is enough to list and reject. Approving needs a new passkey signature over the approval request.
  */
 export class SignIns {
   readonly #options: SignInOptions;
   readonly #now: () => number;
   readonly #macKey = randomBytes(32);
-  /** By the SHA-256 of the secret: what is looked up is not what opens. */
+  /** Keyed by the secret's SHA-256, so the map holds no usable secret. */
   readonly #kept = new Map<string, Kept>();
-  /** Challenges that were answered, until they would have ended anyway. */
+  /** Used challenges, kept until they expire to prevent replay. */
   readonly #answered = new Map<string, number>();
-  /** By network. */
+  /** Failed attempts by network. */
   readonly #refused = new Map<string, number>();
-  /** By passkey, apart for the network that it was used from last: from elsewhere nobody keeps its owner out. */
+  /**
+   * Failed checks by passkey. The network of the last sign-in has its own counter, so attackers elsewhere cannot lock
+   * the owner out.
+   */
   readonly #failed = new Map<string, number>();
   readonly #lastNetwork = new Map<string, string>();
   #windowStart = Number.NEGATIVE_INFINITY;
@@ -121,8 +125,8 @@ export class SignIns {
   }
 
   /**
-   * @returns the secret that the browser is to keep, and whose it is
-   * @throws SignInRefused with the same words whatever was wrong: who is enrolled is nobody's business
+   * @returns the new sign-in and the secret for the browser to store
+   * @throws SignInRefused with the same message for every cause, so that it does not reveal who is enrolled
    */
   async signIn(
     assertion: PasskeyAssertion,
@@ -130,7 +134,7 @@ export class SignIns {
   ): Promise<{ readonly secret: string; readonly signIn: SignIn }> {
     this.#turnWindow();
     const challenge = challengeIn(assertion.clientDataJson);
-    // Before the passkey is looked for, so that it says nothing of who is enrolled.
+    // Checked before the passkey lookup, so that this error does not reveal who is enrolled.
     if (this.#options.isOneOfSeveral === true && challenge !== undefined && !this.#isMadeHere(challenge))
       throw this.#refuse(peer, OF_ANOTHER_BROKER);
     const passkey = this.#find(assertion.credentialId);
@@ -142,7 +146,7 @@ export class SignIns {
     const name = challenge.toString('base64url');
     const failed = this.#failed.get(counted) ?? 0;
     if (this.#answered.has(name) || failed >= MAX_FAILED_PER_PASSKEY) throw this.#refuse(peer);
-    // Both before the check: two answers to one challenge cannot race, nor many wrong ones with their count.
+    // Update both before the asynchronous check, so concurrent attempts cannot reuse a challenge or exceed the limit.
     this.#answered.set(name, this.#now() + CHALLENGE_MS);
     this.#failed.set(counted, failed + 1);
     if (!(await isAnswer(assertion, passkey.publicKey, challenge, this.#options.party())))
@@ -153,9 +157,9 @@ export class SignIns {
   }
 
   /**
-   * Undefined: nobody is signed in so.
+   * Returns the sign-in for this secret and peer, or undefined if none is valid.
    *
-   * @throws SignInRefused when it asks too often
+   * @throws SignInRefused if the sign-in exceeds its rate limit
    */
   find(secret: string | undefined, peer: string): SignIn | undefined {
     if (secret === undefined) return undefined;
@@ -194,14 +198,14 @@ export class SignIns {
     if (secret !== undefined) this.#kept.delete(digestOf(secret));
   }
 
-  /** The process that saw the secrets is gone, and perhaps not by itself. */
+  /** Called when the gateway exits. It saw every secret and may have been compromised. */
   endAll(): void {
     this.#kept.clear();
   }
 
   #keep(passkey: EnrolledPasskey, peer: string): { readonly secret: string; readonly signIn: SignIn } {
     const own = [...this.#kept].filter(([, kept]) => kept.approver === passkey.approver.id);
-    // In the order in which they began.
+    // Evict the oldest sign-ins first.
     for (const [digest] of own.slice(0, Math.max(0, own.length - MAX_PER_PERSON + 1)))
       this.#kept.delete(digest);
     const secret = randomBytes(32).toString('base64url');
@@ -255,7 +259,7 @@ export class SignIns {
     for (const [name, endsAt] of this.#answered) if (now >= endsAt) this.#answered.delete(name);
   }
 
-  /** In the same words whatever was wrong with passkey or answer. */
+  /** Counts a failed attempt. The default message is the same for every problem with the passkey or assertion. */
   #refuse(
     peer: string,
     why = 'this passkey is not enrolled here, or its answer came too late',
@@ -270,7 +274,10 @@ export class SignIns {
   }
 }
 
-/** By somebody who was there and whom the authenticator has recognised: the sign-in rejects without asking again. */
+/**
+ * Verifies the assertion. Requires user presence and user verification, because a sign-in can reject approvals without
+ * another prompt.
+ */
 async function isAnswer(
   assertion: PasskeyAssertion,
   publicKey: string,
@@ -286,7 +293,10 @@ async function isAnswer(
   }
 }
 
-/** Of CollectedClientData (WebAuthn level 3, section 5.8.1). Only to find which challenge is meant: the check compares. */
+/**
+ * Extracts the challenge from CollectedClientData (WebAuthn level 3, section 5.8.1). The result is only a lookup key:
+ * `verifyAssertion` does the comparison.
+ */
 function challengeIn(clientDataJson: string): Buffer | undefined {
   try {
     const data: unknown = JSON.parse(Buffer.from(clientDataJson, 'base64url').toString('utf8'));

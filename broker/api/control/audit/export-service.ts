@@ -1,4 +1,7 @@
-/** Audit.Export: this broker's section of an audit bundle, with the attachments that the caller's role may see. */
+/**
+ * Implements Audit.Export, which returns this broker's section of an audit bundle with the attachments that the caller
+ * may see.
+ */
 
 import { compileScope } from '../../../../policy/rule/scope.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';
@@ -32,7 +35,7 @@ export function serveExport({ serve, look }: OperatorMethods, services: ExportSe
     if (!/^[!-~]{1,2048}$/.test(workload)) throw new Failure('REQUEST_INVALID', 'workload is one SPIFFE ID');
     requireExactNames({ workload, credential: '', key: '' });
     const question = trailQuestion(workload, request);
-    // Never so for a scope that names keys: even the length of the chain tells of other keys.
+    // Always false if the scope names keys, because even the chain's length reveals uses of other keys.
     const inScope = compileScope(permission.decision.scope)({ subject: workload });
     await look(permission, { ...lookAt(question), ...(inScope ? {} : { outOfScope: true }) });
     if (!inScope)
@@ -51,7 +54,7 @@ function disclosureTo(permission: Permission, services: ExportServices): Disclos
   const decide = (method: string) =>
     services.policy().decideMethod({ spiffeId: operatorOf(permission), method });
   const readers = {
-    // A policy names every workload and key, which a role with a scope is not to learn.
+    // A policy names every workload and key, which a scoped role must not learn.
     policy: async (hash: string) =>
       scope === undefined || decide('Admin.GetPolicy').effect === 'allow'
         ? await services.policies().read(hash)
@@ -72,7 +75,7 @@ function disclosureTo(permission: Permission, services: ExportServices): Disclos
     isShown: () => true,
     attachment: ({ type, name }, signal) =>
       readers[type](name, signal).catch((error: unknown) => {
-        // One erased or pruned attachment must not keep anybody from the trail.
+        // An erased or pruned attachment must not block the export.
         if (error instanceof AuditError || error instanceof PrunedError) return undefined;
         throw error;
       }),

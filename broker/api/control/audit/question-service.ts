@@ -1,4 +1,7 @@
-/** `Audit.Query`, `Count` and `Tail`, each on record first and within the scope of the role, and the rebuilding of their index. */
+/**
+ * Implements `Audit.Query`, `Count` and `Tail`, which are audited first and limited to the role's scope, and
+ * `Admin.RebuildAuditIndex`.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { compileScope } from '../../../../policy/rule/scope.ts';
@@ -26,7 +29,7 @@ export type AskedLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
 const MAX_GROUPINGS = 16;
 const TAIL_POLL_MS = 100;
 
-/** @param otherOrigins of the other brokers of a cluster */
+/** @param otherOrigins returns the log origins of the cluster's other brokers */
 export function serveQuestions(
   { serve, look, change }: OperatorMethods,
   log: AskedLog,
@@ -109,7 +112,8 @@ export function serveQuestions(
     const { entries, rest, logSize, prunedBefore } = await pageFrom(request.fromLeaf, MAX_LIMIT);
     let next = rest?.from ?? logSize;
     let isReady = entries.length > 0 || rest !== undefined;
-    // What comes during the wait goes out with the next call: a role may be taken away, or its member frozen, meanwhile.
+    // Entries that arrive during the wait are left for the next call, because the caller may lose its role or be frozen
+    // meanwhile.
     while (!isReady && !call.aborted && !call.isHurried && performance.now() + TAIL_POLL_MS < call.answerBy) {
       await sleep(TAIL_POLL_MS);
       if (next === log.size) continue;
@@ -140,7 +144,7 @@ export function serveQuestions(
   );
 }
 
-/** The single fields of the request, which are older than `filter`, hold together with it. */
+/** Combines `filter` with the request's older single-value fields using AND. */
 function queryFilter(request: QueryRequest__Output): Filter {
   const { workload, key, decision, operation, kind, credential, onBehalfOf, since, until, filter } = request;
   const version = String(request.keyVersion || '');
@@ -160,7 +164,10 @@ function queryFilter(request: QueryRequest__Output): Filter {
   return requestedFilter({ conditions, since, until, allOf: filter ? [filter] : [], anyOf: [], noneOf: [] });
 }
 
-/** `detail.workload` and `detail.key` of a query's entry. Each is empty unless the filter names exactly one. */
+/**
+ * Returns `detail.workload` and `detail.key` for a query's audit entry. Each is empty unless the filter names exactly
+ * one.
+ */
 function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
   const conditions = conditionsOf(filter);
   const single = (name: string): string => {
@@ -170,7 +177,7 @@ function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
   return { workload: single('workload'), key: single('key') };
 }
 
-/** @throws Failure for numbers that no log reaches, and no entry can hold */
+/** @throws Failure if an index is too large for a log or an audit entry */
 function recordedRange({ fromLeaf, before }: { readonly fromLeaf: number; readonly before: number }) {
   if (!Number.isSafeInteger(fromLeaf) || !Number.isSafeInteger(before))
     throw new Failure('REQUEST_INVALID', 'leaf indexes are below 2^53');
@@ -181,7 +188,10 @@ function scopeOf({ decision: { scope } }: Permission) {
   return scope === undefined ? undefined : compileScope(scope);
 }
 
-/** The other half is for the step that is under way, and for the answer. */
+/**
+ * Returns the midpoint to the call's deadline. The second half is reserved for finishing the current step and
+ * responding.
+ */
 function halfTime(call: Call): number {
   return (performance.now() + call.answerBy) / 2;
 }

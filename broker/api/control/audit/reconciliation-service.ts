@@ -1,4 +1,4 @@
-/** The methods of reconciliation: an auditor has it done now, an operator closes its findings. */
+/** Implements the RPCs that run reconciliation on demand and acknowledge its findings. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reconciler } from '../../../incident/reconciliation/reconciler.ts';
@@ -45,7 +45,7 @@ export function serveReconciliation(
   );
 }
 
-/** Counts are sums over all workloads, and name every key. */
+/** Rejects scoped roles, because the counts cover all workloads and name every key. */
 function requireNoScope({ decision, method }: Permission): void {
   if (decision.scope !== undefined)
     throw new Failure(
@@ -54,7 +54,7 @@ function requireNoScope({ decision, method }: Permission): void {
     );
 }
 
-/** ReconciliationFinding of common.proto. */
+/** Converts a finding to ReconciliationFinding in common.proto. */
 function describe(finding: Finding): object {
   const { kind, token, key, ckaId, count } = finding;
   return { kind, token, key: key?.id ?? ckaId, count, text: findingText(finding) };

@@ -1,4 +1,7 @@
-/** Reads the filter of a request. What no entry can match is refused: an empty answer would say that nothing happened. */
+/**
+ * Parses the audit filter in a request. Filters that cannot match are rejected, because an empty result would suggest
+ * that nothing happened.
+ */
 
 import { hash } from 'node:crypto';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
@@ -10,7 +13,7 @@ import type { EntryFilter__Output } from '../../../proto/gen/lastmile/v1/EntryFi
 import { instant } from '../filter-values.ts';
 import { bounded } from '../operator-methods.ts';
 
-/** Each filter and condition is a pass over a block, and the event loop waits for all of them. */
+/** Each filter and condition costs one pass over a block, and all passes block the event loop. */
 const MAX_PARTS = 512;
 /** Each pattern is tested against every name in a block, so it counts as a part. */
 const isPattern = (value: string): boolean => value.includes('*');
@@ -65,7 +68,10 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
   return message ? read(message) : {};
 }
 
-/** For the entry of the look: the filter as JSON; of a long one its beginning and its SHA-256 in hex. */
+/**
+ * Returns the filter as JSON for the query's audit entry. A long filter is truncated and recorded with its SHA-256 in
+ * hex.
+ */
 export function recordedFilter(filter: Filter): Readonly<Record<string, EntryValue>> {
   const text = JSON.stringify(filter);
   if (text.length <= MAX_RECORDED_CHARACTERS) return { filter: text };

@@ -1,4 +1,7 @@
-/** Audit's methods for reviews. The broker hands out facts; spelling a policy out takes long, and is the caller's work. */
+/**
+ * Implements the Audit RPCs for access reviews. The broker returns raw facts and leaves the expensive policy expansion
+ * to the caller.
+ */
 
 import { OPERATIONS } from '../../../../policy/operations.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';
@@ -50,7 +53,7 @@ export function serveReviews({ serve, look }: OperatorMethods, services: ReviewS
     };
   });
   serve<RecordRelintRequest__Output>('Audit', 'RecordRelint', async ({ summary }, permission) => ({
-    // Below a name of its own: those who replay the log believe what stands at the top of `detail`.
+    // Nest the caller's data under its own key, because recovery trusts the top-level fields of `detail`.
     leafIndex: await look(permission, { relint: parseSummary(summary) }),
   }));
 }
@@ -74,7 +77,7 @@ function parseSummary(text: string): EntryValue {
   let brackets = 0;
   try {
     const summary = JSON.parse(text, (_name, value: unknown) => {
-      // Every verifier has to be able to read the entry, also one whose parser recurses.
+      // Every verifier must be able to parse the entry, including one with a recursive parser.
       if (
         value === null ||
         (typeof value === 'number' && !Number.isSafeInteger(value)) ||

@@ -1,4 +1,7 @@
-/** Around every method of the control listener in a cluster, so that none has to remember it: the grace, the cause, who confirmed. */
+/**
+ * Wraps every control listener method in a cluster. The wrapper enforces the grace period, adds the cause to database
+ * errors, and reports which brokers confirmed a change.
+ */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Caller } from '../../../identity/caller.ts';
@@ -16,14 +19,17 @@ import { effectOf } from './method-effects.ts';
 interface AmongBrokersOptions {
   readonly cluster: Pick<Cluster, 'origin' | 'obstacle' | 'unsentCount' | 'confirmed'>;
   readonly freshness: Freshness;
-  /** Of another broker, in milliseconds. */
+  /** Returns another broker's grace period in milliseconds. */
   readonly graceOf: (peer: Peer) => number;
   readonly standing: Pick<Standing, 'refuse' | 'objection'>;
-  /** Workloads reach this listener too, to withdraw what they asked for: where the database is, is not for them. */
+  /**
+   * Workloads also use this listener, to withdraw approval requests. Callers without a role must not learn the
+   * database's address.
+   */
   readonly hasRole: (spiffeId: string, method: string) => boolean;
 }
 
-/** For a broker that runs and does not answer; one that does takes milliseconds. */
+/** How long to wait for a running but unresponsive broker. A healthy broker confirms in milliseconds. */
 const CONFIRM_MS = 3000;
 
 const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
@@ -63,7 +69,7 @@ export function amongBrokers(options: AmongBrokersOptions): (method: Method, han
     try {
       if (grants && freshness.isBeyondGrace()) throw await standing.refuse(caller, call, name, staleView());
       const answer = await handler(caller, call, payload);
-      // In protobuf, two messages after each other are one with the fields of both.
+      // Concatenated protobuf messages decode as one message with the fields of both.
       return isShared ? Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]) : answer;
     } catch (error) {
       const isOfCluster = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
@@ -72,7 +78,10 @@ export function amongBrokers(options: AmongBrokersOptions): (method: Method, han
   };
 }
 
-/** Its view is from about its last heartbeat; one that runs, or was never heard, may have looked just before the change. */
+/**
+ * Estimates how long a peer may keep using its stale replica. A silent peer last synchronised around its last
+ * heartbeat. A live or never-seen peer may have synchronised just before the change.
+ */
 function lagOf({ origin, isLive, hasStopped, silentMs }: Peer, graceMs: number): UnconfirmedBroker {
   const isHeard = Number.isFinite(silentMs);
   const state = isLive ? 'behind' : hasStopped ? 'stopped' : isHeard ? 'silent' : 'never-heard';

@@ -1,4 +1,4 @@
-/** Changes of keys that people have to agree to: `lifecycle` of the policy. */
+/** Enforces the approvals that the policy's `lifecycle` rules require for key changes. */
 
 import { createHash } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
@@ -14,26 +14,29 @@ import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/Cr
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { Permission } from '../operator-methods.ts';
 
-/** As JSON: what an act can show. */
+/** The largest content, as JSON, that an approval request can show inline. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 
 interface KeyRequest {
-  /** Those that no `lifecycle` can name need nobody. */
+  /** A method that `lifecycle` rules cannot name needs no approval. */
   readonly method: `Admin.${string}`;
-  /** SPIFFE ID of the operator. */
+  /** The operator's SPIFFE ID. */
   readonly requester: string;
   readonly key: string;
-  /** Everything that says which key there will be; plain values. */
+  /** All parameters that determine the resulting key, as plain values. */
   readonly wanted: { readonly [name: string]: unknown };
 }
 
 export interface AgreementServices {
   readonly policy: () => PolicySet;
-  /** Asked where the policy wants people to agree. Undefined: then it is not done. */
+  /** Called to obtain a required approval. If it is undefined or returns undefined, the change is refused. */
   readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
 }
 
-/** The rules under which people have to agree; none: nobody has to. More than one where steps of the method are for different people. */
+/**
+ * Returns the lifecycle rules that require approval for `method`, if any. There are several if the method's steps need
+ * different approvers.
+ */
 export function agreementsNeeded(
   policy: PolicySet,
   method: string,
@@ -51,10 +54,11 @@ export function agreementsNeeded(
 }
 
 /**
- * Takes the approval that the policy wants for this very key; undefined when it wants none. Made anew from the request
- * each time, so that an approval is for the key that was asked for.
+ * Reserves the approval that the policy requires for this key change, or returns undefined if none is required. The
+ * approval request is rebuilt on every call, so an approval matches only the parameters that were approved.
  *
- * @throws Failure APPROVAL_REQUIRED with `approval`; BUSY when nobody can be asked; POLICY_DENIED when no one rule says who
+ * @throws Failure APPROVAL_REQUIRED with `approval`; BUSY if approvals are unavailable; POLICY_DENIED if several rules
+ * apply
  */
 async function agreementToKey(
   { method, requester, key, wanted }: KeyRequest,
@@ -63,7 +67,7 @@ async function agreementToKey(
 ): Promise<ApprovalUse | undefined> {
   const [allowance, other] = agreementsNeeded(policy, method, key);
   if (allowance === undefined) return undefined;
-  // An approval is given under one rule: nobody agrees in place of those whom another one names.
+  // An approval belongs to one rule, and its approvers cannot substitute for those of another rule.
   if (other !== undefined)
     throw new Failure(
       'POLICY_DENIED',
@@ -86,7 +90,7 @@ async function agreementToKey(
   });
 }
 
-/** Changes a key once people have agreed, where they have to. What was not done does not use their approval up. */
+/** Runs a key change once it has any required approval. Releases the approval if the change was not performed. */
 export async function withAgreement<T>(
   { policy, approvals }: AgreementServices,
   { caller }: Permission,
@@ -109,7 +113,7 @@ export async function withAgreement<T>(
   }
 }
 
-/** The same for what leaves a version of a key, whose settings go into the entry. */
+/** Like `withAgreement`, for a change that returns a key version. Records the version's settings in the audit entry. */
 export async function versionWithAgreement(
   services: AgreementServices,
   permission: Permission,
@@ -126,7 +130,7 @@ export async function versionWithAgreement(
 
 export function createdKey(request: CreateKeyRequest__Output): KeyRequest['wanted'] {
   const { key: _key, purpose, algorithms, tokens, modulusBits, verify, rawSigning, ...rest } = request;
-  // A field that is added to the request belongs into the act: this does not compile then.
+  // Fails to compile if a new request field is not added to the approval request.
   rest satisfies Record<string, never>;
   return { purpose, algorithms, tokens, modulusBits, verify, rawSigning };
 }
@@ -135,7 +139,7 @@ export function importedKey(request: ImportKeyRequest__Output): KeyRequest['want
   const { key: _key, purpose, algorithms, token, verify, rawSigning, source = '', ...one } = request;
   const { wrapped: _wrapped, ckaId: _ckaId, label: _label, narrow, publicKeyPem, next, ...rest } = one;
   rest satisfies Record<string, never>;
-  // Of what is one of several, and so may lie on the prototype of a decoded message.
+  // Read directly, because a oneof field may be on the decoded message's prototype.
   const { wrapped } = request;
   return {
     purpose,
@@ -144,7 +148,7 @@ export function importedKey(request: ImportKeyRequest__Output): KeyRequest['want
     verify,
     rawSigning,
     source,
-    // Only where it is so: what was agreed to before there was such a thing stays what it was.
+    // Include these only when set, so that approvals given before the fields existed still match.
     ...(narrow ? { narrow } : {}),
     ...(next ? { next } : {}),
     ...(publicKeyPem === '' ? {} : { publicKey: publicKeyPem }),

@@ -1,4 +1,4 @@
-/** A version of a key as operators are shown it. */
+/** Converts key versions to the messages that operators see. */
 
 import type { Destructions } from '../../../keys/destruction/destructions.ts';
 import { type KeyVersion, publishKey } from '../../../keys/key-catalog.ts';
@@ -13,12 +13,12 @@ export interface DescribingServices {
   readonly minDecrypt: MinDecryptVersions;
   readonly freezes: Freezes;
   readonly encryptionsReserved: (name: string, version: number) => Promise<number>;
-  /** Where verifiers who are no clients find the public half of this key; empty: nowhere. */
+  /** Returns where external verifiers can fetch the public key, or an empty string if it is not published. */
   readonly publishedAt: (name: string) => string;
   readonly destructions: Pick<Destructions, 'list'>;
 }
 
-/** When versions are to be destroyed, by their ids: looked up once for all that are described together. */
+/** Returns scheduled destruction times by version id. Call it once when describing many versions. */
 export function destructionTimes({ destructions }: DescribingServices): ReadonlyMap<string, string> {
   return new Map(
     destructions
@@ -27,7 +27,7 @@ export function destructionTimes({ destructions }: DescribingServices): Readonly
   );
 }
 
-/** `KeyVersion` of the contract. */
+/** Converts a version to the `KeyVersion` proto message. */
 export async function describeVersion(
   version: KeyVersion,
   services: DescribingServices,
@@ -44,7 +44,7 @@ export async function describeVersion(
     state: services.freezes.isFrozen('key', version.name) ? `${version.state}, frozen` : version.state,
     createdAt: version.createdAt,
     provenance: version.provenance,
-    // By name, as an operator knows them: the catalog has them by serial.
+    // The catalog stores serials, but operators know tokens by name.
     tokens: version.objects.map((object) => tokenName(object.tokenSerial)).sort(),
     provenOn: services.keys
       .bindings(version.id)
@@ -68,7 +68,7 @@ export async function describeVersion(
   };
 }
 
-/** Of the one public key that there is; both empty where there is none, or where there are several. */
+/** Returns the PEM and key id. Both are empty without `spki`, which means the version has no public key or several. */
 function published(
   spki: Uint8Array | undefined,
   { algorithms }: KeyVersion,

@@ -1,4 +1,4 @@
-/** Admin's methods on the end of a key: what would be lost with a version of it, and its destruction. */
+/** Implements the Admin RPCs that report outstanding uses of a key version and destroy it. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { SharedUses } from '../../../keys/cluster/shared-uses.ts';
@@ -16,7 +16,7 @@ export interface DestructionServices extends AgreementServices, DescribingServic
   readonly catalog: Pick<KeyCatalog, 'find'>;
   readonly destructions: Pick<Destructions, 'list' | 'check' | 'begin'>;
   readonly reader: LoggedUses;
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly sharedUses?: SharedUses | undefined;
 }
 
@@ -44,12 +44,12 @@ export function serveKeyDestruction(
     const { key, version, reason, abandon } = request;
     requireReason(reason);
     const asked = { key, version, abandoned: abandon, by: operatorOf(permission), reason: bounded(reason) };
-    // Without the state that it is to have: a broker that ends while it counts has not begun.
+    // The entry omits the target state, so a crash during the count does not count as a started destruction.
     const { value, leafIndex } = await change(
       permission,
       { version, why: bounded(reason), ...(abandon === 0 ? {} : { abandon }) },
       async (note) => {
-        // Nobody is asked to agree to what cannot be done.
+        // Check first, so that approvers are not asked to approve an impossible destruction.
         await whileWanted(call, (signal) => destructions.check(asked, signal));
         return versionWithAgreement(
           services,

@@ -1,4 +1,4 @@
-/** Admin's methods that bring the next version of a key into use, and take versions out of it. */
+/** Implements the Admin RPCs that prepare key versions and change their state. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyAdministration } from '../../../keys/key-administration.ts';
@@ -55,7 +55,7 @@ export function serveKeyLifecycle(
   });
 
   for (const [method, transition] of Object.entries(TRANSITION_OF)) {
-    // They are nearly the same message under five names, so that a role can have the one without the other.
+    // The five methods have nearly identical requests. They are separate so that roles can allow them individually.
     serve<SuspendKeyVersionRequest__Output & { readonly stillDecrypt?: boolean }>(
       'Admin',
       method as keyof typeof TRANSITION_OF,
@@ -65,7 +65,7 @@ export function serveKeyLifecycle(
         requireReason(reason);
         if (version === 0) throw new Failure('REQUEST_INVALID', 'which version: it has to be named');
         const lost = { key, version, by: operatorOf(permission), reason: bounded(reason) };
-        // The next one takes the place of a key that somebody else may have at once, unless people have to agree to it.
+        // A compromised key is replaced immediately, unless its rotation needs approval.
         const isReplaced =
           transition === 'compromise' &&
           agreementsNeeded(services.policy(), 'Admin.RotateKey', key).length === 0;
@@ -94,14 +94,14 @@ export function serveKeyLifecycle(
                 if (way === 'activate')
                   requireAccepted(current, services.catalog, services.policy().keyTerms(key));
                 wasActive = current.state === 'active';
-                // It stops now. Its workloads are held by `SuccessorWait` while the next one is made.
+                // The version stops now. `SuccessorWait` holds workloads' requests while the next version is generated.
                 if (isReplaced && wasActive) waits.defer(services.catalog.awaitNext(key));
                 return services.lifecycle.change(way, key, version);
               },
             ),
           { key: bounded(key), isRestrictive: transition !== 'activate' && transition !== 'resume' },
         ).catch(async (error: unknown) => {
-          // The version is out of use although that is not stored or logged yet.
+          // The version is out of use even though the change is not yet stored or audited.
           if (error instanceof Failure && error.performed === 'yes') await replace();
           throw error;
         });

@@ -1,4 +1,4 @@
-/** Admin's methods on rotations: keys whose version is replaced over time. */
+/** Implements the Admin RPCs that start, list, pause, resume and roll back key rotations. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
@@ -54,7 +54,7 @@ export function serveKeyRotations(
           {
             method: 'Admin.RotateKey',
             key,
-            // Only where it is so: what was agreed to before it could be said stays what it was.
+            // Include `noWait` only when set, so that approvals given before the field existed still match.
             wanted: {
               overlapMs: overlapMs ?? null,
               keepMs: keepMs ?? null,
@@ -99,14 +99,14 @@ export function serveKeyRotations(
   }
 }
 
-/** Undefined: as the policy says. @throws Failure REQUEST_INVALID */
+/** Returns the requested durations. Undefined means the policy's value. @throws Failure REQUEST_INVALID */
 export function timesOf(
   request: Pick<
     RotateKeyRequest__Output,
     'overlapSeconds' | '_overlapSeconds' | 'keepSeconds' | '_keepSeconds'
   >,
 ): { readonly overlapMs: number | undefined; readonly keepMs: number | undefined } {
-  // What was not sent reads as 0: only the name of the field says that it was.
+  // An absent field decodes as 0, so use the synthetic oneof to detect presence.
   return {
     overlapMs: request._overlapSeconds === undefined ? undefined : milliseconds(request.overlapSeconds),
     keepMs: request._keepSeconds === undefined ? undefined : milliseconds(request.keepSeconds),

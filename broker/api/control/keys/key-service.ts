@@ -1,4 +1,4 @@
-/** Admin's methods on keys: which there are, making them, and their replicas. */
+/** Implements the Admin RPCs that list, create and import keys and remove replicas. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
@@ -25,7 +25,6 @@ export interface KeyServices extends LifecycleServices {
   readonly reader: AuditServices['reader'];
 }
 
-/** Admin's methods on keys: which there are, and making one, where the policy wants it after people have agreed. */
 export function serveKeys({ serve, change, position }: OperatorMethods, services: KeyServices): void {
   const described = (version: KeyVersion): Promise<object> => describeVersion(version, services);
   const versionsOf = (key: string): readonly KeyVersion[] => {
@@ -95,10 +94,10 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         ...(request.next ? { next: true } : {}),
       },
       (note) => {
-        // Field by field: a decoded message has what was not sent on its prototype, which a spread leaves behind.
+        // Copy field by field: a decoded message keeps its defaults on the prototype, which a spread omits.
         const { key, purpose, algorithms, token, verify, rawSigning, narrow, next } = request;
         const source = importSource(request);
-        // Who has to agree to a next version that is made has to agree to one that is brought.
+        // Importing the next version needs the same approval as generating it.
         const isStep = next && services.policy().lifecycleQuorum('Admin.ImportKey', key) === undefined;
         const method = isStep ? 'Admin.PrepareKeyVersion' : 'Admin.ImportKey';
         return versionWithAgreement(
@@ -152,12 +151,12 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
   });
 }
 
-/** RFC 3339; empty: never. */
+/** Formats a time as RFC 3339. Zero means never and becomes an empty string. */
 function moment(at: number): string {
   return at === 0 ? '' : new Date(at).toISOString();
 }
 
-/** As many names as an entry has room for. */
+/** The number of key names that fit in an audit entry. */
 const NAMED = 64;
 
 function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['source'] {

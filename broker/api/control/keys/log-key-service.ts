@@ -1,4 +1,7 @@
-/** Admin.RotateLogKey: begins to replace the key that signs the log. The methods on rotations list, pause and roll it back. */
+/**
+ * Implements Admin.RotateLogKey, which starts rotating the audit log's signing key. The general rotation RPCs list,
+ * pause and roll back the rotation.
+ */
 
 import type { RotateLogKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateLogKeyRequest.ts';
 import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';

@@ -1,4 +1,7 @@
-/** Admin's methods on `min_decrypt_version`. They are two, because raising it takes away and lowering it grants. */
+/**
+ * Implements the Admin RPCs for `min_decrypt_version`. Raising it is restrictive and lowering it is permissive, so they
+ * are separate methods.
+ */
 
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { isGivenUp } from '../../../keys/key-state.ts';
@@ -26,7 +29,7 @@ export function serveMinDecrypt(
       method,
       async ({ key, version, reason }, permission) => {
         requireReason(reason);
-        // Before the first entry: a raise that was begun holds after a crash.
+        // Validate before the first audit entry, because a raise that has begun stays in effect after a crash.
         const previous = minDecrypt.check(way, key, version);
         const wanted = { minDecryptVersion: version, previous };
         const { leafIndex } = await change(

@@ -1,4 +1,4 @@
-/** Whether the next version of a key may have another algorithm: those who verify with the key have to know it before. */
+/** Checks that a key's verifiers support a new algorithm before a rotation switches to it. */
 
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -12,11 +12,14 @@ import { bounded } from '../operator-methods.ts';
 
 interface Asked {
   readonly key: string;
-  /** Empty: the same. */
+  /** Empty keeps the current algorithm. */
   readonly algorithm: string;
-  /** How the operator knows that verifiers take it. */
+  /** The operator's account of how they confirmed that verifiers accept the algorithm. */
   readonly verifiersChecked: string;
-  /** What a workload states is a claim, perhaps a hostile one: an operator can always go past it, on record. */
+  /**
+   * A workload's list of accepted algorithms may be false or malicious, so an operator can always override it. The
+   * override is audited.
+   */
   readonly overruleWorkloads?: boolean;
 }
 
@@ -27,10 +30,12 @@ interface Services {
 }
 
 /**
- * What the entry, and people who have to agree, are told of it; nothing where the algorithm stays.
+ * Validates an algorithm change and returns its fields for the audit entry and approval request. Returns `{}` if the
+ * algorithm does not change.
  *
- * @throws Failure REQUEST_INVALID when it is none for the key, an audience or a workload has stated other algorithms, or
- *   somebody has stated none and no operator vouches; CONFLICT when the next version is made already, for another one
+ * @throws Failure REQUEST_INVALID if the algorithm does not suit the key, an audience or workload accepts only other
+ * algorithms, or a verifier has declared none and `verifiersChecked` is empty; CONFLICT if the next version is already
+ * prepared with another algorithm
  */
 export function nextAlgorithm(
   { catalog, consumers, policy }: Services,

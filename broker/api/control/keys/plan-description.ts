@@ -1,4 +1,4 @@
-/** Forecasts and bulk plans as operators are shown them. */
+/** Converts bulk rotation plans and their forecasts to the messages that operators see. */
 
 import { nextKey } from '../../../keys/new-key-request.ts';
 import { endOf, type MakingTime } from '../../../keys/rotation/bulk/estimate.ts';

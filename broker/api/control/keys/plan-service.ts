@@ -1,4 +1,4 @@
-/** Admin's methods on bulk plans: rotations of all keys that selectors name. */
+/** Implements the Admin RPCs for bulk rotation plans, which rotate every key that matches a set of selectors. */
 
 import { randomBytes } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
@@ -30,7 +30,7 @@ export interface PlanServices
 type Member = Parameters<RotationPlans['add']>[1][number];
 
 const START = 'Admin.StartRotationPlan';
-/** Of the names in one entry, and in one act that approvers read. */
+/** Limits the total size of the key names in one audit entry and one approval request. */
 const BATCH_BYTES = 12 * 1024;
 
 export function servePlans({ serve, change, position }: OperatorMethods, services: PlanServices): void {
@@ -74,7 +74,8 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       const { key } = batch[0]!;
       const act = { ...wanted, keys: batch.map((one) => `${one.key}@${one.version}`) };
       const add = async (): Promise<readonly string[]> => {
-        // The batch was agreed to, or needed nobody, by the rule of its first key: that has to be the rule of all.
+        // The first key's lifecycle rule authorised the whole batch. After a policy change the other keys may fall
+        // under different rules.
         if (services.policy() !== policy)
           throw new Failure('CONFLICT', 'the policy has changed meanwhile: start the plan again');
         const taken = await plans().add(plan, batch);
@@ -91,7 +92,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
         leafIndex = done.leafIndex;
         for (const one of batch) if (!done.value.includes(one.key)) notBegun.set(one.key, takenMeanwhile());
       } catch (error) {
-        // One batch that is refused stops none of the others.
+        // A refused batch does not stop the others.
         if (!(error instanceof Failure) || error.performed !== 'no') throw error;
         for (const one of batch) notBegun.set(one.key, error);
       }
@@ -181,7 +182,10 @@ function rulesOf(key: string, policy: PolicySet): readonly string[] {
   return agreementsNeeded(policy, START, key).map(({ rule }) => rule);
 }
 
-/** Keys that the same people have to agree to, or nobody: one approval for hundreds. By name, so that asking again is the same act. */
+/**
+ * Groups keys by lifecycle rule, so that one approval covers hundreds. Keys are sorted by name, so a retry produces the
+ * same approval request.
+ */
 function* batches(keys: readonly Foreseen[], policy: PolicySet): Generator<readonly Member[]> {
   const members = keys.flatMap(({ version: { name, version }, rotation }, place) =>
     rotation === undefined ? [] : { key: name, version, place, rotation },

@@ -1,4 +1,7 @@
-/** Admin's methods that bring a token back: each is one short step, for the token or for one key, and may be repeated. */
+/**
+ * Implements the Admin RPCs that return a token to service. Each is one short, repeatable step for the token or for one
+ * key.
+ */
 
 import type { Note } from '../../../audit/entry/recorded-change.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -81,11 +84,11 @@ export function serveReadmission(
         const known = version === 0 ? undefined : catalog.find(key, version);
         if (known === undefined)
           throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
-        // First: nobody is asked to approve what is not there.
+        // Find the copy first, so that approvers are not asked to approve a missing key.
         const copy = await findCopy(keys, unfrozen(token), known);
         const { serial, original } = copy;
         note({ serial, copyOf: original.tokenSerial });
-        // The catalog has it there already: it is only proven again.
+        // The catalog already lists this replica, so it only needs another self-test.
         if (original.tokenSerial === serial) return bindCopy(services, copy);
         const asked = { method: 'Admin.BindKeyVersion', key, wanted: { version, token, serial } } as const;
         return withAgreement(services, permission, asked, note, () => bindCopy(services, copy));
@@ -107,7 +110,7 @@ export function serveReadmission(
   });
 }
 
-/** Does what `remedyFor` says. Whoever has to approve a rotation of the key has to approve a version that is made for this. */
+/** Applies the remedy that `remedyFor` selects. Generating a version here needs the same approval as a rotation. */
 async function replenish(
   services: LifecycleServices,
   permission: Permission,
@@ -124,11 +127,11 @@ async function replenish(
     rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false });
   const remedy = remedyFor(services, key, rotation);
   note({ remedy });
-  // It has waited for the token, and need not wait for its next try.
+  // The rotation was waiting for this token, so retry now instead of at the next scheduled attempt.
   if (remedy === 'wait' && rotation?.step === 'prepare') await prepareAgain(0);
   if (remedy === 'wait' || remedy === 'none') return;
   const inUse = catalog.find(key, 0);
-  // No token serves the version in use: every moment of waiting fails requests.
+  // No token serves the active version, so any delay fails requests.
   const isDown = inUse !== undefined && isLost(inUse, keys);
   const terms = remedy === 'begin' || isDown ? termsOf(services, request, isDown) : undefined;
   const wanted = { ...terms, ...(remedy === 'begin' ? {} : { inPlaceOf: rotation!.version }) };
@@ -142,7 +145,10 @@ async function replenish(
   });
 }
 
-/** One overlap is given for all keys of a token: a published key gets no less than its verifiers may cache it. */
+/**
+ * Returns the rotation's timing. One overlap applies to all of a token's keys, but a published key gets at least its
+ * cache lifetime.
+ */
 function termsOf({ policy }: LifecycleServices, request: ReplenishKeyRequest__Output, isDown: boolean) {
   const { key, noWait } = request;
   const { overlapMs, keepMs } = timesOf(request);
