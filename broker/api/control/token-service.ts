@@ -1,4 +1,4 @@
-/** Admin's methods on tokens. */
+/** Implements the Admin RPCs that list, unblock, accept and drain tokens. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -20,16 +20,15 @@ export interface TokenServices {
   readonly unblockToken: (name: string) => Promise<void>;
   readonly acceptToken: (name: string, serial: string) => Promise<void>;
   /**
-   * Durable when it resolves, to how many operations the token still has.
+   * Resolves to the token's in-flight operation count once the drain is durable.
    *
-   * @param check throws where it must not be: nothing else is drained between that and this
+   * @param check throws to prevent the drain. No other token is drained between the check and this drain.
    */
   readonly drainToken: (name: string, check: () => void) => Promise<number>;
   readonly undrainToken: (name: string) => Promise<void>;
   readonly tokenLoad: (token: TokenKeys['tokens'][number]) => TokenLoad;
 }
 
-/** Admin's methods on tokens: how they are, trying a login again, accepting another, taking one out of service for a time. */
 export function serveTokens({ serve, change, position }: OperatorMethods, services: TokenServices): void {
   serve('Admin', 'ListTokens', () => ({ tokens: describeTokens(services) }));
   serve<UnblockTokenRequest__Output>('Admin', 'UnblockToken', async ({ token, reason }, permission) => {
@@ -78,10 +77,10 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
 
 const NAMED = 16;
 
-/** @throws Failure CONFLICT when another number of keys would be left without a token than the operator has said */
+/** @throws Failure CONFLICT unless `stranded` equals the number of keys that the drain would leave without a token */
 function requireStranded(services: LossSources, name: string, stranded: number): void {
   const loss = [...lossesOf(services)].find(([token]) => token.name === name)?.[1];
-  // It is drained already.
+  // The token is already drained.
   if (loss === undefined) return;
   const { soleKeys } = loss;
   if (soleKeys.length === stranded) return;
@@ -95,7 +94,7 @@ function requireStranded(services: LossSources, name: string, stranded: number):
   );
 }
 
-/** Each a TokenStatus of admin.proto. */
+/** Returns a TokenStatus (admin.proto) for each token. */
 export function describeTokens(
   services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'tokenLoad'>,
 ): object[] {

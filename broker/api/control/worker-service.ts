@@ -1,4 +1,7 @@
-/** Admin's methods that change a token's PIN or module. Neither a PIN nor a path comes through them: lastmile.yaml names both. */
+/**
+ * Implements the Admin RPCs that change a token's PIN or module. They accept neither a PIN nor a path: lastmile.yaml
+ * specifies both.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn } from '../../keys/token-keys.ts';

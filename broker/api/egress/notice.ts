@@ -1,4 +1,4 @@
-/** What people outside are told. The broker writes notices; receivers and hooks get them as JSON. */
+/** Defines the notifications that the broker creates and that webhooks and hooks receive as JSON. */
 
 export const NOTICE_TYPES = [
   'approval.opened',
@@ -16,20 +16,20 @@ export const NOTICE_TYPES = [
 export type NoticeType = (typeof NOTICE_TYPES)[number];
 
 export interface Notice {
-  /** The same notice told again, after a crash or a lost answer, has the same id: receivers drop what they know. */
+  /** Stays the same when a notification is resent after a crash or a lost response, so receivers can deduplicate. */
   readonly id: string;
   readonly type: NoticeType;
-  /** When it happened: RFC 3339, UTC. */
+  /** When the event happened, in RFC 3339 UTC. */
   readonly timestamp: string;
-  /** Never content, secrets or names of people: it leaves the house. */
+  /** Sent to external systems, so it must never contain request content, secrets or personal names. */
   readonly data: Readonly<Record<string, string | number | boolean>>;
 }
 
-/** As JSON. */
+/** Measured as JSON. */
 export const MAX_NOTICE_BYTES = 16 * 1024;
 const ID = /^[A-Za-z0-9._:-]{1,128}$/;
 
-/** @throws TypeError for what is no notice, saying what is wrong */
+/** Parses and validates a notification. @throws TypeError describing the problem */
 export function readNotice(json: string): Notice {
   if (Buffer.byteLength(json) > MAX_NOTICE_BYTES) throw new TypeError('the notice is too long');
   const parsed: unknown = JSON.parse(json);
@@ -48,12 +48,12 @@ export function readNotice(json: string): Notice {
   return { id, type: known, timestamp, data: data as Notice['data'] };
 }
 
-/** Break-glass is told even where the queue has no room for anything else. */
+/** True for emergency access, which may use the queue's reserved capacity. */
 export function isUrgent({ type }: Notice): boolean {
   return type === 'emergency.used';
 }
 
-/** The bytes that are sent and signed. */
+/** Returns the body that is signed and sent. */
 export function bodyOf({ id, type, timestamp, data }: Notice): string {
   return JSON.stringify({ id, type, timestamp, data });
 }

@@ -1,8 +1,8 @@
-/** Traces and metrics for a collector: how that is configured, and what broker and courier say to each other about them. */
+/** Defines the collector's configuration and the telemetry messages between the broker and the egress process. */
 
 import type { SinkConfig } from './sink-protocol.ts';
 
-/** `telemetry.otlp` of lastmile.yaml, as far as the courier needs it. */
+/** The parts of `telemetry.otlp` in lastmile.yaml that the egress process needs. */
 export interface CollectorConfig
   extends Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile' | 'headersFile' | 'timeoutMs'> {
   /** The base URL, to which each signal's path is appended. */
@@ -16,15 +16,15 @@ export interface OtlpPost {
   readonly signal: Signal;
 }
 
-/** Answer of `otlp.post`. */
+/** Response of `otlp.post`. */
 export interface OtlpOutcome {
-  /** Spans or data points that the collector has said it does not keep. */
+  /** The number of spans or data points that the collector rejected. */
   readonly rejected?: number;
-  /** Why it rejected them, as the end of a message. */
+  /** The collector's reason, formatted as the end of a message. */
   readonly quotedReason?: string;
-  /** The HTTP status, where it was not a success. */
+  /** The HTTP status, unless it was 2xx. */
   readonly status?: number | undefined;
-  /** Absent: the collector took the request. */
+  /** Absent if the collector accepted the request. */
   readonly failure?: string;
   readonly retryAfterMs?: number | undefined;
 }

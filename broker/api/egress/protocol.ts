@@ -1,4 +1,4 @@
-/** The frames between broker and courier, and the configuration that the courier starts with. */
+/** Defines the frames between the broker and the egress process, and that process's configuration. */
 
 import type { Egress } from '../../common/http/proxy.ts';
 import type { NoticeType } from './notice.ts';
@@ -44,11 +44,11 @@ export interface WebhookDestination {
   readonly kind: 'webhook';
   readonly name: string;
   readonly events: readonly NoticeType[];
-  /** https, or http to a loopback address. */
+  /** An https URL, or an http URL on a loopback address. */
   readonly url: string;
-  /** File with one secret a line: every delivery is signed with each, so that a secret can be replaced. */
+  /** A file with one secret per line. Every delivery is signed with all of them, which allows secret rotation. */
   readonly secretFile: string;
-  /** PEM file with the roots that this destination is trusted by; undefined: those of Node. */
+  /** A PEM file with the CA roots for this destination. Defaults to Node's roots. */
   readonly caFile?: string | undefined;
   readonly timeoutMs: number;
 }
@@ -57,7 +57,10 @@ export interface HookDestination {
   readonly kind: 'hook';
   readonly name: string;
   readonly events: readonly NoticeType[];
-  /** A program by its absolute path, and its arguments. No shell; the notice comes on standard input. */
+  /**
+   * The program's absolute path and its arguments. It runs without a shell and reads the notification from standard
+   * input.
+   */
   readonly command: readonly string[];
   readonly timeoutMs: number;
 }
@@ -67,20 +70,20 @@ export type Destination = WebhookDestination | HookDestination;
 export interface CourierConfiguration {
   readonly destinations: readonly Destination[];
   readonly sinks?: { readonly source: SinkSource; readonly all: readonly SinkConfig[] };
-  /** A delivery that never succeeds is given up after so long. */
+  /** A failing delivery is abandoned after this long. */
   readonly giveUpAfterMs: number;
-  /** First pause after a failure; doubled each time up to the longest. */
+  /** The first retry delay. It doubles after each failure, up to `longestRetryMs`. */
   readonly firstRetryMs: number;
   readonly longestRetryMs: number;
-  /** Deliveries that may wait on disk, over all destinations. */
+  /** The maximum number of deliveries on disk, across all destinations. */
   readonly maxQueued: number;
-  /** `urls`: the submission prefixes, and no other is called. */
+  /** `urls` are the submission prefixes. No other URL is called. */
   readonly witnesses?:
     | { readonly urls: readonly string[]; readonly caFile: string | undefined; readonly timeoutMs: number }
     | undefined;
   readonly collector?: CollectorConfig | undefined;
   readonly egress?: Egress | undefined;
-  /** Certificates and secrets that its services read. */
+  /** The certificate and secret files that the services read. */
   readonly serviceFiles?: readonly string[];
 }
 
@@ -95,6 +98,6 @@ export interface Outcome {
   readonly notice: string;
   readonly what: 'delivered' | 'failed' | 'given-up' | 'unreadable';
   readonly attempts: number;
-  /** Bounded, without what the other side said. */
+  /** Limited in length, and never quotes the receiver. */
   readonly why?: string | undefined;
 }

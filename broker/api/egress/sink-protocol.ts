@@ -1,16 +1,18 @@
-/** Log sinks: how one is configured, and what broker and courier say to each other about its queue. */
+/** Defines a sink's configuration and the queue messages between the broker and the egress process. */
 
 export interface SinkConfig {
   readonly name: string;
   readonly format: 'otlp' | 'jsonl' | 'syslog';
-  /** `https:`, `http:`, `tls:` or `tcp:`. This or `file`. */
+  /** An `https:`, `http:`, `tls:` or `tcp:` URL. Set either this or `file`. */
   readonly url?: string | undefined;
   readonly file?: string | undefined;
   readonly caFile?: string | undefined;
   readonly certificateFile?: string | undefined;
   readonly keyFile?: string | undefined;
   readonly headersFile?: string | undefined;
-  /** Of syslog: the numerical code (RFC 5424, 6.2.1), and the longest message that the receiver takes whole. */
+  /**
+   * Syslog only: the facility code (RFC 5424, 6.2.1), and the longest message that the receiver accepts untruncated.
+   */
   readonly facility: number;
   readonly maxMessageBytes: number;
   /** Entries before this leaf index are not sent. */
@@ -22,39 +24,45 @@ export interface SinkConfig {
   readonly queueBytes: number;
 }
 
-/** Where entries come from, as receivers are told. */
+/** Identifies the broker to receivers. */
 export interface SinkSource {
-  /** Of the log. */
+  /** The audit log's origin. */
   readonly origin: string;
   readonly hostname: string;
-  /** Of Lastmile. */
+  /** The Lastmile version. */
   readonly version: string;
 }
 
-/** The fields that tell an entry from any other that has had its place, in a log that was put back. */
+/** Distinguishes an entry from a different one at the same index after the audit log is restored from a backup. */
 export interface EntryMark {
   readonly leaf: number;
   readonly salt: string;
   readonly time: string;
 }
 
-/** Request of `sink.put`. Its body is a batch: consecutive entries, each with a line feed after it. An empty body only asks. */
+/**
+ * Request of `sink.put`. The body is a batch of consecutive entries, each followed by a line feed. An empty body only
+ * queries the state.
+ */
 export interface SinkPut {
   readonly sink: string;
-  /** `salt` of the `last` that the broker knows. A queue that ends otherwise leaves the batch out, so that no gap can arise. */
+  /**
+   * The `salt` of the last entry that the broker believes is queued. On a mismatch the queue ignores the batch, which
+   * prevents gaps.
+   */
   readonly after?: string | undefined;
 }
 
-/** Answer of `sink.put`. */
+/** Response of `sink.put`. */
 export interface QueueState {
-  /** The entry that the queue took last, delivered or not; absent: none yet. */
+  /** The last entry that the queue accepted, delivered or not. Absent if there is none yet. */
   readonly last?: EntryMark | undefined;
-  /** The lowest leaf index that waits in it; absent: it is empty. */
+  /** The lowest queued leaf index. Absent if the queue is empty. */
   readonly firstLeaf?: number | undefined;
   readonly bytes: number;
   readonly isFull: boolean;
-  /** Why the last attempt to deliver failed; empty when it did not, absent before this process has made one. */
+  /** Why the last delivery attempt failed. Empty after a success, and absent before this process's first attempt. */
   readonly failure?: string | undefined;
-  /** The entries that an OTLP receiver has rejected since this process started, or else its last warning. */
+  /** Describes the entries that an OTLP receiver has rejected since this process started, or else its last warning. */
   readonly warning?: string | undefined;
 }

@@ -1,7 +1,8 @@
 /**
- * What keeps the owners of a tenant to its own names, method by method. Every call of an owner passes through here, and a method
- * that has no line here is refused. Requests are judged by their names alone, before anything is looked up: what is another's
- * and what does not exist are refused with the same words.
+ * Confines a tenant's owners to the tenant's own names.
+ *
+ * Every call by an owner passes through here, and a method without an entry in `CONFINED` is denied. Requests are
+ * checked by name before any lookup, so another tenant's resource and a nonexistent one produce the same error.
  */
 
 import { isKeyName } from '../../../../policy/names/key-name.ts';
@@ -20,17 +21,17 @@ export interface ConfinementServices {
   readonly freezes: Pick<Freezes, 'list'>;
 }
 
-/** Methods, so that each line may say which message it reads. */
+/** Uses method syntax, whose parameters are bivariant, so that each entry can declare its own request type. */
 interface Confined {
-  /** Why the request is not for this tenant; undefined: it is. */
+  /** Returns the reason to deny the request for this tenant, or undefined to allow it. */
   objection(request: object, tenant: Tenant, services: ConfinementServices): string | undefined;
-  /** The part of the answer that is for this tenant. Left out: the answer is about what the request names. */
+  /** Filters the response for this tenant. Omit it if the response covers only the names in the request. */
   shown?(answer: object, tenant: Tenant): object;
-  /** One call of a tenant at a time. */
+  /** Allows one concurrent call of this method per tenant. */
   readonly isAlone?: true;
 }
 
-/** `Audit.Tail` holds one for as long as it waits. */
+/** Concurrent calls per tenant. A waiting `Audit.Tail` counts as one. */
 const MAX_CALLS = 16;
 
 const isOwnKey = ({ prefix }: Tenant, key: string): boolean => isKeyName(key) && isWithin(prefix, key);
@@ -48,13 +49,15 @@ function isOwnFreeze(
     : (kind === 'rule' || kind === 'approver') && isIdOf(tenant, subject);
 }
 
-/** Freezing again counts as lifting: it would make the platform's freeze the tenant's own. */
+/**
+ * Also applies to Freeze, because freezing again would turn the platform's freeze into one that the tenant can lift.
+ */
 function foreignFreeze(request: FreezeRequest__Output, tenant: Tenant, { freezes }: ConfinementServices) {
   if (!isOwnFreeze(request, tenant)) return 'name a key, a rule or an approver of your tenant';
   const held = freezes
     .list()
     .find(({ kind, subject }) => kind === request.kind && subject === request.subject);
-  // The broker freezes rules that are dormant, as the tenant's own file asks it to.
+  // The broker freezes dormant rules only because the tenant's own file requests it.
   if (held === undefined || (held.kind === 'rule' && held.by === 'lastmile')) return undefined;
   const by = spiffeIdOrUndefined(held.by);
   const isOwn =
@@ -71,7 +74,7 @@ function foreignTenant(request: { readonly tenant: string }, { id }: Tenant): st
   return request.tenant === '' || request.tenant === id ? undefined : `your tenant is ${id}`;
 }
 
-/** Shows of one list of an answer what is the tenant's own. */
+/** Returns a response filter that keeps only the tenant's items in the list `name`. */
 function only<Name extends string, Item>(name: Name, isOwn: (item: Item, tenant: Tenant) => boolean) {
   return (answer: Readonly<Record<Name, readonly Item[]>>, tenant: Tenant): object => ({
     ...answer,
@@ -92,11 +95,11 @@ const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, Confined>> = 
     }),
   },
   'Admin.GetTenantPolicy': { objection: foreignTenant },
-  // Policies come into force one after the other: the platform's next one waits for one call of each tenant at most.
+  // Policy changes are serialised, so this limits the platform's wait to one call per tenant.
   'Admin.SetTenantPolicy': { objection: foreignTenant, isAlone: true },
   'Admin.ExplainPolicy': {
     objection: foreignKey,
-    // One that matches and is not its own is the platform's, and decides about its key.
+    // A matching rule that the tenant does not own is a platform rule that governs the tenant's key.
     shown: only(
       'considered',
       (one: { rule: string; matched: boolean }, tenant) => one.matched || isIdOf(tenant, one.rule),
@@ -138,12 +141,12 @@ for (const [method, { tenant }] of CONTROL_TRAITS) {
 
 interface OwnersCall {
   readonly tenant: Tenant;
-  /** `Admin.CreateKey`. */
+  /** For example `Admin.CreateKey`. */
   readonly method: string;
   readonly request: object;
-  /** Puts the refusal on record, and throws it. */
+  /** Audits the denial and throws it. */
   refuse(why: string): Promise<never>;
-  /** Called in the turn in which the request was judged. */
+  /** Called in the same event loop turn as the check. */
   run(): Promise<object> | object;
 }
 
@@ -155,7 +158,7 @@ export class Confinement {
     this.#services = services;
   }
 
-  /** @throws Failure POLICY_DENIED; BUSY while the tenant has too many calls under way; what `run` throws */
+  /** @throws Failure POLICY_DENIED; BUSY if the tenant has too many calls in flight; any error from `run` */
   async serve(call: OwnersCall): Promise<object> {
     const { tenant, method, request } = call;
     const confined = BY_METHOD.get(method);

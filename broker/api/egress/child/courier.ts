@@ -1,4 +1,7 @@
-/** The program of the courier: configured through its pipe, it takes notices and reports what became of them. */
+/**
+ * Entry point of the egress process, which is configured over its pipe, delivers notifications and reports their
+ * outcomes.
+ */
 
 import {
   connectToParent,
@@ -21,11 +24,12 @@ import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 import { openWitnesses } from './witnesses.ts';
 
 /**
- * The courier: the only process of Lastmile that sends notices. It knows its destinations and their secrets, notices, and
- * the entries, traces and metrics that it carries; no PIN, no key, no policy, and nothing that it is answered comes back to the broker but whether it was taken,
- * and what witnesses say.
+ * This is the only Lastmile process that sends notifications. It sees its destinations and their secrets, and the
+ * notifications, audit entries, traces and metrics that it delivers. It has no PIN, key or policy. It returns only
+ * delivery outcomes and witness responses to the broker.
  *
- * Its working directory is its queue: it becomes a user that owns that directory and may not pass through those above.
+ * The queue is its working directory, because it switches to a user that owns that directory but cannot traverse the
+ * parents.
  */
 const { user } = readChildArguments();
 let dispatcher: Dispatcher | undefined;
@@ -59,7 +63,7 @@ const channel = connectToParent({
     }
   },
   closed() {
-    // connectToParent ends the process: what is queued is on disk.
+    // connectToParent exits the process. Queued deliveries are already on disk.
   },
 });
 
@@ -138,7 +142,7 @@ function tell(id: number, notice: Notice): void {
   try {
     full = dispatcher.tell(notice);
   } catch (error) {
-    // ENOSPC, EDQUOT, EROFS: the broker keeps it, and tells it again.
+    // ENOSPC, EDQUOT or EROFS. The broker keeps the notification and retries.
     const { code } = error as NodeJS.ErrnoException;
     if (typeof code !== 'string') throw error;
     channel.send(CourierFrame.NotWritten, id, Buffer.from(code));

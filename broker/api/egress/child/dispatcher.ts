@@ -1,39 +1,36 @@
-/** Brings each notice to its destinations, and tries again until it is taken or too old. */
+/** Delivers each notification to its destinations, and retries until it is accepted or expires. */
 
 import { isUrgent, type Notice } from '../notice.ts';
 import type { CourierConfiguration, Destination, Outcome } from '../protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
 import { type Delivery, type Queue, QueueFullError } from './queue.ts';
 
-/** At once, to one destination. */
+/** Concurrent deliveries per destination. */
 const MAX_UNDER_WAY = 4;
 const JITTER = 0.2;
 
 interface DispatcherOptions {
   readonly configuration: CourierConfiguration;
   readonly queue: Queue;
-  /** One attempt; rejects with DeliveryError. */
+  /** Makes one attempt. Rejects with DeliveryError. */
   readonly deliver: (destination: Destination, notice: Notice) => Promise<void>;
   readonly outcome: (outcome: Outcome) => void;
-  /** Milliseconds of the Unix epoch. */
+  /** Returns Unix time in milliseconds. */
   readonly now: () => number;
-  /** Runs later, unless everything ends before. */
+  /** Schedules `run`. It never runs if the process exits first. */
   readonly after: (ms: number, run: () => void) => void;
-  /** From 0 to 1. */
+  /** Returns a number from 0 to 1. */
   readonly random: () => number;
 }
 
 interface Lane {
   readonly destination: Destination;
-  /** In the order in which they came; what is urgent first. */
+  /** In arrival order, with urgent deliveries first. */
   readonly waiting: Delivery[];
   underWay: number;
 }
 
-/**
- * Brings each delivery to its destination, again and again, until it is taken or too old. Destinations do not wait for
- * each other, nor a delivery for one that fails before it.
- */
+/** Destinations are independent of each other, and a failing delivery does not block later ones. */
 export class Dispatcher {
   readonly #options: DispatcherOptions;
   readonly #lanes: ReadonlyMap<string, Lane>;
@@ -50,7 +47,7 @@ export class Dispatcher {
     );
   }
 
-  /** What an earlier process left. A destination that is configured no more gets nothing more. */
+  /** Resumes the deliveries that a previous process left. Drops those whose destination is no longer configured. */
   resume(deliveries: readonly Delivery[]): void {
     for (const delivery of deliveries) {
       const lane = this.#lanes.get(delivery.destination);
@@ -60,9 +57,10 @@ export class Dispatcher {
   }
 
   /**
-   * Durable for each destination that wants it, when this returns; but for those that it returns, which it has no room for.
+   * Durably queues the notification for every subscribed destination.
    *
-   * @throws the system's error
+   * @returns the destinations that were skipped because the queue is full
+   * @throws the system error if a write fails
    */
   tell(notice: Notice): readonly string[] {
     const full: string[] = [];
@@ -79,7 +77,7 @@ export class Dispatcher {
     return full;
   }
 
-  /** Begins no more deliveries: they stay on disk. Resolves when none is under way. */
+  /** Stops starting deliveries, which stay on disk. Resolves when none is in flight. */
   finish(): Promise<void> {
     return new Promise((resolve) => {
       this.#finished = () => {

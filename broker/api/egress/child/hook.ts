@@ -1,4 +1,4 @@
-/** Delivers a notice to a program: fixed arguments, the notice on standard input, the exit code as the answer. */
+/** Delivers a notification by running a program. */
 
 import { spawn } from 'node:child_process';
 import { bodyOf, type Notice } from '../notice.ts';
@@ -8,21 +8,21 @@ import { DeliveryError } from './outbound/delivery-error.ts';
 const PATH = 'PATH=/usr/local/bin:/usr/bin:/bin';
 
 /**
- * One attempt: the program runs with its fixed arguments and the notice as one line of JSON on standard input. No shell,
- * no environment but a PATH, nothing of its output is read. Exit code 0 means delivered.
+ * Makes one attempt. Runs the program with its fixed arguments and writes the notification to standard input as one
+ * line of JSON. There is no shell, the environment has only PATH, and output is ignored. Exit code 0 means delivered.
  *
  * @throws DeliveryError
  */
 export function runHook({ command, timeoutMs }: HookDestination, notice: Notice): Promise<void> {
   return new Promise((resolve, reject) => {
-    // Node hands its own permissions down in NODE_OPTIONS, with every path that they name: `env -i` drops them. It puts
-    // the program in its own place, without a shell; a path with `=` is refused by the configuration.
+    // Node passes its permission flags, with all their paths, to children in NODE_OPTIONS. `env -i` removes them and
+    // execs the program without a shell. The configuration rejects a program path that contains `=`.
     const child = spawn('/usr/bin/env', ['-i', PATH, ...command], {
       cwd: '/',
       env: {},
       stdio: ['pipe', 'ignore', 'ignore'],
       shell: false,
-      // A group of its own: what it starts ends with it.
+      // Use a separate process group, so that a timeout also kills the hook's children.
       detached: true,
     });
     let isLate = false;
@@ -40,7 +40,7 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
       else if (code === 0) resolve();
       else reject(new DeliveryError(howItEnded(code, signal)));
     });
-    // A program that does not read what it is told may still do its work; its exit code says so.
+    // A hook may succeed without reading its input. Only the exit code matters.
     child.stdin.on('error', () => child.stdin.destroy());
     child.stdin.end(`${bodyOf(notice)}\n`);
   });
@@ -48,7 +48,7 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
 
 function howItEnded(code: number | null, signal: NodeJS.Signals | null): string {
   if (signal !== null) return `ended by ${signal}`;
-  // POSIX, env: it was found and could not be run, or it was not found.
+  // POSIX `env` exits with 126 if the program is not executable and 127 if it is not found.
   return code === 126 || code === 127 ? `cannot be started (exit code ${code})` : `exit code ${code}`;
 }
 
@@ -57,7 +57,7 @@ function endGroup(pid: number | undefined): void {
   try {
     process.kill(-pid, 'SIGKILL');
   } catch (error) {
-    // It has just ended.
+    // ESRCH means the group has just exited.
     if ((error as NodeJS.ErrnoException).code !== 'ESRCH') throw error;
   }
 }

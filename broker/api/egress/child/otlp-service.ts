@@ -1,4 +1,7 @@
-/** The courier's service for an OpenTelemetry collector: posts what the broker has encoded (OTLP/HTTP), and keeps nothing. */
+/**
+ * The egress service that posts the broker's encoded telemetry to an OpenTelemetry collector over OTLP/HTTP, without
+ * queueing it.
+ */
 
 import type { Egress } from '../../../common/http/proxy.ts';
 import type { CollectorConfig, OtlpOutcome, OtlpPost } from '../otlp-protocol.ts';
@@ -11,7 +14,10 @@ import { readPartialSuccess, signalUrl } from './sinks/otlp.ts';
 
 type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
 
-/** @throws Error in a trial, when the collector's files are of no use; otherwise each attempt says so */
+/**
+ * @throws Error in a dry run if the collector's files are unusable. Outside a dry run, each attempt reports the error
+ * instead.
+ */
 export function otlpService({ collector, egress }: CourierConfiguration, isTrial: boolean): CourierService {
   if (collector === undefined) return { methods: {} };
   try {
@@ -22,7 +28,7 @@ export function otlpService({ collector, egress }: CourierConfiguration, isTrial
       underWay.add(attempt);
       return attempt;
     };
-    // What is cut off is sent again through the next courier, and may then arrive twice.
+    // Wait for in-flight posts. An interrupted one is resent by the next egress process and may arrive twice.
     return { methods: { 'otlp.post': counted }, finish: async () => void (await Promise.all(underWay)) };
   } catch (cause) {
     const { message } = cause as Error;

@@ -1,15 +1,15 @@
-/** The courier's queue on disk: a file for each delivery that is still to be made. */
+/** The egress process's on-disk queue, with one file for each pending delivery. */
 
 import { closeSync, constants, openSync, readdirSync, readFileSync, unlinkSync, writeSync } from 'node:fs';
 import { isUrgent, MAX_NOTICE_BYTES, type Notice, readNotice } from '../notice.ts';
 
-/** One notice on its way to one destination. */
+/** One notification for one destination. */
 export interface Delivery {
-  /** Name of its file. */
+  /** The name of the delivery's queue file. */
   readonly file: string;
   readonly destination: string;
   readonly notice: Notice;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix time in milliseconds. */
   readonly queuedAt: number;
 }
 
@@ -17,16 +17,16 @@ export class QueueFullError extends Error {
   override readonly name = 'QueueFullError';
 }
 
-/** Kept for what is urgent. */
+/** The fraction of the queue reserved for urgent notifications. */
 const RESERVE = 0.1;
 const FILE = /^(\d{13})-(\d{10})-([a-z0-9][a-z0-9-]{0,62})\.json$/;
 
 /**
- * Deliveries on disk, a file each, in the process's working directory.
+ * Stores deliveries in the working directory.
  *
- * Under the permission model there is no fsync: files are opened with O_DSYNC instead, so that a write returns when its
- * bytes are on disk. A crash while a file is written leaves one that does not parse; it was never acknowledged, the broker
- * tells it again, and it is deleted at the next start. A crash between delivery and deletion delivers twice.
+ * Node's permission model forbids fsync, so files are opened with O_DSYNC and each write is durable when it returns. A
+ * crash during a write leaves an unparsable file. That notification was never acknowledged, so the broker resends it,
+ * and the next start deletes the file. A crash between delivery and deletion causes a duplicate delivery.
  */
 export class Queue {
   readonly #maxQueued: number;
@@ -43,7 +43,7 @@ export class Queue {
     return this.#deliveries.size;
   }
 
-  /** Takes up what an earlier process left. Returns the files that held no delivery, which are deleted. */
+  /** Loads the deliveries that a previous process left. Deletes unparsable files and returns their names. */
   open(): { readonly deliveries: readonly Delivery[]; readonly unreadable: readonly string[] } {
     const unreadable: string[] = [];
     for (const file of readdirSync('.').sort()) {
@@ -63,9 +63,9 @@ export class Queue {
   }
 
   /**
-   * Durable when it returns.
+   * Adds a delivery, which is durable on return.
    *
-   * @throws QueueFullError, or the system's error
+   * @throws QueueFullError, or the system error
    */
   add(destination: string, notice: Notice): Delivery {
     const room = isUrgent(notice) ? this.#maxQueued : Math.floor(this.#maxQueued * (1 - RESERVE));
@@ -81,7 +81,7 @@ export class Queue {
     return delivery;
   }
 
-  /** Made, or given up. */
+  /** Removes a delivery that succeeded or was abandoned. */
   done({ file }: Delivery): void {
     if (this.#deliveries.delete(file)) unlinkSync(file);
   }
@@ -95,7 +95,7 @@ function write(file: string, bytes: Uint8Array): void {
     while (written < bytes.length) written += writeSync(descriptor, bytes, written);
   } finally {
     closeSync(descriptor);
-    // A full disk: half a file is none, and makes room.
+    // Remove a partial file, which is useless and takes space on a full disk.
     if (written < bytes.length) unlinkSync(file);
   }
 }

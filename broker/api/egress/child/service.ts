@@ -1,21 +1,21 @@
-/** What the courier does beside notices: services, whose methods the broker calls through the pipe. */
+/** Defines the egress process's services other than notifications, whose methods the broker calls over the pipe. */
 
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { CourierFrame } from '../protocol.ts';
 
-/** Returns what JSON can hold. The message of what it throws reaches the operator: it never quotes a secret. */
+/** Returns a JSON-serialisable value. Error messages reach the operator, so they must never contain a secret. */
 type Method = (request: never, body: Buffer) => unknown;
 
-/** Made before the courier drops its privileges, so that it can read its files; a trial goes no further. */
+/** Created before the process drops privileges, so that it can read its files. A dry run stops after creating it. */
 export interface CourierService {
   readonly methods: Readonly<Record<string, Method>>;
-  /** Privileges are dropped, and the working directory is this process's alone. */
+  /** Called once privileges are dropped and this process has exclusive use of the working directory. */
   start?(): void;
   /** The process exits when this resolves. */
   finish?(): Promise<void>;
 }
 
-/** Answers one `Call` frame; never rejects. */
+/** Handles one `Call` frame. Never rejects. */
 export async function answerCall(
   services: readonly CourierService[],
   channel: Pick<FrameChannel, 'send'>,

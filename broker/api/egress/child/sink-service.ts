@@ -1,4 +1,4 @@
-/** The courier's service for log sinks: a queue and a sender for each, so that none waits for another. */
+/** The egress service for audit sinks, with a separate queue and sender for each so that no sink blocks another. */
 
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -11,10 +11,10 @@ import { BatchQueue } from './sinks/batch-queue.ts';
 import { type Exporter, openExporter } from './sinks/exporter.ts';
 import { Sender } from './sinks/sender.ts';
 
-/** In the courier's working directory. */
+/** Relative to the working directory. */
 const QUEUES = 'sinks';
 
-/** @throws Error in a trial, when the files of a sink are of no use; otherwise that sink alone fails */
+/** @throws Error in a dry run if a sink's files are unusable. Outside a dry run, only that sink fails. */
 export function sinkService({ sinks, egress }: CourierConfiguration, isTrial: boolean): CourierService {
   const senders = new Map(
     sinks?.all.map((sink) => {
@@ -50,7 +50,7 @@ function exporterOf(
   }
 }
 
-/** A sink that was taken out of the configuration keeps only its position, in case it comes back. */
+/** Clears the queues of removed sinks. Each keeps its position in case it is added again. */
 async function clearRemoved(configured: ReadonlyMap<string, Sender>): Promise<void> {
   try {
     for (const name of await readdir(QUEUES))

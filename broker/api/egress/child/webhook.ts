@@ -1,4 +1,4 @@
-/** Delivers a notice by HTTPS, signed as Standard Webhooks says. */
+/** Delivers a notification over HTTPS, signed according to Standard Webhooks. */
 
 import { createHmac } from 'node:crypto';
 import { request } from '../../../common/http/http-client.ts';
@@ -12,9 +12,9 @@ export type Secret = Uint8Array;
 const MIN_SECRET_BYTES = 24;
 
 /**
- * One secret a line: `whsec_` and base64, as Standard Webhooks writes them, or any text of at least 24 bytes.
+ * Parses one secret per line: either `whsec_` and base64, as in Standard Webhooks, or any text of at least 24 bytes.
  *
- * @throws Error that names no part of a secret
+ * @throws Error that never contains part of a secret
  */
 export function readSecrets(text: string): readonly Secret[] {
   const secrets = text
@@ -28,7 +28,10 @@ export function readSecrets(text: string): readonly Secret[] {
   return secrets;
 }
 
-/** `webhook-signature` of Standard Webhooks, symmetric: a receiver accepts when one of them is right. */
+/**
+ * Returns the symmetric `webhook-signature` header of Standard Webhooks. A receiver accepts it if any signature is
+ * valid.
+ */
 function signatures(secrets: readonly Secret[], id: string, timestampSeconds: number, body: string): string {
   return secrets
     .map((secret) =>
@@ -39,10 +42,9 @@ function signatures(secrets: readonly Secret[], id: string, timestampSeconds: nu
 }
 
 /**
- * One attempt. Redirects are not followed: a destination is what the configuration says, and nothing that a receiver
- * answers leads elsewhere.
+ * Makes one attempt. Does not follow redirects, so a receiver cannot send the request anywhere but the configured URL.
  *
- * @param now milliseconds of the Unix epoch, for the signature: receivers refuse what is old
+ * @param now Unix time in milliseconds. It is signed, and receivers reject old timestamps.
  * @throws DeliveryError
  */
 export async function postWebhook(

@@ -1,4 +1,4 @@
-/** Carries `add-checkpoint` requests (c2sp.org/tlog-witness) to witnesses, and their answers back unread. */
+/** Relays `add-checkpoint` requests (c2sp.org/tlog-witness) to witnesses and returns their responses unparsed. */
 
 import { request } from '../../../common/http/http-client.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
@@ -7,10 +7,10 @@ import { reasonOf } from './outbound/delivery-error.ts';
 import { checkRoots } from './outbound/roots.ts';
 import type { CourierService } from './service.ts';
 
-/** Room for a few ML-DSA cosignatures beside the one that is used. */
+/** Leaves space for a few ML-DSA cosignatures besides the one that is used. */
 const MAX_ANSWER_BYTES = 32 << 10;
 
-/** Nothing is queued: the next checkpoint says all that a lost one did. */
+/** Requests are not queued, because the next checkpoint supersedes a lost one. */
 export function openWitnesses(
   { witnesses, egress }: Pick<CourierConfiguration, 'witnesses' | 'egress'>,
   isTrial = false,

@@ -1,4 +1,4 @@
-/** Calls of the courier's services that have no answer yet. */
+/** Tracks pending calls to the egress process's services. */
 
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { CourierFrame } from '../protocol.ts';
@@ -6,23 +6,23 @@ import { CourierFrame } from '../protocol.ts';
 export interface CallOptions {
   /** Includes the wait for a process that is starting. */
   readonly timeoutMs: number;
-  /** Bytes that go with the request, 2 MiB at most. */
+  /** The request body, at most 2 MiB. */
   readonly body?: Uint8Array | undefined;
 }
 
 interface OpenCall extends PromiseWithResolvers<unknown> {
-  /** Undefined once it was sent. */
+  /** Undefined once the call is sent. */
   unsent: readonly Uint8Array[] | undefined;
 }
 
 type Channel = Pick<FrameChannel, 'send'>;
 
-/** A call is sent to one process only: whether to repeat it is the caller's decision. */
+/** Each call is sent to one process only. The caller decides whether to retry. */
 export class Calls {
   readonly #open = new Map<number, OpenCall>();
   #lastId = 0;
 
-  /** @param channel undefined: no process is ready, and the call waits for `sendWaiting` */
+  /** @param channel undefined if no process is ready, in which case the call waits for `sendWaiting` */
   async call(
     channel: Channel | undefined,
     method: string,
@@ -52,7 +52,7 @@ export class Calls {
     }
   }
 
-  /** @throws SyntaxError when the answer is not JSON */
+  /** @throws SyntaxError if the response is not JSON */
   answer(id: number, payload: Buffer): void {
     this.#open.get(id)?.resolve(JSON.parse(payload.toString('utf8')));
   }

@@ -1,4 +1,4 @@
-/** Runs the courier's process, and keeps each notice until the courier has it on disk. */
+/** Supervises the egress process and holds each notification until that process has written it to disk. */
 
 import { lchownSync, mkdirSync } from 'node:fs';
 import {
@@ -17,9 +17,9 @@ import { type CallOptions, Calls } from './calls.ts';
 
 export interface CourierOptions {
   readonly configuration: CourierConfiguration;
-  /** Directory of the queue; made, and given to the courier's user. */
+  /** The queue directory. It is created if needed and owned by `user`. */
   readonly queueDirectory: string;
-  /** What it becomes; undefined: user ids are shared. */
+  /** The user that the process switches to. Undefined keeps the broker's user. */
   readonly user: ChildUser | undefined;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
@@ -33,25 +33,25 @@ export interface CourierStatus {
   readonly uid: number;
   readonly isReady: boolean;
   readonly restarts: number;
-  /** Deliveries on disk, as last told. */
+  /** Deliveries on disk, as last reported. */
   readonly queued: number;
-  /** Notices that the courier has not put on disk yet. */
+  /** Notifications that the egress process has not yet written to disk. */
   readonly untaken: number;
-  /** Notices that could not be queued, and deliveries given up, since the broker started. */
+  /** Notifications that could not be queued plus abandoned deliveries, since the broker started. */
   readonly lost: number;
-  /** Destinations that have taken nothing since a delivery failed. */
+  /** Destinations with no successful delivery since their last failure. */
   readonly failing: readonly FailingDestination[];
 }
 
 interface FailingDestination {
   readonly destination: string;
-  /** Of the first failure after the last that it took, RFC 3339. */
+  /** The time of the first failure since the last success, in RFC 3339. */
   readonly since: string;
-  /** Of the last failure. */
+  /** The reason for the latest failure. */
   readonly why: string;
 }
 
-/** A notice that is not told yet, and can be told again. */
+/** The notification was not queued and may be retried. */
 class CourierError extends Error {
   override readonly name = 'CourierError';
 }
@@ -64,29 +64,30 @@ interface Untaken {
 
 export interface Courier {
   /**
-   * Resolves once the courier has the notice on disk for everybody who wants it, however long that takes. What has no
-   * room in the queue, or is no notice, is given up, and in the operator's log: it resolves as well, so that whoever tells
-   * one after the other gets on to the urgent ones.
+   * Resolves once the notification is on disk for every subscribed destination, with no timeout. If the queue is full
+   * or the notification is invalid, it is dropped and reported in the operational log. The call still resolves, so a
+   * caller that sends sequentially reaches its urgent notifications.
    *
-   * @throws CourierError when it could not be written, too many wait already, or the courier is stopped: tell it again
+   * @throws CourierError if the write failed, too many notifications are pending, or the process is stopped. The caller
+   * should retry.
    */
   tell(notice: Notice): Promise<void>;
   /**
-   * Calls a method of one of the courier's services. The answer is any JSON: the courier is not believed.
+   * Calls a method of an egress service. The process is untrusted, so the response may be any JSON.
    *
-   * @throws Error with a printable message: the method failed, the process ended, or the time ran out
+   * @throws Error with a printable message if the method failed, the process exited, or the call timed out
    */
   call(method: string, request: object, options: CallOptions): Promise<unknown>;
   /**
-   * Has the process finish the deliveries that are under way, for two seconds at most, and starts another, which reads the files
-   * again and takes up the queue. Resolves when the old one is gone. `tryCourier` comes first.
+   * Gives the process up to two seconds to finish in-flight deliveries, then starts a new one, which rereads the files
+   * and resumes the queue. Resolves when the old process has exited. Call `tryCourier` first.
    */
   replace(configuration: CourierConfiguration): Promise<void>;
   status(): CourierStatus;
   stop(): Promise<void>;
 }
 
-/** Untaken notices that are kept in memory while the courier is away. */
+/** Notifications held in memory while the egress process is unavailable. */
 const MAX_UNTAKEN = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
@@ -94,20 +95,20 @@ const TRIAL_LIMIT_MS = 20_000;
 const MAX_UNREACHABLE = 128;
 
 /**
- * The broker's side of the courier. A notice is kept until the courier has it on disk, and told again to the next
- * process when one dies: at least once, never exactly once.
+ * Starts the egress process. A notification is held until it is on disk and is resent if the process dies, so delivery
+ * is at least once.
  *
- * The courier is not believed: what it sends can end it, and changes nothing here but numbers for the operator.
+ * The process is untrusted. A bad frame gets it killed, and its reports affect only the statistics shown to operators.
  */
 export function startCourier(options: CourierOptions): Courier {
   return new SupervisedCourier(options);
 }
 
 /**
- * Has a separate process read the files of a configuration and connect to its peers. It delivers nothing.
+ * Dry-runs a configuration in a separate process, which reads its files and connects to its peers but delivers nothing.
  *
  * @returns one line for each unreachable peer
- * @throws Error with why no courier could work
+ * @throws Error if an egress process could not run with this configuration
  */
 export async function tryCourier(options: CourierOptions): Promise<readonly string[]> {
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
@@ -129,10 +130,13 @@ export async function tryCourier(options: CourierOptions): Promise<readonly stri
   }
 }
 
-/** Makes the queue's directory too. For each new set of files: the grants name what their symbolic links lead to now. */
+/**
+ * Also creates the queue directory. Call it again for each new set of files, because the permission flags name the
+ * current targets of symbolic links.
+ */
 function specOf({ root, user, queueDirectory, configuration }: CourierOptions): ChildSpec {
   mkdirSync(queueDirectory, { recursive: true, mode: 0o700 });
-  // Not through a link: what that leads to would become the courier's.
+  // Do not follow a symbolic link, which would give its target to the egress user.
   if (user !== undefined) lchownSync(queueDirectory, user.uid, user.gid);
   return {
     role: 'courier',
@@ -161,7 +165,7 @@ class SupervisedCourier implements Courier {
   #child: SupervisedChild;
   readonly #untaken = new Map<number, Untaken>();
   readonly #calls = new Calls();
-  /** Starts when the process has ended. */
+  /** Started when the current process has exited. */
   #successor: SupervisedChild | undefined;
   #lastId = 0;
   #queued = 0;
@@ -197,7 +201,7 @@ class SupervisedCourier implements Courier {
     try {
       readNotice(bodyOf(notice));
     } catch (error) {
-      // The courier would die of it, and of each repetition.
+      // An invalid notification would crash the egress process on every resend.
       this.#lose('a notice cannot be told', notice.id, {
         why: error instanceof Error ? error.message : String(error),
       });
@@ -221,7 +225,7 @@ class SupervisedCourier implements Courier {
     this.#successor = next;
     this.#isReady = false;
     await old.stop({ farewell: (channel) => channel.send(CourierFrame.Finish, 0) });
-    // Of two calls that have waited for one process, the later one starts the next.
+    // If two calls waited for the same process, only the later one starts a successor.
     if (this.#isStopping || this.#successor !== next) return;
     for (const name of this.#failing.keys())
       if (!configuration.destinations.some((destination) => destination.name === name))
@@ -309,7 +313,7 @@ class SupervisedCourier implements Courier {
 
   #outcome(outcome: Outcome): void {
     const { destination, notice, what, attempts, why = '' } = outcome;
-    // Of one that is configured no more nothing is expected.
+    // Ignore failures of a destination that is no longer configured.
     const isWanted = this.#options.configuration.destinations.some(({ name }) => name === destination);
     if (what === 'delivered') this.#failing.delete(destination);
     else if (isWanted && what !== 'unreadable') {
@@ -319,7 +323,7 @@ class SupervisedCourier implements Courier {
     const fields = { destination, notice, attempts, why };
     if (what === 'given-up') this.#lose('a notice is given up', notice, fields);
     else if (what === 'unreadable') this.#options.log('warn', 'a file of the queue holds no notice', fields);
-    // Each time would flood the log while a destination is down for a day.
+    // Log only at powers of two, so that a long outage does not flood the operational log.
     else if (what === 'failed' && (attempts & (attempts - 1)) === 0)
       this.#options.log('warn', 'a notice is not delivered yet', fields);
     this.#options.onOutcome?.(outcome);
@@ -329,7 +333,7 @@ class SupervisedCourier implements Courier {
     this.#channel()?.send(CourierFrame.Tell, id, Buffer.from(bodyOf(notice)));
   }
 
-  /** Undefined without a process. One that does not read its pipe is ended. */
+  /** Returns undefined if no process is running. Kills a process that has stopped reading its pipe. */
   #channel(): FrameChannel | undefined {
     const channel = this.#child.channel;
     if (channel === undefined || channel.pendingBytes <= MAX_PENDING_BYTES) return channel;
@@ -365,7 +369,7 @@ function readOutcome(payload: Buffer): Outcome {
   };
 }
 
-/** Bounded, and nothing that a terminal or a log viewer would act upon. */
+/** Truncates untrusted text and replaces control characters that a terminal or log viewer would interpret. */
 export function printable(text: string | Buffer): string {
   return String(text).slice(0, 500).replace(/\p{C}/gu, '?');
 }

@@ -1,4 +1,4 @@
-/** What waits for the collector, of one signal: in memory, bounded, and sent through the courier one request at a time. */
+/** A bounded in-memory queue for one telemetry signal, sent through the egress process one request at a time. */
 
 import { lastmile } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
@@ -7,29 +7,29 @@ import { printable } from './courier-supervisor.ts';
 
 interface OtlpQueueOptions {
   readonly signal: Signal;
-  /** Beyond, the oldest batch is dropped. The newest one always has room, and so has the one that is under way. */
+  /** Above this size the oldest batch is dropped. The newest batch and the in-flight batch are always kept. */
   readonly maxBytes: number;
-  /** One attempt. The answer is the courier's, and not believed. */
+  /** Makes one attempt. The result comes from the egress process and is untrusted. */
   readonly post: (body: Uint8Array) => Promise<unknown>;
   readonly log: Log;
 }
 
 interface Batch {
   readonly body: Uint8Array;
-  /** Spans, or data points. */
+  /** The number of spans or data points. */
   readonly items: number;
 }
 
-/** OTLP, "Retryable Response Codes". Any other status would come again. */
+/** From OTLP, "Retryable Response Codes". A retry would not change any other status. */
 const RETRYABLE: ReadonlySet<number> = new Set([429, 502, 503, 504]);
 const PAUSE_MS = { first: 250, longest: 10_000, longestAsked: 60_000 } as const;
-/** For so long after it, a loss is a warning. */
+/** How long a loss is reported as a warning. */
 const RECENT_MS = 300_000;
 const ITEMS: Readonly<Record<Signal, string>> = { traces: 'spans', metrics: 'data points' };
 
-/** Nothing waits for it, and nothing in it throws. Every item is exported, dropped, or still here. */
+/** Never blocks its caller and never throws. Every item is exported, dropped or still queued. */
 export class OtlpQueue {
-  /** Items since the start of the broker. `rejected`: by the collector, with a status or as a partial success. */
+  /** Item counts since the broker started. `rejected` covers both error statuses and partial successes. */
   readonly counts = { exported: 0, dropped: { 'queue-full': 0, rejected: 0 } };
   readonly #options: OtlpQueueOptions;
   #waiting: Batch[] = [];
@@ -37,7 +37,7 @@ export class OtlpQueue {
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
-  /** Of the last attempt, unless all of it was taken. */
+  /** The last attempt's problem, unless the collector accepted everything. */
   #trouble: { readonly why: string; readonly advice: string } | undefined;
   /** `performance.now()`. */
   #troubledAt = Number.NEGATIVE_INFINITY;
@@ -56,7 +56,7 @@ export class OtlpQueue {
     this.#wake();
   }
 
-  /** Tries now, whatever pause it was in. Resolves when nothing is left, or an attempt has failed. */
+  /** Sends immediately, skipping any backoff. Resolves when the queue is empty or an attempt fails. */
   async flush(): Promise<void> {
     clearTimeout(this.#pause);
     this.#pause = undefined;
@@ -64,7 +64,7 @@ export class OtlpQueue {
     await this.#sending;
   }
 
-  /** Forgets what waits, and what was wrong: the operator wants it no more. Counts go on. */
+  /** Discards queued batches and errors when the operator disables export. The counters are kept. */
   clear(): void {
     clearTimeout(this.#pause);
     [this.#waiting, this.#bytes, this.#pause, this.#trouble, this.#failures] = [
@@ -116,7 +116,7 @@ export class OtlpQueue {
       const outcome = await this.#options
         .post(batch.body)
         .then(readOutcome, (error: Error): OtlpOutcome => ({ failure: error.message }));
-      // Cleared meanwhile.
+      // `clear` was called during the attempt.
       if (waiting !== this.#waiting) continue;
       if (outcome.failure !== undefined && (outcome.status === undefined || RETRYABLE.has(outcome.status))) {
         this.#retry(batch, outcome.failure, outcome);
@@ -144,7 +144,7 @@ export class OtlpQueue {
     this.#waiting.unshift(batch);
     this.#bytes += batch.body.length;
     this.#trim();
-    // With jitter: all brokers lose a collector at the same moment.
+    // Add jitter, because all brokers lose a collector at the same time.
     const ownMs =
       Math.min(PAUSE_MS.first * 2 ** this.#failures++, PAUSE_MS.longest) * (1 - Math.random() / 2);
     const pauseMs = Math.max(ownMs, Math.min(retryAfterMs, PAUSE_MS.longestAsked));
@@ -161,7 +161,7 @@ export class OtlpQueue {
 
 const THEN = `then ${lastmile`config reload`}`;
 
-/** @param status undefined: there was no answer */
+/** @param status undefined if there was no response */
 function adviceOn(status: number | undefined): string {
   if (status === undefined)
     return `start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp, ${THEN}`;

@@ -1,4 +1,4 @@
-/** The way of a call's answer to its client, on which the gateway counts its own refusals and gives health checks their reasons. */
+/** Wraps a call's response path to count the calls that the gateway sheds and to attach reasons to health checks. */
 
 import { Metadata, type ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
@@ -11,13 +11,13 @@ export type Transport = Pick<
 >;
 type Status = Parameters<Transport['sendStatus']>[0] & { readonly shedAs?: ShedReason | undefined };
 
-/** Of a HealthCheckResponse: the tag of its one field, and the status. */
+/** The size of a HealthCheckResponse: one field tag and the status. */
 const HEALTH_RESPONSE_BYTES = 2;
 
-/** Calls that were refused here, which the broker has never seen: under overload they are most of them. */
+/** Counts calls that the gateway rejected before they reached the broker. Under overload these are the majority. */
 export class ShedCalls {
   readonly #channel: Pick<FrameChannel, 'send'>;
-  /** By the payload of their Shed frame, in Latin-1. */
+  /** Keyed by the Shed frame's payload, as Latin-1. */
   readonly #counts = new Map<string, number>();
 
   constructor(channel: Pick<FrameChannel, 'send'>) {
@@ -29,7 +29,7 @@ export class ShedCalls {
     this.#counts.set(key, (this.#counts.get(key) ?? 0) + 1);
   }
 
-  /** Tells the broker: one frame for each method and reason, however many there were. */
+  /** Reports the counts to the broker in one frame per method and reason. */
   flush(): void {
     for (const [key, count] of this.#counts)
       this.#channel.send(EdgeFrame.Shed, count, Buffer.from(key, 'latin1'));

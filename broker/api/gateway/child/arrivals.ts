@@ -1,14 +1,14 @@
-/** Takes deadlines and stream sizes off HTTP/2 streams before grpc-js makes calls of them. */
+/** Inspects deadlines and message sizes on HTTP/2 streams before grpc-js turns the streams into calls. */
 
 import { subscribe } from 'node:diagnostics_channel';
 import type { IncomingHttpHeaders, ServerHttp2Session, ServerHttp2Stream } from 'node:http2';
 import { Duplex } from 'node:stream';
 import { LOG_PREFIX } from '../protocol.ts';
 
-/** A client that has been answered and has not ended its request by then gets no more time for it. */
+/** How long a client may keep its request open after the response is sent. */
 const LINGER_MS = 1_000;
 
-/** What grpc-js knows of an HTTP/2 stream, and does not show. */
+/** Details of an HTTP/2 stream that grpc-js does not expose. */
 export interface Arrival {
   readonly stream: ServerHttp2Stream;
   readonly headerBytes: number;
@@ -22,19 +22,19 @@ export interface Arrival {
 }
 
 /**
- * HTTP/2 streams in the moment before grpc-js makes calls of them.
+ * Intercepts HTTP/2 streams just before grpc-js handles them.
  *
- * It gathers a message for as long as the caller likes, and hands whatever deadline a caller names to a timer of 32
- * bits. So the deadline is taken out here when it is not below the maximum, and each call is given its stream, on which
- * the length of a message can be read before the message is held.
+ * grpc-js buffers a message for as long as the caller likes, and passes any caller-supplied deadline to a 32-bit timer.
+ * This class removes a deadline at or above the maximum. It also gives each call its stream, so that a message's length
+ * can be checked before the message is buffered.
  *
- * Node tells of every stream of the process synchronously (`http2.server.stream.created`), and emits it on its
- * session afterwards: that is where grpc-js, and this, listen.
+ * Node publishes each new stream synchronously on `http2.server.stream.created` and then emits it on its session, where
+ * both grpc-js and this class listen.
  */
 export class Arrivals {
   maxDeadlineMs: number;
   readonly #followed = new WeakSet<ServerHttp2Session>();
-  /** Answered, not ended by their clients, and since when. */
+  /** Streams that have a response but are still open on the client side, with the time of the response. */
   readonly #lingering = new Map<ServerHttp2Stream, number>();
   #current: Arrival | undefined;
 
@@ -43,16 +43,16 @@ export class Arrivals {
   }
 
   /**
-   * To be called once, before the first connection.
+   * Call once, before the first connection.
    *
-   * @param onLogFile takes GET and HEAD below `LOG_PREFIX`, which grpc-js then does not see
+   * @param onLogFile handles GET and HEAD requests under `LOG_PREFIX`, which then bypass grpc-js
    */
   follow(onLogFile?: (arrival: Arrival, path: string) => void): void {
     subscribe('http2.server.stream.created', (message) => {
       const { session } = (message as { readonly stream: ServerHttp2Stream }).stream;
       if (session === undefined || this.#followed.has(session as ServerHttp2Session)) return;
       this.#followed.add(session as ServerHttp2Session);
-      // One before grpc-js, one after it.
+      // One listener runs before grpc-js's and one after it.
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
         stream.push = pushWithoutNeighbours;
@@ -68,7 +68,7 @@ export class Arrivals {
         };
       });
       session.on('stream', (stream: ServerHttp2Stream) => {
-        // Nobody has made a call of it: it was refused for its path or its content type.
+        // No call claimed the stream, so grpc-js rejected its path or content type.
         if (this.#current?.stream === stream) this.leave(stream);
         this.#current = undefined;
       });
@@ -76,7 +76,10 @@ export class Arrivals {
     });
   }
 
-  /** The stream of the call that grpc-js is making. @throws Error when there is none: a call that nothing bounds */
+  /**
+   * Returns the stream of the call that grpc-js is creating. @throws Error if there is none, because that call would
+   * have no limits
+   */
   take(): Arrival {
     const arrival = this.#current;
     if (arrival === undefined) throw new Error('a call without its HTTP/2 stream');
@@ -84,16 +87,16 @@ export class Arrivals {
     return arrival;
   }
 
-  /** Its call has its answer. What its client still sends is thrown away, and the stream does not stay open for it. */
+  /** Releases a stream whose response is sent. Discards further input and closes the stream if the client does not. */
   leave(stream: ServerHttp2Stream): void {
     if (stream.readableEnded || stream.closed) return;
     stream.resume();
-    // Not at once: a stream that is closed loses the answer that has not left yet.
+    // Closing immediately would discard a response that is still buffered.
     this.#lingering.set(stream, performance.now());
     stream.once('close', () => this.#lingering.delete(stream));
   }
 
-  /** To be called about twice a second. */
+  /** Call about twice a second. */
   sweep(now: number): void {
     for (const [stream, since] of this.#lingering) {
       if (now - since < LINGER_MS) return;
@@ -102,7 +105,7 @@ export class Arrivals {
   }
 }
 
-/** Stands in for the session's listeners: grpc-js would answer 415 to what is not gRPC. */
+/** Replaces the session's listeners, because grpc-js would respond 415 to non-gRPC requests. */
 function divertLogFiles(session: ServerHttp2Session, take: (arrival: Arrival, path: string) => void): void {
   const others = session.listeners('stream');
   session.removeAllListeners('stream').on('stream', (stream, headers, ...rest) => {
@@ -114,21 +117,21 @@ function divertLogFiles(session: ServerHttp2Session, take: (arrival: Arrival, pa
 }
 
 /**
- * Node hands the data of a stream on as slices of all that it read from the connection at once, which is kept for as long
- * as the slice is: one byte of a message that is waited for would hold 16 KiB. What is a small part is copied out of it.
+ * Copies small chunks out of their shared buffer. Node delivers stream data as slices of a whole socket read, so one
+ * buffered byte could otherwise retain 16 KiB.
  */
 function pushWithoutNeighbours(this: ServerHttp2Stream, piece: unknown, encoding?: BufferEncoding): boolean {
   if (!(piece instanceof Uint8Array) || piece.length * 2 > piece.buffer.byteLength)
     return Duplex.prototype.push.call(this, piece, encoding);
-  // Not from the pool, whose buffers are shared as well.
+  // Avoid the buffer pool, which is also shared.
   const own = Buffer.allocUnsafeSlow(piece.length);
   own.set(piece);
   return Duplex.prototype.push.call(this, own, encoding);
 }
 
 /**
- * Closed streams reach the old generation, with Node's own objects for them. By these listeners of grpc-js, the call would go
- * with its stream: metadata, buffers and all that is kept for it here.
+ * Removes grpc-js's listeners from a closed stream. Node's stream objects survive into the old generation, and the
+ * listeners would take the call's metadata, buffers and state with them.
  */
 function forgetCall(this: ServerHttp2Stream): void {
   this.removeAllListeners('data').removeAllListeners('end');
@@ -143,7 +146,7 @@ const UNIT_MS: Readonly<Record<string, number>> = {
   n: 1e-6,
 };
 
-/** Whether this is no deadline below `maxMs`: a later one, or none that can be read. */
+/** True if the `grpc-timeout` header is present and is either malformed or at least `maxMs`. */
 export function isBeyond(timeout: string | readonly string[] | undefined, maxMs: number): boolean {
   if (timeout === undefined) return false;
   const [, digits = '', unit = ''] = /^(\d+)([HMSmun])$/.exec(String(timeout)) ?? [];
@@ -158,22 +161,22 @@ function sizeOf(headers: IncomingHttpHeaders): number {
 }
 
 const PREFIX_BYTES = 5;
-/** Each piece of a message that waits for the others costs an object. Libraries send them by kilobytes. */
+/** Each buffered fragment of a message costs an object. Real client libraries send fragments of kilobytes. */
 const MIN_PIECE_BYTES = 256;
 const SMALL_PIECES = 64;
 
-/** Reads the lengths in gRPC's framing (a flag, four bytes of length, the message), and keeps nothing. */
+/** Parses gRPC's length prefixes (a flag byte and a four-byte length) without buffering the messages. */
 export class Lengths {
-  /** Called before the first byte of a message is taken. False: no more is wanted. */
+  /** Called before a message's first byte is consumed. Returns false to stop parsing. */
   readonly #announced: (bytes: number, isCompressed: boolean) => boolean;
-  /** Called when a message comes in more pieces than it may. */
+  /** Called when a message arrives in too many fragments. */
   readonly #scattered: () => void;
   #pieces = 0;
   #prefixLength = 0;
   #isCompressed = false;
   #bytes = 0;
   #missing = 0;
-  /** When the first byte of the newest message came. */
+  /** When the latest message's first byte arrived. */
   #begunAt = 0;
 
   constructor(announced: (bytes: number, isCompressed: boolean) => boolean, scattered: () => void) {
@@ -181,7 +184,7 @@ export class Lengths {
     this.#scattered = scattered;
   }
 
-  /** Whether a message has begun before `time` (`performance.now()`) and is not whole. */
+  /** True if a message started before `time` (`performance.now()`) and is still incomplete. */
   isWithinSince(time: number): boolean {
     return (this.#prefixLength > 0 || this.#missing > 0) && this.#begunAt < time;
   }

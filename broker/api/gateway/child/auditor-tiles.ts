@@ -1,6 +1,6 @@
 /**
- * The whole log as static files (c2sp.org/tlog-tiles) on the control listener. A GET becomes a call of `Audit.ReadTile`, so
- * that roles, scopes, bounds and the record of each look are those of that method.
+ * Serves the whole audit log as static files (c2sp.org/tlog-tiles) on the control listener. Each GET becomes an
+ * `Audit.ReadTile` call, so that method's roles, scopes, limits and auditing apply.
  */
 
 import type { ServerHttp2Stream } from 'node:http2';
@@ -13,23 +13,23 @@ import type { Listener } from './listener.ts';
 import { type CallContext, type Desk, UnaryCall } from './open-calls.ts';
 
 const READ_TILE = METHODS.find(({ path }) => path === '/lastmile.v1.Audit/ReadTile')!;
-/** Of the fields of ReadTileRequest and ReadTileResponse: a gateway loads no .proto file. */
+/** Field tags of ReadTileRequest and ReadTileResponse, hard-coded because a gateway loads no .proto file. */
 const TAGS = { path: 0x0a, offset: 0x10, maxBytes: 0x18, content: 0x0a, remaining: 0x10 } as const;
-/** An entry bundle can have 16 MiB, more than a frame. */
+/** An entry bundle can reach 16 MiB, which exceeds the frame limit. */
 const PART_BYTES = 1 << 20;
 
 const HTTP_STATUS: Readonly<Partial<Record<status, number>>> = {
   [status.INVALID_ARGUMENT]: 404,
   [status.UNAUTHENTICATED]: 403,
   [status.PERMISSION_DENIED]: 403,
-  // Entries that retention has pruned.
+  // The entries were pruned.
   [status.FAILED_PRECONDITION]: 410,
   [status.RESOURCE_EXHAUSTED]: 429,
   [status.UNAVAILABLE]: 503,
   [status.DEADLINE_EXCEEDED]: 504,
 };
 
-/** @param path below `LOG_PREFIX` */
+/** @param path relative to `LOG_PREFIX` */
 export function serveLogFile(
   desk: Desk,
   listener: Pick<Listener, 'find'>,
@@ -37,7 +37,7 @@ export function serveLogFile(
   path: string,
 ): void {
   const { stream } = arrival;
-  // A reset is the client's business, and 'close' follows it.
+  // A client reset needs no handling, and 'close' follows it.
   stream.on('error', () => stream.destroy());
   const connection = stream.session && listener.find(stream.session.socket);
   if (connection === undefined) {
@@ -49,7 +49,7 @@ export function serveLogFile(
   sendFrom(0, path, desk, context);
 }
 
-/** One call for each part, and the next only when the client has taken this one. */
+/** Makes one call per part, and starts the next only after the client has received this one. */
 function sendFrom(offset: number, path: string, desk: Desk, context: CallContext): void {
   const { stream } = context.arrival;
   const end = (): void => call.onCancel();
@@ -57,7 +57,7 @@ function sendFrom(offset: number, path: string, desk: Desk, context: CallContext
     if (!isOpen(stream)) return;
     const { content, remaining } = decodeResponse(message);
     if (offset === 0) stream.respond(logFileHeaders(path, content.length + remaining, 'private'));
-    // The answer to HEAD has ended with its headers.
+    // A HEAD response ends with its headers.
     if (stream.writableEnded) return;
     if (remaining === 0) stream.end(content);
     else
@@ -82,7 +82,7 @@ function sendFrom(offset: number, path: string, desk: Desk, context: CallContext
 function sendFailure(stream: ServerHttp2Stream, { code, details }: { code: status; details: string }): void {
   if (code === status.OK || !isOpen(stream)) return;
   if (stream.headersSent) {
-    // Half a file must not look like a whole one.
+    // Reset the stream, so that a partial file does not look complete.
     stream.destroy(new Error(details));
     return;
   }

@@ -1,4 +1,4 @@
-/** How the publication gateway and the metrics gateway take their socket, give up their privileges, and only then answer. */
+/** Starts the listener of the publication or metrics gateway and drops privileges before serving any request. */
 
 import {
   type ChildUser,
@@ -12,11 +12,11 @@ import type { HttpListener } from './https-listener.ts';
 interface Child {
   readonly channel: FrameChannel;
   readonly user: ChildUser | undefined;
-  /** Resolves at the broker's Accept; awaited only where the configuration says `isWaiting`. */
+  /** Resolves when the broker sends Accept. Awaited only if `isWaiting` is set. */
   readonly mayAccept: Promise<void>;
 }
 
-/** Tells the broker how it went, and ends the pipe where it could not listen. @returns whether it listens */
+/** Reports the result to the broker and closes the pipe on failure. @returns true if the gateway is listening */
 export async function beginListening(
   listener: HttpListener,
   {
@@ -41,7 +41,7 @@ export async function beginListening(
     channel.end();
     return false;
   }
-  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
+  // This runs in the same event loop turn as `listen`, before any untrusted input is read.
   dropPrivileges(user);
   dropPermissions(['net', 'fs.read']);
   listener.open();

@@ -1,4 +1,4 @@
-/** Passes calls to the broker and answers back, within bounds for all callers together and with workloads in turn. */
+/** Forwards calls to the broker and returns its responses, enforcing global limits and fairness between workloads. */
 
 import {
   ServerInterceptingCall,
@@ -32,21 +32,24 @@ import {
 } from './open-calls.ts';
 import { Timing } from './timing.ts';
 
-/** Requests without an answer, over all connections: about what the broker can hold at its usual rate for a second. */
+/** Pending requests across all connections. This is about one second of the broker's typical throughput. */
 const MAX_IN_FLIGHT = 16_384;
-/** Calls that wait for news, beside them: as many as there are connections. The broker takes no more. */
+/** Pending watch calls, counted separately. Matches the number of connections, and is the broker's own limit. */
 const MAX_WATCHES = 4_096;
-/** Half of them are for workloads that have few: none keeps the others from hearing of their keys. */
+/** A workload with more watches than this may use only half of `MAX_WATCHES`, so it cannot starve the others. */
 const FEW_WATCHES = 64;
-/** Bytes the broker has not taken yet; beyond, it is the broker that is slow. */
+/** Bytes that the broker has not read from the pipe. Above this, the broker is considered overloaded. */
 const MAX_PENDING_BYTES = 32 << 20;
-/** The broker answers by the deadline itself; this is for a broker that does not. */
+/** The broker enforces deadlines itself. This is a fallback for an unresponsive broker. */
 const DEADLINE_GRACE_MS = 1_000;
 
-/** The broker has not taken so much yet: what comes now waits here, where workloads are served in turn. */
+/** Once this many bytes are unread, new requests wait in the gateway's fair queue. */
 const PIPE_BYTES = 256 << 10;
 const BACKLOG_MS = 1;
-/** Of one workload, however much others have open. The broker takes twice what is in flight, and 4,096 connections. */
+/**
+ * Requests that each workload may always have in flight, regardless of load. They fit because the broker accepts twice
+ * `MAX_IN_FLIGHT` and 4,096 connections.
+ */
 const ALWAYS_LET_IN = 3;
 
 interface Waiting {
@@ -54,9 +57,12 @@ interface Waiting {
   readonly context: CallContext;
   /** `performance.now()`, milliseconds. */
   readonly deadline: number;
-  /** Likewise; undefined while nothing is traced. */
+  /** Also `performance.now()`. Undefined if tracing is off. */
   readonly arrivedAt: number | undefined;
-  /** Until it is sent. What was given up before is counted by nobody any more, and must not be held. */
+  /**
+   * Cleared when the request is sent or cancelled. A cancelled payload no longer counts against any limit, so it must
+   * be freed.
+   */
   payload: Buffer | undefined;
 }
 
@@ -66,15 +72,15 @@ interface Unsent {
 }
 
 /**
- * The gRPC calls of one gateway: each request message becomes a Request frame, undecoded, and each Reply or Failure
- * frame an answer.
+ * Handles a gateway's gRPC calls. Each request message becomes a Request frame without being decoded, and each Reply or
+ * Failure frame becomes a response.
  *
- * They sit below grpc-js's call objects, as a server interceptor that passes nothing on: what an event emitter and
- * two object streams cost per message is more than all the rest of this file.
+ * It runs as a terminal server interceptor, below grpc-js's call objects. Their event emitter and two object streams
+ * would cost more per message than everything in this file.
  *
  * Invariants:
- *   - an id is in `#waiting` exactly while the broker owes an answer that somebody still wants
- *   - a stream has at most `maxStreamInFlight` messages unanswered or answered and not yet taken by the client
+ * - An id is in `#waiting` exactly while a client still wants the broker's response.
+ * - A stream has at most `maxStreamInFlight` messages that are pending or whose responses the client has not read.
  */
 export class Calls implements Desk {
   readonly configuration: GatewayConfiguration;
@@ -88,7 +94,7 @@ export class Calls implements Desk {
   readonly #backlog = new FairQueue<Unsent>(() => 1);
   readonly #timing: Timing;
   #timer: NodeJS.Timeout | undefined;
-  /** Of those that wait. */
+  /** The number of watch calls in `#waiting`. */
   #watches = 0;
   #draining = false;
 
@@ -106,11 +112,13 @@ export class Calls implements Desk {
     this.#timing = new Timing(channel);
   }
 
-  /** Takes every call of these methods, by path; no handler sees one. */
+  /**
+   * Returns an interceptor that handles every call of `methods`, which is keyed by path. No registered handler runs.
+   */
   interceptor(methods: ReadonlyMap<string, Method>): ServerInterceptor {
     return (definition, call) =>
       new ServerInterceptingCall(call, {
-        // Never calls `next`: nothing above this line sees the call.
+        // Never calls `next`, so no higher layer sees the call.
         start: () => this.#start(methods.get(definition.path), call),
       });
   }
@@ -141,7 +149,7 @@ export class Calls implements Desk {
 
   #send({ id, waiting }: Unsent): void {
     const { context, deadline, arrivedAt, payload } = waiting;
-    // Given up meanwhile.
+    // The request was cancelled while queued.
     if (payload === undefined) return;
     waiting.payload = undefined;
     this.#header.writeUInt32BE(context.connection.number, 0);
@@ -157,7 +165,7 @@ export class Calls implements Desk {
     else this.#channel.send(type | TIMED, id, this.#timing.arrival(arrivedAt, traceparent), ...parts);
   }
 
-  /** One workload after the other, as the broker takes them. */
+  /** Sends queued requests round-robin by workload, as fast as the broker reads them. */
   readonly #sendBacklog = (): void => {
     this.#timer = undefined;
     while (this.#channel.pendingBytes < PIPE_BYTES && this.#backlog.take(this.#sendIfWanted));
@@ -169,12 +177,12 @@ export class Calls implements Desk {
     return true;
   };
 
-  /** Requests that the broker has not been sent. */
+  /** The number of requests not yet sent to the broker. */
   get unsent(): number {
     return this.#backlog.size;
   }
 
-  /** Who waits for this answer, and does not any more. */
+  /** Removes and returns a pending request. */
   #take(id: number): Waiting | undefined {
     const waiting = this.#waiting.take(id);
     if (waiting?.context.method.isWatch) this.#watches -= 1;
@@ -188,14 +196,14 @@ export class Calls implements Desk {
     else waiting.payload = undefined;
   }
 
-  /** A Reply frame. An answer that came too late finds nobody. */
+  /** Handles a Reply frame. A late reply is ignored. */
   reply(id: number, payload: Buffer): void {
     const waiting = this.#take(id);
     waiting?.call.answered(id, payload);
     if (waiting?.arrivedAt !== undefined) this.#timing.departed(id);
   }
 
-  /** A Failure frame. */
+  /** Handles a Failure frame. */
   fail(id: number, payload: Buffer): void {
     const waiting = this.#take(id);
     if (waiting === undefined) return;
@@ -204,7 +212,8 @@ export class Calls implements Desk {
     const retryAfterMs = payload.readInt32BE(1);
     const why = failure(payload.readUInt8(0), message, payload.subarray(messageEnd));
     if (retryAfterMs >= 0) {
-      // A stock client obeys to the end of its deadline, and then says nothing of the refusal but that its time is over.
+      // Disable the retry if the delay exceeds the deadline. A standard client would wait anyway and then report only a
+      // timeout, hiding the real error.
       const isInTime = performance.now() + retryAfterMs < waiting.deadline;
       pushBack(why, isInTime ? retryAfterMs : undefined);
     }
@@ -212,7 +221,7 @@ export class Calls implements Desk {
     if (waiting.arrivedAt !== undefined) this.#timing.departed(id);
   }
 
-  /** To be called about twice a second. */
+  /** Call about twice a second. */
   sweep(now: number): void {
     this.#shed.flush();
     for (const [id, { call, deadline }] of this.#waiting) {
@@ -225,7 +234,7 @@ export class Calls implements Desk {
     this.#timing.flush();
   }
 
-  /** Streams read no more, get what they wait for, and end. */
+  /** Makes streams stop reading and end once their pending requests complete. */
   drain(): void {
     this.#draining = true;
     for (const [, call] of this.#open) call.drain();
@@ -243,7 +252,7 @@ export class Calls implements Desk {
   #start(method: Method | undefined, call: ServerInterceptingCallInterface): void {
     const arrival = this.#arrivals.take();
     const connection = this.#listener.find(call.getConnectionInfo());
-    // Only a connection that has just closed is not found: there is nobody to answer.
+    // The lookup fails only for a connection that has just closed.
     if (method === undefined || connection === undefined) {
       call.sendStatus({ code: status.CANCELLED, details: 'connection is closed' });
       return;
@@ -259,7 +268,10 @@ export class Calls implements Desk {
   }
 }
 
-/** A value that is too long travels as one that is malformed: the broker refuses it by name, and records that. */
+/**
+ * Adds a length prefix. An oversized value is replaced with a malformed one, so the broker rejects it with a specific
+ * error and audits that.
+ */
 function withLength(value: string): Buffer {
   const text = value.length > MAX_METADATA_BYTES ? 'too long' : value;
   const bytes = Buffer.allocUnsafe(2 + text.length);

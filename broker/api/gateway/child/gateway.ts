@@ -1,4 +1,4 @@
-/** The program of a gateway: ends TLS, HTTP/2 and gRPC, gives up its permissions, and serves what the broker says. */
+/** Entry point of the workload and control gateways, which terminate TLS, HTTP/2 and gRPC for the broker. */
 
 import { Server, ServerCredentials } from '@grpc/grpc-js';
 import {
@@ -26,21 +26,21 @@ import { MAX_RECEIVE_BYTES } from './open-calls.ts';
 import { Pages } from './pages.ts';
 
 /**
- * A gateway: the process that strangers talk to. It ends TLS, HTTP/2 and gRPC framing, and passes request bytes to
- * the broker undecoded. It holds no PIN, no state and no permission but to serve the sockets that it accepts.
+ * A gateway is the process exposed to untrusted clients. It forwards request bytes to the broker without decoding them.
+ * It has no PIN, no state, and no permission except to serve the sockets that it accepts.
  *
- * The same program plays both roles: `workload` admits KeyUse and Attestation, `control` the others. The broker
- * enforces that again on the frames.
+ * The `workload` role serves KeyUse and Attestation, and the `control` role serves the other services. The broker
+ * enforces this again on every frame.
  */
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly ServiceName[]>> = {
   workload: ['KeyUse', 'Attestation'],
   control: ['Admin', 'Audit', 'Approvals'],
 };
-/** MiB of answers that wait in one connection, and of what HTTP/2 itself keeps for it: beyond, it opens no streams. */
+/** The limit in MiB for one connection's buffered responses and HTTP/2 state. Above it, new streams are refused. */
 const MAX_SESSION_MIB = 64;
 const IDLE_MS = 10 * 60_000;
 const SWEEP_MS = 500;
-/** Of the clients that were refused since the last sweep, so many are told of one by one. */
+/** The number of rejected clients that are reported individually per sweep. */
 const MAX_REFUSED_PEERS = 20;
 
 const { user } = readChildArguments();
@@ -88,7 +88,7 @@ const channel = connectToParent({
     }
   },
   closed() {
-    // connectToParent ends the process: nothing here outlives the broker.
+    // connectToParent exits the process, so the gateway never outlives the broker.
   },
 });
 
@@ -118,12 +118,12 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     if (listener.handshakes > 0 && performance.now() < lingersUntil) return;
     if (drainStarted && listener.size === 0 && (pages === undefined || pages.isIdle)) channel.end();
   };
-  // Before the listener: what it serves is read while files can be read.
+  // Create the pages before listening, while the process may still read files.
   const pages =
     configuration.pages === undefined || configuration.tls.pages === undefined
       ? undefined
       : new Pages(configuration.pages, configuration.tls.pages, {
-          // Approvers are few, and share the process with operators.
+          // Approvers are few and share this process with operators.
           maxConnections: Math.min(configuration.maxConnections, configuration.maxConnectionsPerAddress),
           call: (id, payload) => channel.send(EdgeFrame.PageCall, id, payload),
           idle: endIfDrained,
@@ -134,7 +134,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
       channel.send(EdgeFrame.Open, number, openPayload(peer, chain));
       if (isMisnamed(socket)) answerMisnamed(socket);
       else connections.injectConnection(socket);
-      // Hanging up would look like a refused certificate: it gets its GOAWAY as the others did.
+      // Send GOAWAY as on the other connections, because closing would look like a rejected certificate.
       if (drainStarted) connections.drain(configuration.maxDeadlineMs);
     },
     closed: ({ number }) => {
@@ -174,7 +174,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     pages,
     calls,
     setLimits(limits) {
-      // In place: listener, workloads and calls read this object for each connection and call.
+      // Update in place, because the listener, workloads and calls read this object for each connection and call.
       Object.assign(configuration, limits);
       arrivals.maxDeadlineMs = limits.maxDeadlineMs;
       listener.resize();
@@ -184,7 +184,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
       drainStarted = true;
       lingersUntil = performance.now() + lingerMs;
       listener.stopAccepting();
-      // GOAWAY; the supervisor's patience bounds what still runs.
+      // Sends GOAWAY. The supervisor's drain timeout limits calls that are still running.
       connections.drain(configuration.maxDeadlineMs);
       calls.drain();
       pages?.drain();
@@ -208,7 +208,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
   try {
     await pages?.listen(descriptors[1]!);
     isPages = false;
-    // Last: until privileges are dropped below, nobody else can have been read.
+    // Listen last, so that no client input is read before privileges are dropped below.
     await listener.listen({ fd: descriptors[0]! });
   } catch (error) {
     const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
@@ -216,7 +216,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     channel.end();
     return;
   }
-  // In the same turn of the event loop as `listen`: nothing of a stranger has been read yet.
+  // This runs in the same event loop turn as `listen`, before any untrusted input is read.
   dropPrivileges(user);
   dropPermissions(['net', 'fs.read']);
   pages?.open();

@@ -1,6 +1,6 @@
 /**
- * HTTPS for whoever shows no certificate: browsers on the approvers' pages, and verifiers of what is published. What a
- * stranger can make it hold is bounded here: places, bytes of headers, time. Scrapers and probes get the same without TLS.
+ * An HTTPS listener for clients without certificates, such as approvers' browsers and verifiers that fetch published
+ * keys. It limits connections, header size and time. Metrics scrapers and probes use the same listener without TLS.
  */
 
 import { constants } from 'node:crypto';
@@ -20,9 +20,9 @@ import { keyOf, Strangers } from './strangers.ts';
 
 const REQUEST_LIMIT_MS = 10_000;
 const IDLE_MS = 15_000;
-/** A connection on which nothing moves for so long is ended, also in the midst of an answer. */
+/** An inactive connection is closed after this long, even during a response. */
 export const SILENCE_MS = 15_000;
-/** Requests of one connection that wait for their answers. Node itself takes as many as a read brings: thousands. */
+/** Pending requests per connection. Node alone would accept all that arrive in one read, which can be thousands. */
 const MAX_PIPELINED = 16;
 const HTTP_LIMITS = {
   maxHeaderSize: 8 * 1024,
@@ -49,16 +49,16 @@ export class HttpListener {
   readonly #handlers: HttpsHandlers;
   readonly #server: HttpServer;
   /**
-   * All are strangers here: whoever is somebody says so in a request. No address has a limit of its own, because one may stand
-   * for all verifiers behind a proxy: they share the places, and the one with most makes way for others.
+   * Every connection counts as unauthenticated, because clients authenticate per request. There is no per-address
+   * limit, since one proxy may front all verifiers. Instead, the network with the most connections is evicted first.
    */
   readonly #connections: Strangers;
-  /** Those with an answer that is not with its client yet. */
+  /** Connections with a response in progress. */
   readonly #answering = new Set<Socket>();
-  /** While it drains: none is left. */
+  /** Set while draining, and called when no response is in progress. */
   #answered: (() => void) | undefined;
   readonly #unanswered = new WeakMap<Socket, number>();
-  /** What is being parsed, where that is plain HTTP. */
+  /** The chunk being parsed. Set only for plain HTTP. */
   #reading: Buffer | undefined;
   #isOpen = false;
 
@@ -81,12 +81,12 @@ export class HttpListener {
     );
   }
 
-  /** Accepts from an inherited socket, or at an address. Rejects with the system's error code. */
+  /** Listens on an inherited descriptor or an address. Rejects with the system error. */
   async listen(at: number | ListenOptions): Promise<void> {
     await once(this.#server.listen(typeof at === 'number' ? { fd: at } : at), 'listening');
   }
 
-  /** Until this is called every connection is closed unread: the process has not dropped its privileges yet. */
+  /** Starts serving. Until then connections are closed unread, because the process has not dropped privileges. */
   open(): void {
     this.#isOpen = true;
   }
@@ -96,14 +96,15 @@ export class HttpListener {
   }
 
   /**
-   * Accepts no more. Resolves when what was asked for is with those who asked.
+   * Stops accepting connections. Resolves when all pending responses are sent.
    *
-   * @param lingerMs how long open connections may bring one more request: HTTP/1.1 has no GOAWAY, only `connection: close`
+   * @param lingerMs how long open connections may send one more request, since HTTP/1.1 has only `connection: close`
+   * and no GOAWAY
    */
   async drain(lingerMs: number): Promise<void> {
     this.#isOpen = false;
     await new Promise((resolve) => {
-      // The listening socket alone: the `close` of HTTPS would end idle connections too.
+      // Close only the listening socket. The HTTPS server's `close` would also end idle connections.
       TcpServer.prototype.close.call(this.#server, resolve);
       setTimeout(resolve, lingerMs);
     });
@@ -111,7 +112,7 @@ export class HttpListener {
       await new Promise<void>((resolve) => {
         this.#answered = resolve;
       });
-    // Not before: it ends connections whose answer has been handed to their socket, and is still there.
+    // Do this last, because it also closes connections whose response is still in the socket buffer.
     this.#server.closeIdleConnections();
   }
 
@@ -119,7 +120,8 @@ export class HttpListener {
     const { socket } = request;
     const unanswered = this.#unanswered.get(socket) ?? 0;
     if (socket.destroyed || unanswered >= MAX_PIPELINED) {
-      // Node parses a read to its end even so, unless it meets an error. With TLS, a handshake is the price of each such read.
+      // Node keeps parsing the current chunk unless it hits an error, so corrupt the chunk. With TLS, each such chunk
+      // costs the client a handshake.
       this.#reading?.fill(0);
       socket.destroy();
       return;
@@ -131,7 +133,7 @@ export class HttpListener {
       this.#answering.delete(socket);
       if (this.#answering.size === 0) this.#answered?.();
     });
-    // Many may come at once, as after a rotation: who has his answer leaves his place to the next.
+    // Under a burst, as after a rotation, close after the response to free the slot for the next client.
     if (!this.#isOpen || this.#connections.isCrowded) response.setHeader('connection', 'close');
     this.#handlers.request(request, response);
   }
@@ -151,7 +153,7 @@ export class HttpListener {
 }
 
 export class HttpsListener extends HttpListener {
-  /** As `Host` must say it. A name that was made to point here is not ours: it must not be answered as if it were. */
+  /** The required `Host` value. Other names are rejected to prevent DNS rebinding. */
   readonly authority: string;
   readonly #server: Server;
 
@@ -180,7 +182,7 @@ export class HttpsListener extends HttpListener {
   }
 }
 
-/** An answer in words, after which the connection ends: what is left of the request is not read. */
+/** Sends a plain-text response and closes the connection without reading the rest of the request. */
 export function plain(response: ServerResponse, status: number, text: string): void {
   response.writeHead(status, {
     'content-type': 'text/plain; charset=utf-8',

@@ -1,4 +1,7 @@
-/** The TLS listener: judges client certificates, and bounds connections by handshake, address and SPIFFE ID. */
+/**
+ * The mutual TLS listener, which verifies client certificates and limits connections by handshake, address and SPIFFE
+ * ID.
+ */
 
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
@@ -23,56 +26,62 @@ import { balancersOf, type Peer, readOpening } from './opening/opening.ts';
 import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
 import { HeldBytes, Workload } from './workload.ts';
 
-/** A client must have begun its handshake after so long, and have finished it after so long again … */
+/** A client has this long to start its handshake, and as long again to finish it. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/** … and have sent its first request, or attested if its certificate is self-signed, so long after that. */
+/**
+ * After the handshake, a client has this long to send its first request, or to attest if its certificate is
+ * self-signed.
+ */
 const FIRST_REQUEST_MS = 15_000;
 
-/** Connections whose handshake is not finished, beside those that have been let in. */
+/** Unauthenticated connections, counted separately from admitted ones. */
 const MAX_STRANGERS = 1_024;
 
-/** Connections that wait in the kernel: after a GOAWAY all clients come at once. */
+/** The kernel's accept backlog. It is large because all clients reconnect at once after a GOAWAY. */
 const BACKLOG = 4_096;
 
-/** A sixteenth of the places is for SPIFFE IDs that have fewer than that: one alone, or a few, do not take all. */
+/**
+ * One sixteenth of the slots is reserved for SPIFFE IDs that hold less than that, so a few workloads cannot take them
+ * all.
+ */
 const LEFT_TO_OTHERS = 16;
 
-/** One connection whose handshake is over. */
+/** A connection that has completed its handshake. */
 export interface Connection {
-  /** Unique in this process, never used again. */
+  /** Unique in this process and never reused. */
   readonly number: number;
-  /** `address:port`, for people. */
+  /** `address:port`, for display. */
   readonly peer: string;
   /** DER, leaf first. */
   readonly chain: readonly Buffer[];
   readonly socket: TLSSocket;
   readonly openedAt: number;
   readonly isSelfSigned: boolean;
-  /** Replaced once, when a connection with a self-signed certificate has attested. */
+  /** Replaced once, when a connection with a self-signed certificate attests. */
   workload: Workload;
-  /** What its calls have this process hold. */
+  /** The memory that this connection's calls hold. */
   readonly held: HeldBytes;
   hasSpoken: boolean;
 }
 
 interface ListenerHandlers {
-  /** After the handshake, before anything is read. */
+  /** Called after the handshake, before any data is read. */
   opened(connection: Connection): void;
   closed(connection: Connection): void;
-  /** `peer`: what the operator's log can say of it. */
+  /** `peer` returns the client's details for the operational log. */
   refused(reason: Refusal, peer?: () => RefusedPeer): void;
 }
 
 /**
- * The TLS 1.3 listener: who may connect, how many, and which connection is whose.
+ * Admits TLS 1.3 connections and maps each to its workload.
  *
  * Invariants:
- *   - no connection is handed on without a chain that `verifyX509Svid` accepted, or a self-signed certificate where
- *     that is allowed: such a one stays one of the `Strangers` until the broker says that it has attested
- *   - a request is attributed by all four of its connection's addresses and ports; two connections that look alike
- *     (the old one not yet reported closed) do not coexist: the newer is refused
- *   - a connection counts against the limits from the end of its handshake until it is closed; before, it is one of the
- *     `Strangers`, who have places of their own
+ * - A connection is passed on only if `verifyX509Svid` accepted its chain, or if its certificate is self-signed and
+ *   that is allowed. A self-signed connection stays in `Strangers` until the broker reports that it has attested.
+ * - A request is attributed to a connection by its full address and port 4-tuple. If an old connection with the same
+ *   tuple is not yet reported closed, the new one is rejected.
+ * - A connection counts against the limits from the end of its handshake until it closes. Before that it uses a
+ *   separate slot in `Strangers`.
  */
 export class Listener {
   readonly #configuration: GatewayConfiguration;
@@ -83,14 +92,16 @@ export class Listener {
   readonly #byNumber = new Map<number, Connection>();
   readonly #perAddress = new Map<string, number>();
   readonly #strangers: Strangers;
-  /** Strangers that made way, and whose handshake has not been told to have failed. */
+  /** Evicted connections whose handshake failure has not been reported yet. */
   #crowdedOut = 0;
   readonly #workloads = new Map<string, Workload>();
   readonly #held = HeldBytes.ofAll();
   readonly #heldByStrangers = HeldBytes.ofStrangers();
   readonly #unattested = new Set<Connection>();
   readonly #greetings = new WeakMap<TLSSocket, Greeting>();
-  /** By `keyOf`, from when TLS has a connection: its client, which is not its sender where that is a balancer. */
+  /**
+   * The client of each connection handed to TLS, keyed by `keyOf`. Behind a load balancer it differs from the TCP peer.
+   */
   readonly #peers = new Map<string, Peer>();
   #isBalancer: (address: string) => boolean;
   #lastNumber = 0;
@@ -107,14 +118,14 @@ export class Listener {
       ...secureContext(configuration.tls, this.#trust),
       requestCert: true,
       rejectUnauthorized: this.#mayOpenSslRefuse,
-      // Node calls it on the socket, which nobody else is shown before its handshake is over.
+      // Node calls this with the socket as `this`, which is the only access to the socket during the handshake.
       ALPNCallback(this: unknown, { protocols }) {
         if (this instanceof TLSSocket) greet(this);
         return protocols.find((protocol) => protocol === 'h2');
       },
       minVersion: 'TLSv1.3',
       maxVersion: 'TLSv1.3',
-      // No tickets and no resumption: every connection proves its certificate anew, under the bundle of the day.
+      // Disable tickets and resumption, so that every connection is verified against the current trust bundle.
       secureOptions: constants.SSL_OP_NO_TICKET,
       handshakeTimeout: HANDSHAKE_TIMEOUT_MS,
     });
@@ -133,7 +144,7 @@ export class Listener {
     this.#tcp = createServer({ noDelay: true }, (socket) => this.#accepted(socket));
   }
 
-  /** Accepts from a socket that is bound already. Rejects with the system's error code, EADDRINUSE above all. */
+  /** Listens on a socket that is already bound. Rejects with the system error, typically EADDRINUSE. */
   async listen(socket: { readonly fd: number } | BoundSocket): Promise<void> {
     await once(this.#tcp.listen(socket, BACKLOG), 'listening');
   }
@@ -155,12 +166,12 @@ export class Listener {
     return this.#strangers.size;
   }
 
-  /** Ends one connection at once. Does nothing when it is gone. */
+  /** Closes a connection immediately, if it is still open. */
   close(number: number): void {
     this.#byNumber.get(number)?.socket.destroy();
   }
 
-  /** Certificates for new connections. Open ones whose chain the new bundle does not accept are ended. */
+  /** Applies new certificates to new connections, and closes open connections whose chain the new bundle rejects. */
   renew(tls: TlsMaterial): void {
     const trust = new ClientTrust(this.#configuration.trustDomain, tls);
     this.#tls.setSecureContext({
@@ -177,11 +188,11 @@ export class Listener {
     }
   }
 
-  /** The limits in its configuration have changed. */
+  /** Applies changed limits from the configuration. */
   resize(): void {
     this.#strangers.most = placesOfStrangers(this.#configuration);
     this.#isBalancer = balancersIn(this.#configuration);
-    // Node reads it for each connection; `#secured` decides either way.
+    // Node reads this for each connection. `#secured` makes the final decision either way.
     Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
     if (this.#allowsSelfSigned) return;
     for (const { isSelfSigned, socket } of this.#byNumber.values()) if (isSelfSigned) socket.destroy();
@@ -195,7 +206,9 @@ export class Listener {
     return this.#configuration.role === 'workload' && this.#configuration.allowsSelfSigned === true;
   }
 
-  /** On the broker's word: the connection, with the calls that it has open, counts under this SPIFFE ID from now on. */
+  /**
+   * Called when the broker reports an attestation. The connection and its open calls then count against this SPIFFE ID.
+   */
   attested(number: number, spiffeId: string): void {
     const connection = this.#byNumber.get(number);
     if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) return;
@@ -208,7 +221,7 @@ export class Listener {
     workload.takeOver(stranger);
   }
 
-  /** Ends connections that have been open for long without a single request, or without having attested. */
+  /** Closes connections that sent no request, or did not attest, within `FIRST_REQUEST_MS`. */
   closeSilent(now: number): void {
     for (const { openedAt, socket } of this.#unattested) {
       if (now - openedAt > FIRST_REQUEST_MS && !socket.destroyed) this.#refuse(NOT_ATTESTED, socket);
@@ -223,7 +236,7 @@ export class Listener {
   }
 
   #accepted(socket: Socket): void {
-    // Nobody is listening to this socket's errors until TLS takes it over.
+    // The socket has no other error handler until TLS takes over.
     socket.on('error', () => socket.destroy());
     const key = keyOf(socket);
     const sender = senderOf(socket);
@@ -233,7 +246,7 @@ export class Listener {
     const isBalancer = this.#isBalancer(sender.address);
     readOpening(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
       if (opening === 'gone') {
-        // Balancers look whether anybody listens.
+        // Load balancers connect and close as a health check, so do not count that.
         if (!isBalancer && this.#strangers.has(key, socket)) this.#handlers.refused('other');
       } else if (opening === 'late') this.#turnAway(socket, 'handshake-timeout');
       else if ('reason' in opening)
@@ -250,14 +263,14 @@ export class Listener {
     });
   }
 
-  /** Among the strangers. False: there was no room, and it has been refused. */
+  /** Gives the socket an unauthenticated slot. Returns false and rejects the socket if none is available. */
   #place(socket: Socket, { address }: Peer): boolean {
     const leaving = this.#hasRoomFor(address)
       ? this.#strangers.come(keyOf(socket), socket, address, performance.now())
       : socket;
     if (leaving === undefined) return true;
     const key = keyOf(leaving);
-    // A handshake that is under way fails with that, and is counted there.
+    // Eviction fails a handshake in progress, and the `tlsClientError` handler counts it.
     if (leaving !== socket && this.#peers.has(key) && !this.#byAddresses.has(key)) this.#crowdedOut += 1;
     else this.#handlers.refused('too-many-connections');
     leaving.destroy();
@@ -273,7 +286,10 @@ export class Listener {
     return this.#peers.get(keyOf(socket)) ?? senderOf(socket);
   }
 
-  /** For one more that has been let in. `own`: how many its SPIFFE ID has; before that is known, none. */
+  /**
+   * True if one more connection can be admitted. `own` is the SPIFFE ID's connection count, or 0 if the ID is not yet
+   * known.
+   */
   #hasRoomFor(address: string, own = 0): boolean {
     const { maxConnections, maxConnectionsPerAddress } = this.#configuration;
     const isBelow = (taken: number, most: number): boolean => {
@@ -287,13 +303,14 @@ export class Listener {
   }
 
   #secured(socket: TLSSocket): void {
-    // A reset after the handshake is the client's business; what hangs on the connection learns of it by 'close'.
+    // A client reset needs no handling here. Users of the connection see 'close'.
     socket.on('error', () => socket.destroy());
     const chain = chainOf(this.#greetings.get(socket)?.leaf ?? socket.getPeerX509Certificate());
     const verdict = this.#judge(chain);
     const key = keyOf(socket);
     const isTrusted = !('fault' in verdict) && (socket.authorized || !this.#trust.needsOpenSsl(verdict));
-    // OpenSSL's last word on the chain: a self-signed certificate outside its validity has another.
+    // This is OpenSSL's last error for the chain. A self-signed certificate outside its validity period gets a
+    // different one.
     const isSelfSigned =
       'fault' in verdict &&
       this.#allowsSelfSigned &&
@@ -339,11 +356,14 @@ export class Listener {
     this.#handlers.opened(connection);
   }
 
-  /** Counts it under its address and SPIFFE ID until it closes. Undefined: there was no room, and it has been refused. */
+  /**
+   * Counts the connection against its address and SPIFFE ID until it closes. Returns undefined and rejects it if a
+   * limit is reached.
+   */
   #letIn(socket: TLSSocket, spiffeId: string): Workload | undefined {
     this.#strangers.leave(keyOf(socket));
     const { address } = this.#peerOf(socket);
-    // Others may have been let in since it came.
+    // Check again, because other connections may have been admitted during the handshake.
     if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
       this.#refuse({ reason: 'too-many-connections' }, socket);
       return undefined;
@@ -382,7 +402,7 @@ export class Listener {
   }
 }
 
-/** Operators connect to one broker, and through no balancer. */
+/** Only the workload listener trusts load balancers. Operators connect directly to one broker. */
 function balancersIn({ role, balancers = [] }: GatewayConfiguration): (address: string) => boolean {
   return balancersOf(role === 'workload' ? balancers : []);
 }

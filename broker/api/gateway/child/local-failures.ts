@@ -1,4 +1,4 @@
-/** The gRPC failures that a gateway answers with by itself. */
+/** Defines the gRPC errors that a gateway returns without the broker. */
 
 import { Metadata, status } from '@grpc/grpc-js';
 import protobuf from 'protobufjs/minimal.js';
@@ -6,18 +6,21 @@ import { retryAfterMs } from '../../../proto/retry-advice.ts';
 import type { ShedReason } from '../protocol.ts';
 
 /**
- * The few refusals that a gateway makes by itself, because the request cannot or may not travel to the broker.
- * All others, and the mapping of reasons to codes, are the broker's (`api/wire/status.ts`).
+ * A gateway creates an error only if the request cannot or may not be forwarded. The broker creates all others and maps
+ * reasons to codes in broker/api/wire/status.ts.
  */
 export interface CallFailure {
   readonly code: status;
   readonly details: string;
   readonly metadata: Metadata;
-  /** What the call is counted as. Undefined where the broker may have had it, and counts it itself. */
+  /**
+   * The reason under which the call is counted as shed. Undefined if the broker may have received it and counts it
+   * itself.
+   */
   readonly shedAs?: ShedReason | undefined;
 }
 
-/** Nothing of a request that is refused here was performed, unless the broker had it. */
+/** A request rejected here was not performed, unless it had already reached the broker. */
 function local(
   code: status,
   reason: ShedReason,
@@ -31,15 +34,15 @@ function local(
 }
 
 /**
- * Tells a stock client with a retry policy when to try again, in place of its own back-off (gRFC A6).
+ * Sets the retry delay for standard clients with a retry policy, overriding their backoff (gRFC A6).
  *
- * @param afterMs undefined: not within this call
+ * @param afterMs undefined tells the client not to retry this call
  */
 export function pushBack({ metadata }: CallFailure, afterMs: number | undefined): void {
   metadata.set('grpc-retry-pushback-ms', String(afterMs ?? -1));
 }
 
-/** @param statusBytes google.rpc.Status, protobuf */
+/** @param statusBytes an encoded google.rpc.Status */
 export function failure(code: number, message: string, statusBytes: Uint8Array): CallFailure {
   const metadata = new Metadata();
   metadata.set('grpc-status-details-bin', Buffer.from(statusBytes));
@@ -56,7 +59,7 @@ export const MALFORMED: CallFailure = local(
   'REQUEST_INVALID',
   'this method takes exactly one request message',
 );
-/** In ASCII, without the percent sign: it is sent as it is. */
+/** The message is sent without percent-encoding, so it must be ASCII with no percent sign. */
 export const MISNAMED: CallFailure = local(
   status.INVALID_ARGUMENT,
   'REQUEST_INVALID',
@@ -86,7 +89,9 @@ export const INCOMPLETE: CallFailure = local(
   'the request has not arrived whole before its deadline',
 );
 
-/** google.rpc.Status: code 1, message 2, details 3 (Any: type_url 1, value 2), as `api/wire/status.ts` makes them. */
+/**
+ * Encodes google.rpc.Status as broker/api/wire/status.ts does: code 1, message 2, details 3 (Any: type_url 1, value 2).
+ */
 function encodeStatus(
   code: number,
   message: string,

@@ -1,21 +1,22 @@
-/** Answers clients whose name for the server makes HTTP/2 reset their calls without a reason. */
+/** Returns a useful error to clients whose TLS server name is not a valid HTTP/2 `:authority`. */
 
 import type { TLSSocket } from 'node:tls';
 import { MISNAMED } from './local-failures.ts';
 
 /**
- * Clients that call the server by a name that HTTP/2 does not take for an `:authority`, such as its SPIFFE ID.
+ * True if the client's server name, such as a SPIFFE ID, is not a valid `:authority`.
  *
- * gRPC sends the name that TLS was given with every call, and Node's HTTP/2 resets such a call before anybody sees it, with
- * PROTOCOL_ERROR and no reason. The name is known from the handshake, so a connection that can only fail is answered here:
- * every call with the one status that says what to change. Of what the client sends, the heads of frames are read.
+ * gRPC sends the TLS server name with every call, and Node resets such a call with PROTOCOL_ERROR and no explanation
+ * before any handler sees it. The handshake reveals the name, so `answerMisnamed` takes over the connection and fails
+ * every call with a status that explains the fix. It parses only frame headers.
  */
 export function isMisnamed(socket: Pick<TLSSocket, 'getX509Certificate'>): boolean {
-  // The type leaves it out.
+  // Node's types omit `servername`.
   const { servername } = socket as { readonly servername?: unknown };
-  // grpc-go takes what follows a colon for a port: of `spiffe://…` the scheme is left, unless a host has that very name.
+  // grpc-go treats the text after a colon as a port, which reduces `spiffe://…` to `spiffe`. Allow it if that really is
+  // the host's name.
   if (servername === 'spiffe') return socket.getX509Certificate()?.checkHost(servername) === undefined;
-  // RFC 3986, section 3.2, without what only user information may hold.
+  // The characters of RFC 3986, section 3.2, except those allowed only in userinfo.
   return typeof servername === 'string' && !/^[\w.~!$&'()*+,;=:[\]%-]*$/.test(servername);
 }
 
@@ -25,7 +26,7 @@ const PING_BYTES = 8;
 const Frame = { headers: 1, resetStream: 3, settings: 4, ping: 6 } as const;
 const ACK = 1;
 const END_STREAM_AND_HEADERS = 5;
-/** A client that asks on and does not read what it is told. */
+/** Disconnects a client that keeps sending without reading responses. */
 const MAX_UNREAD_BYTES = 64 * 1024;
 
 export function answerMisnamed(socket: TLSSocket): void {
@@ -47,7 +48,7 @@ export function answerMisnamed(socket: TLSSocket): void {
       const skipped = Math.min(skip, rest.length);
       skip -= skipped;
       rest = rest.subarray(skipped);
-      // A ping is answered with what it holds, so its head stays until that is there.
+      // A PING's payload must be echoed, so buffer it with the header.
       const wanted = head[3] === Frame.ping ? HEAD_BYTES + PING_BYTES : HEAD_BYTES;
       const taken = rest.subarray(0, wanted - head.length);
       head = Buffer.concat([head, taken]);
@@ -64,7 +65,7 @@ export function answerMisnamed(socket: TLSSocket): void {
       if (type === Frame.headers) {
         const stream = head.readUInt32BE(5);
         send(Frame.headers, END_STREAM_AND_HEADERS, stream, headers);
-        // NO_ERROR: what is left of the request is not wanted.
+        // RST_STREAM with NO_ERROR tells the client to stop sending the request.
         send(Frame.resetStream, 0, stream, Buffer.alloc(4));
       }
       skip = length - (head.length - HEAD_BYTES);
@@ -74,7 +75,7 @@ export function answerMisnamed(socket: TLSSocket): void {
   });
 }
 
-/** An answer that is nothing but a status, in HPACK without a table (RFC 7541, section 6.2.2). */
+/** Encodes a trailers-only response as HPACK literals without indexing (RFC 7541, section 6.2.2). */
 function trailersOnly(): Buffer {
   const details = MISNAMED.metadata.get('grpc-status-details-bin')[0] as Buffer;
   const fields = {
@@ -92,7 +93,7 @@ function trailersOnly(): Buffer {
   ]);
 }
 
-/** Its length in a prefix of seven bits, then the bytes as they are. */
+/** Encodes an HPACK string: the length with a 7-bit prefix, then the raw bytes. */
 function text(value: string): Buffer {
   const bytes: number[] = [];
   let left = value.length;

@@ -1,4 +1,4 @@
-/** The calls that are open in a gateway: the bytes, messages and time that each may take, and how each of them ends. */
+/** Implements a gateway's unary and streaming calls, with their limits on memory, messages and time. */
 
 import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
@@ -18,49 +18,49 @@ import {
 } from './local-failures.ts';
 
 export const MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 5 - MAX_REQUEST_PREFIX_BYTES;
-/** What a compressed message may become: grpc-js ends the call beyond it. */
+/** The maximum decompressed message size. grpc-js fails a call that exceeds it. */
 export const MAX_RECEIVE_BYTES = 3 << 20;
-/** Deflate makes no more of a byte. */
+/** Deflate's maximum expansion ratio. */
 const MAX_INFLATION = 1032;
-/** What Node, grpc-js and this file keep for a call, and for one message of a stream. */
+/** The memory that Node, grpc-js and this file use per call, and per stream message. */
 const CALL_BYTES = 4096;
 const MESSAGE_BYTES = 1024;
-/** A client that takes nothing of its answers for so long loses its connection. */
+/** A client that reads no response data for this long is disconnected. */
 const STALLED_MS = 30_000;
 
 export interface CallContext {
   readonly connection: Connection;
   readonly method: Method;
   readonly arrival: Arrival;
-  /** The caller's own, milliseconds since the epoch; Infinity when it gave none. */
+  /** The caller's deadline as Unix time in milliseconds, or Infinity if it set none. */
   readonly callDeadline: number;
 }
 
-/** What calls are given by whoever keeps all of them. */
+/** The interface through which a call reaches the broker and registers with the gateway. */
 export interface Desk {
   readonly configuration: Pick<GatewayConfiguration, 'maxDeadlineMs' | 'maxStreamInFlight'>;
-  /** The broker takes no more of this workload for the moment. */
+  /** True if the broker cannot currently accept more requests from this workload. */
   isCongested(context: CallContext): boolean;
-  /** @returns the request's id, or why it was not sent */
+  /** @returns the request's id, or the failure that prevented sending it */
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure;
-  /** Nobody wants the answer any more. */
+  /** Cancels a request whose response is no longer wanted. */
   cancel(id: number): void;
-  opened(call: OpenCall): number; // Its place, for `ended`.
+  opened(call: OpenCall): number; // Returns a slot for `ended`.
   ended(place: number, context: CallContext): void;
 }
 
 export interface OpenCall {
   answered(id: number, payload: Buffer): void;
   failed(id: number, why: CallFailure): void;
-  /** Told about twice a second. */
+  /** Called about twice a second. */
   sweep(now: number): void;
-  /** Reads no more, gets what it waits for, and ends. */
+  /** Stops reading, and ends the call once its pending requests complete. */
   drain(): void;
 }
 
 /**
- * What both kinds of calls hold, counted before they hold it: a message is announced by its length, and refused there if
- * there is no room. Counted from `begin` to `end`; grpc-js tells of the end of all calls whose beginning it told.
+ * Accounts for a call's memory before it is allocated. A message is rejected at its length prefix if it does not fit.
+ * Accounting runs from `begin` to `end`, which is safe because grpc-js reports the end of every call that it starts.
  */
 class Holding {
   readonly #context: CallContext;
@@ -76,10 +76,10 @@ class Holding {
     this.#lengths = new Lengths(announced, scattered);
   }
 
-  /** False: there is no room for another call. */
+  /** Returns false if there is no memory for another call. */
   begin(): boolean {
     const { stream, headerBytes } = this.#context.arrival;
-    // Before grpc-js's own listener: what is refused here is dropped there.
+    // Run before grpc-js's listener, so that grpc-js drops a message rejected here.
     stream.prependListener('data', this.#read);
     return this.take(CALL_BYTES + headerBytes);
   }
@@ -94,13 +94,13 @@ class Holding {
     return true;
   }
 
-  /** What cannot be refused any more. */
+  /** Accounts for bytes unconditionally, when it is too late to reject them. */
   add(bytes: number): void {
     this.#context.connection.held.add(bytes);
     this.#bytes += bytes;
   }
 
-  /** What still arrives is thrown away, and counted by nobody: nothing would ever give it back. */
+  /** Releases everything. Later data is discarded without being counted, because nothing would release it. */
   end(): void {
     this.#context.arrival.stream.off('data', this.#read);
     this.add(-this.#bytes);
@@ -113,25 +113,24 @@ function sizeInMemory(bytes: number, isCompressed: boolean): number {
   return isCompressed ? Math.min(bytes * MAX_INFLATION, MAX_RECEIVE_BYTES) : bytes;
 }
 
-/** When what begins now has to be over, on the monotonic clock. */
+/** Returns the monotonic deadline for a request that starts now. */
 function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): number {
   return performance.now() + Math.min(callDeadline - Date.now(), maxDeadlineMs);
 }
 
-/** What carries a unary call: gRPC, or plain HTTP for the files of the log. */
+/** The transport of a unary call: gRPC, or plain HTTP for audit log files. */
 type UnaryTransport = Omit<Transport, 'sendMetadata'>;
 
-/** One request, one answer. */
 export class UnaryCall implements OpenCall {
   readonly #desk: Desk;
   readonly #call: UnaryTransport;
   readonly #context: CallContext;
   readonly #holding: Holding;
-  /** From the headers on. */
+  /** Measured from the arrival of the headers. */
   readonly #deadline: number;
   #place = -1;
   #isAnnounced = false;
-  /** Refused or ended: grpc-js goes on telling what arrives after that. */
+  /** True once the call is rejected or ended. grpc-js still delivers events after that. */
   #isOver = false;
   #request: Buffer | undefined;
   #id: number | undefined;
@@ -198,7 +197,7 @@ export class UnaryCall implements OpenCall {
     else this.#refuse(outcome);
   }
 
-  /** Also called after every normal end. */
+  /** grpc-js also calls this when the call ends normally. */
   onCancel(): void {
     this.#isOver = true;
     this.#request = undefined;
@@ -228,25 +227,28 @@ export class UnaryCall implements OpenCall {
   }
 
   drain(): void {
-    // Others end by themselves, and soon.
+    // Only watches need to be ended. Other calls finish soon anyway.
     if (!this.#context.method.isWatch || this.#isOver) return;
     if (this.#id !== undefined) this.#desk.cancel(this.#id);
     this.#refuse(DRAINING);
   }
 }
 
-/** Many requests, each with its answer, in any order; at most so many at a time. */
+/**
+ * A bidirectional stream. Each request gets one response, in any order, and at most `maxStreamInFlight` are
+ * outstanding.
+ */
 export class StreamCall implements OpenCall {
   readonly #desk: Desk;
   readonly #call: Transport;
   readonly #context: CallContext;
   readonly #holding: Holding;
   readonly #inFlight = new Set<number>();
-  /** Sizes of the messages that were announced and not handed to us yet. */
+  /** The sizes of messages whose length prefix has arrived but which grpc-js has not delivered. */
   readonly #arriving: number[] = [];
-  /** Bytes that wait in the stream while it is not read, as they were counted last. */
+  /** The bytes buffered in the paused stream at the last sweep. */
   #unread = 0;
-  /** Answers that the client has not taken: HTTP/2 flow control holds them here. */
+  /** Responses that HTTP/2 flow control is holding because the client has not read them. */
   #untaken = 0;
   #takenAt = 0;
   #place = -1;
@@ -272,7 +274,7 @@ export class StreamCall implements OpenCall {
       this.#end(BUSY);
       return;
     }
-    // At once, so that a client learns that it was let in before its first answer.
+    // Send headers immediately, so the client knows it was admitted before the first response.
     this.#call.sendMetadata(new Metadata());
     this.#read();
   }
@@ -305,7 +307,7 @@ export class StreamCall implements OpenCall {
     this.#endIfDone();
   }
 
-  /** Also called after every normal end. */
+  /** grpc-js also calls this when the call ends normally. */
   onCancel(): void {
     this.#stop();
     this.#holding.end();
@@ -321,7 +323,7 @@ export class StreamCall implements OpenCall {
     this.#read();
   }
 
-  /** A message that was refused as a whole ends the stream; what one request was refused travels in its answer. */
+  /** A Failure frame ends the stream. The denial of a single request travels in its response instead. */
   failed(id: number, why: CallFailure): void {
     this.#leave(id);
     this.#end(why);
@@ -344,7 +346,7 @@ export class StreamCall implements OpenCall {
     const latest = now - this.#desk.configuration.maxDeadlineMs;
     if (this.#untaken > 0 && now - this.#takenAt > STALLED_MS) this.#context.connection.socket.destroy();
     else if (this.#isReading && this.#holding.isWithinMessageSince(latest)) this.#end(INCOMPLETE);
-    // Reading may have stopped because of others.
+    // Resume reading, which other calls may have paused.
     else this.#read();
   }
 
@@ -396,5 +398,5 @@ export class StreamCall implements OpenCall {
 const OK = { code: status.OK, details: '' } as const;
 
 function nothing(): void {
-  // grpc-js wants to tell when a message was written; a unary answer has nothing to do then.
+  // grpc-js requires a write callback, but a unary call does not need one.
 }

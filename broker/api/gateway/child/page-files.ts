@@ -10,10 +10,13 @@ export interface PageFile {
 
 const DIRECTORY = new URL('../../console/pages/', import.meta.url);
 const SCRIPTS = ['approvals', 'enrol', 'wire'] as const;
-/** In a clone the scripts are TypeScript and lose their types here; a build has done that already. */
+/**
+ * In a source checkout the scripts are TypeScript, and their types are stripped here. A build already contains
+ * JavaScript.
+ */
 const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
-/** Everything that the pages consist of, by path. Read once, while the process may still read files. */
+/** Returns every file of the pages, keyed by URL path. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const html = (name: string): PageFile => ({
     type: 'text/html; charset=utf-8',
@@ -31,7 +34,7 @@ export function readPageFiles(): ReadonlyMap<string, PageFile> {
     const source = readFileSync(new URL(`${name}${EXTENSION}`, DIRECTORY), 'utf8');
     const content = Buffer.from(EXTENSION === '.ts' ? stripTypeScriptTypes(source) : source);
     const file = { type: 'text/javascript; charset=utf-8', content };
-    // The pages name `.js`; a script that another one imports is asked for as that one names it.
+    // The HTML references `.js`, but scripts import each other by their source extension.
     files.set(`/${name}.js`, file);
     files.set(`/${name}${EXTENSION}`, file);
   }

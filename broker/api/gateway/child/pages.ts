@@ -1,4 +1,4 @@
-/** The HTTPS listener for the approvers' pages: serves their files and passes their calls to the broker. */
+/** The HTTPS listener that serves the approvers' pages and forwards their API calls to the broker. */
 
 import { isUtf8 } from 'node:buffer';
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -19,18 +19,21 @@ import {
 } from './https-listener.ts';
 import { type PageFile, readPageFiles } from './page-files.ts';
 
-/** Calls that the broker has not answered, and of them from one address. */
+/** Limits on pending calls, in total and per address. */
 const MAX_IN_FLIGHT = 64;
 const MAX_IN_FLIGHT_PER_ADDRESS = 8;
-/** Before the listener takes the caller for one that is gone. */
+/** Respond before the listener closes the connection as inactive. */
 const ANSWER_LIMIT_MS = SILENCE_MS - 1_000;
-/** `__Host-`: of this very host, over TLS, for every path; another site or a subdomain cannot set it. */
+/**
+ * The `__Host-` prefix binds the cookie to this exact host, TLS and all paths. Other sites and subdomains cannot set
+ * it.
+ */
 const COOKIE = '__Host-lastmile-sign-in';
 const SIGN_IN = /^[A-Za-z0-9_-]{43}$/;
 
 /**
- * On every answer. The pages need their own script and style, and calls to where they came from; nothing else may run,
- * be framed, be sent to or be reached from, and no text becomes markup.
+ * Sent with every response. The pages may load only their own scripts and styles and call only their own origin.
+ * Framing, cross-origin access and DOM injection of markup are all blocked.
  */
 const HEADERS: Readonly<Record<string, string>> = {
   'content-security-policy':
@@ -58,9 +61,9 @@ const STATUS: Readonly<Record<PageRefusal, number>> = {
 };
 
 interface PagesHandlers extends Omit<HttpsHandlers, 'request'> {
-  /** Sends a PageCall frame; the answer comes to `answered`. */
+  /** Sends a PageCall frame. The response arrives through `answered`. */
   call(id: number, payload: Buffer): void;
-  /** No call waits any more. */
+  /** Called when no call is pending. */
   idle(): void;
 }
 
@@ -71,11 +74,11 @@ interface Waiting {
 }
 
 /**
- * The HTTPS listener of the approvers' pages, in the control gateway. It serves a few files and passes calls on,
- * unread, to the broker, which decides; it keeps nothing of a sign-in but what passes through.
+ * Runs in the control gateway. It forwards calls without parsing them, the broker makes every decision, and no sign-in
+ * state is stored here.
  *
- * A call is let through only when the browser says that the pages themselves made it: `Origin` and `Host` are ours,
- * the content is JSON (which no form can send), and the cookie is SameSite=Strict besides.
+ * To prevent CSRF, a call must have our `Origin` and `Host` and a JSON content type, which no form can send. The cookie
+ * is also SameSite=Strict.
  */
 export class Pages {
   readonly #handlers: PagesHandlers;
@@ -95,12 +98,12 @@ export class Pages {
     });
   }
 
-  /** Rejects with the system's error code. */
+  /** Rejects with the system error. */
   listen(descriptor: number): Promise<void> {
     return this.#listener.listen(descriptor);
   }
 
-  /** Until this is called every connection is closed unread: the process has not dropped its privileges yet. */
+  /** Starts serving. Until then connections are closed unread, because the process has not dropped privileges. */
   open(): void {
     this.#listener.open();
   }
@@ -121,7 +124,7 @@ export class Pages {
     void this.#listener.drain(0);
   }
 
-  /** A PageAnswer frame. One that comes too late finds nobody. */
+  /** Handles a PageAnswer frame. A late one is ignored. */
   answered(id: number, payload: Buffer): void {
     const waiting = this.#take(id);
     if (waiting !== undefined) answer(waiting.response, JSON.parse(payload.toString('utf8')) as PageAnswer);
@@ -197,13 +200,16 @@ export class Pages {
     clearTimeout(waiting.timer);
     this.#waiting.delete(id);
     decrement(this.#calls, waiting.address);
-    // After the answer has been handed to its socket.
+    // Wait until the response has been written to its socket.
     if (this.isIdle) waiting.response.once('close', () => this.#handlers.idle());
     return waiting;
   }
 }
 
-/** Undefined: too long. Null: not UTF-8, which would grow when it is passed on. */
+/**
+ * Passes undefined if the body is too long, and null if it is not UTF-8, because replacement characters would enlarge
+ * it.
+ */
 function readBody(request: IncomingMessage, done: (body: string | null | undefined) => void): void {
   const chunks: Buffer[] = [];
   let length = 0;
@@ -222,7 +228,7 @@ function readBody(request: IncomingMessage, done: (body: string | null | undefin
     const bytes = Buffer.concat(chunks);
     finish(isUtf8(bytes) ? bytes.toString('utf8') : null);
   });
-  // A request that breaks off has nobody to answer.
+  // An aborted request needs no response.
   request.on('error', () => request.destroy());
 }
 
@@ -231,12 +237,12 @@ function signInOf(cookies: string | undefined): string | undefined {
     .split('; ')
     .filter((cookie) => cookie.startsWith(`${COOKIE}=`))
     .map((cookie) => cookie.slice(COOKIE.length + 1));
-  // Two of that name: somebody has tampered, and neither counts.
+  // Duplicate cookies indicate tampering, so ignore both.
   return found.length === 1 && found[0] !== undefined && SIGN_IN.test(found[0]) ? found[0] : undefined;
 }
 
 function answer(response: ServerResponse, given: PageAnswer): void {
-  // Without Max-Age: gone with the browser, and the broker ends it long before.
+  // Without Max-Age this is a session cookie. The broker expires the sign-in much sooner anyway.
   if (typeof given.signIn === 'string')
     response.setHeader('set-cookie', `${COOKIE}=${given.signIn}; Path=/; Secure; HttpOnly; SameSite=Strict`);
   else if (given.signIn === null)

@@ -1,11 +1,14 @@
-/** Places for connections that have not shown who they are, shared between networks. */
+/** Limits unauthenticated connections and shares their slots fairly between networks. */
 
 import type { Socket } from 'node:net';
 import { peerNetwork } from '../../../../policy/names/peer-address.ts';
 
-/** Who has had so long, and is still a stranger, may have to go for another. */
+/** A connection that is still unauthenticated after this long may be evicted to admit a new one. */
 const PATIENCE_MS = 1_000;
-/** A network with no more than so many keeps them for their time, whoever comes: strangers may have many networks. */
+/**
+ * A network with at most this many connections is exempt from early eviction, because an attacker may control many
+ * networks.
+ */
 const FEW = 8;
 
 /** The two ends of a TCP connection, as Node names them. */
@@ -23,17 +26,17 @@ interface Stranger {
 }
 
 /**
- * Connections of whom nothing is known yet. They have places of their own, so that however many there are, none of them
- * takes one from who has been let in.
+ * A separate pool of slots for unauthenticated connections, so that they can never displace admitted ones.
  *
- * When the places are taken, one is given up for each that comes: of the network with most of them, who has said nothing, or
- * has had its time, the oldest first. Behind one balancer all are of one network, and it is silence that tells them apart.
- * For who comes from another network with fewer, one goes in any case: whoever is quick enough would hold all places.
+ * When the pool is full, a new connection evicts one from the busiest network: the oldest that has sent nothing or has
+ * timed out. Behind a load balancer all clients share a network, so only silence distinguishes them. If the newcomer's
+ * network has fewer connections, the busiest network's oldest is evicted regardless. Otherwise a fast attacker could
+ * hold every slot.
  */
 export class Strangers {
-  /** How many places there are. */
+  /** The number of slots. */
   most: number;
-  /** By the addresses and ports of the connection, in the order in which they came. */
+  /** Keyed by `keyOf`, in arrival order. */
   readonly #all = new Map<string, Stranger>();
   readonly #perNetwork = new Map<string, number>();
 
@@ -45,7 +48,7 @@ export class Strangers {
     return this.#all.size;
   }
 
-  /** More than half of the places are taken. */
+  /** True if more than half of the slots are in use. */
   get isCrowded(): boolean {
     return this.#all.size * 2 > this.most;
   }
@@ -54,7 +57,10 @@ export class Strangers {
     return this.#all.get(key)?.socket === socket;
   }
 
-  /** @returns whom there was no room for: `socket` itself, or the one that makes way for it; it is to be closed */
+  /**
+   * Adds a connection. @returns a socket that the caller must close: the evicted one, or `socket` itself if it was
+   * rejected
+   */
   come(key: string, socket: Socket, address: string, now: number): Socket | undefined {
     const network = peerNetwork(address);
     let leaving: Socket | undefined;
@@ -71,9 +77,9 @@ export class Strangers {
   }
 
   /**
-   * It is no stranger any more, or gone.
+   * Removes a connection that has authenticated or closed.
    *
-   * @param socket the one that is gone: the next with the same ports may have come before that was told
+   * @param socket the closed socket. A new connection with the same key may arrive before the close is reported.
    */
   leave(key: string, socket?: Socket): void {
     const stranger = this.#all.get(key);
@@ -98,10 +104,10 @@ export class Strangers {
   }
 }
 
-/** The key of a connection that is gone already. */
+/** The key of a connection that has already closed. */
 export const UNKNOWN = '';
 
-/** What no two connections have in common at a time. */
+/** Returns the connection's 4-tuple, which is unique among open connections. */
 export function keyOf({ remoteAddress, remotePort, localAddress, localPort }: SocketAddresses): string {
   if (remoteAddress === undefined || localAddress === undefined) return UNKNOWN;
   return `${remoteAddress} ${remotePort} ${localAddress} ${localPort}`;

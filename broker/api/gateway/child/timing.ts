@@ -1,13 +1,13 @@
-/** What a gateway adds to traces: when each request arrived, with the caller's `traceparent`, and when its answer left. */
+/** Records the gateway's part of a trace: each request's arrival time and `traceparent`, and its response time. */
 
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { MOMENT_BYTES, writeMoment } from '../../../../hsm-adapters/processes/shared-clock.ts';
 import { ARRIVAL_BYTES, DEPARTURE_BYTES, EdgeFrame, MAX_TRACEPARENT_BYTES } from '../protocol.ts';
 
-/** Of one Departed frame: a frame for each answer would wake the broker for each. */
+/** Records per Departed frame. Batching avoids waking the broker for every response. */
 const DEPARTURES = 64;
 
-/** The broker decides which requests are traced, and makes their spans. */
+/** The broker decides which requests are traced and creates their spans. */
 export class Timing {
   readonly #channel: Pick<FrameChannel, 'send'>;
   readonly #arrival = Buffer.alloc(ARRIVAL_BYTES);
@@ -18,7 +18,7 @@ export class Timing {
     this.#channel = channel;
   }
 
-  /** What precedes a request that is `TIMED`; valid until the next call. @param at `performance.now()` */
+  /** Returns the prefix of a `TIMED` request. The buffer is reused by the next call. @param at `performance.now()` */
   arrival(at: number, traceparent = ''): Buffer {
     writeMoment(this.#arrival, at, 0);
     this.#arrival[MOMENT_BYTES] =
@@ -28,7 +28,7 @@ export class Timing {
     return this.#arrival;
   }
 
-  /** The answer to request `id` has just been handed to HTTP/2. */
+  /** Records that the response to request `id` was just handed to HTTP/2. */
   departed(id: number): void {
     const at = this.#departures.writeUInt32BE(id, this.#length);
     this.#length = writeMoment(this.#departures, performance.now(), at);

@@ -1,11 +1,11 @@
-/** How the courier tells of a failed attempt, whoever the receiver is. */
+/** Describes failed delivery attempts for every kind of receiver. */
 
 import { EgressError } from '../../../../common/http/connect.ts';
 
 /** Why a delivery failed. The message is bounded, and quotes the receiver only through `quoteReceiver`. */
 export class DeliveryError extends Error {
   override readonly name = 'DeliveryError';
-  /** What the receiver asked for (`Retry-After`), milliseconds. */
+  /** The receiver's `Retry-After`, in milliseconds. */
   readonly retryAfterMs: number | undefined;
 
   constructor(message: string, retryAfterMs?: number) {
@@ -20,7 +20,7 @@ const MAX_QUOTED_LENGTH = 200;
 export function reasonOf(error: NodeJS.ErrnoException): string {
   if (error instanceof EgressError) return error.message;
   if (error.name === 'AbortError' || error.name === 'TimeoutError') return 'no answer in time';
-  // Codes are of a closed kind; messages may quote certificates.
+  // Report only the code, which comes from a fixed set. The message may quote a certificate.
   return /^[A-Z0-9_]{1,64}$/.test(error.code ?? '') ? (error.code ?? '') : error.name.slice(0, 64);
 }
 

@@ -1,8 +1,11 @@
-/** Checks a file of roots before it is used: TLS takes any text for one, and then trusts nobody. */
+/** Validates a CA file before use, because Node's TLS accepts any text and then trusts no peer. */
 
 import { X509Certificate } from 'node:crypto';
 
-/** @param whose begins the message. @throws Error */
+/**
+ * @param whose the start of the error message
+ * @throws Error if `pem` is not a list of PEM certificates
+ */
 export function checkRoots(pem: string, whose = 'its'): void {
   try {
     for (const one of pem.match(/^-----BEGIN CERTIFICATE-----[^-]*(-----END CERTIFICATE-----)?/gm) ?? [pem])

@@ -1,11 +1,13 @@
-/** The queue of one sink: a directory with a file for each batch of entries, and the position up to which all is delivered. */
+/**
+ * One sink's on-disk queue, a directory with a file for each batch of entries and a file for the delivered position.
+ */
 
 import { constants, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { crc32 } from 'node:zlib';
 import type { EntryMark, QueueState } from '../../sink-protocol.ts';
 
-/** Its file is named by these four, in this order. */
+/** A batch's file name consists of these four fields, in this order. */
 interface Batch {
   readonly number: number;
   readonly firstLeaf: number;
@@ -13,7 +15,7 @@ interface Batch {
   readonly checksum: number;
 }
 
-/** The last batch that was delivered, and its last entry. */
+/** The last delivered batch and its last entry. */
 interface Position {
   readonly number: number;
   readonly last?: EntryMark | undefined;
@@ -21,12 +23,12 @@ interface Position {
 
 const BATCH_FILE = /^(\d+)-(\d+)-(\d+)-(\d+)\.jsonl$/;
 const POSITION_FILE = 'position.json';
-/** A trickle of entries to a dead sink must not use up the inodes. */
+/** Keeps many small batches for an unreachable sink from exhausting the inodes. */
 const MAX_BATCHES = 4_096;
 
 /**
- * The log keeps every entry until it is delivered. So whatever is damaged or missing here is mended in one way: the queue
- * forgets what waits, its `last` goes back to what was delivered, and the broker hands the rest over again.
+ * The audit log retains every entry until it is delivered, so all damage has the same recovery: the queue discards its
+ * pending batches and resets `last` to the delivered position, and the broker resends the rest.
  */
 export class BatchQueue {
   readonly #directory: string;
@@ -42,7 +44,7 @@ export class BatchQueue {
     this.#maxBytes = maxBytes;
   }
 
-  /** See `SinkPut`. A queue may exceed its size by one batch. @throws the system's error */
+  /** Appends a batch; see `SinkPut`. The queue may exceed its size limit by one batch. @throws the system error */
   put(after: string | undefined, body: Buffer): Promise<Omit<QueueState, 'failure'>> {
     return this.#inTurn(async () => {
       if (body.length === 0 || after !== this.#last?.salt || this.#state().isFull) return this.#state();
@@ -59,7 +61,10 @@ export class BatchQueue {
     });
   }
 
-  /** The oldest batches, up to `maxBytes` but one at least, and the position after them. Undefined: nothing waits. */
+  /**
+   * Returns the oldest batches, up to `maxBytes` but at least one, and the position after them. Returns undefined if
+   * the queue is empty.
+   */
   peek(maxBytes: number): Promise<{ entries: string[]; position: Position } | undefined> {
     return this.#inTurn(async () => {
       const bodies: Buffer[] = [];
@@ -79,11 +84,11 @@ export class BatchQueue {
     });
   }
 
-  /** What `peek` gave has arrived. */
+  /** Records that the batches from `peek` were delivered. */
   delivered(position: Position): Promise<void> {
     return this.#inTurn(async () => {
       const done = this.#batches.splice(0, position.number - this.#position.number);
-      // In memory first, and the files go in any case: on a full disk that is what makes room.
+      // Update memory first and always delete the files, which frees space if the disk is full.
       this.#position = position;
       try {
         await this.#write(POSITION_FILE, JSON.stringify(position));
@@ -93,7 +98,7 @@ export class BatchQueue {
     });
   }
 
-  /** Removes what waits, and keeps the position. */
+  /** Discards pending batches and keeps the position. */
   clear(): Promise<void> {
     return this.#inTurn(() => this.#forget());
   }
@@ -143,7 +148,7 @@ export class BatchQueue {
     for (const batch of batches) await rm(join(this.#directory, fileOf(batch)), { force: true });
   }
 
-  /** Undefined: it is gone or damaged. */
+  /** Returns undefined if the batch is missing or corrupt. */
   async #read(batch: Batch): Promise<Buffer | undefined> {
     const body = await this.#content(fileOf(batch));
     return body !== undefined && crc32(body) === batch.checksum ? body : undefined;
@@ -158,7 +163,10 @@ export class BatchQueue {
     }
   }
 
-  /** O_DSYNC, because the permission model refuses fsync. A rename that a power cut undoes costs duplicates, and no entry. */
+  /**
+   * Uses O_DSYNC because the permission model forbids fsync. If a power failure undoes the rename, entries may be
+   * duplicated but are not lost.
+   */
   async #write(file: string, content: Buffer | string): Promise<void> {
     const { O_WRONLY, O_CREAT, O_TRUNC, O_DSYNC } = constants;
     const incoming = join(this.#directory, 'incoming');
@@ -188,7 +196,7 @@ function lastMark(body: Buffer): EntryMark {
   return markAt(body, body.lastIndexOf('\n', -2) + 1);
 }
 
-/** Without a readable position nothing counts as delivered. */
+/** If the position is unreadable, nothing counts as delivered. */
 function readPosition(content: Buffer | undefined): Position {
   try {
     const position = JSON.parse(content?.toString('utf8') ?? 'null') as Position | null;

@@ -1,4 +1,4 @@
-/** Joins a sink's format to its transport and its credentials. */
+/** Combines a sink's format, transport and credentials into an exporter. */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
@@ -14,13 +14,13 @@ import { appendLines } from './lines-file.ts';
 import { isHtml, readPartialSuccess, signalUrl } from './otlp.ts';
 import { sendStream } from './stream.ts';
 
-/** One attempt. Resolves when the entries must not be sent again; `warn` reports those that the receiver rejected. */
+/** Makes one attempt. Resolves if the entries must not be resent. `warn` reports entries that the receiver rejected. */
 export type Exporter = (
   entries: readonly SentEntry[],
   warn?: (rejected: number, quotedReason: string) => void,
 ) => Promise<void>;
 
-/** Reads the sink's files now. @throws Error that says which of them is of no use */
+/** Reads the sink's files immediately. @throws Error naming the unusable file */
 export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egress): Exporter {
   const { format, file, timeoutMs } = sink;
   const textOf = (entries: readonly SentEntry[]): string =>
@@ -74,7 +74,7 @@ function toLogsUrl(written: URL, send: (url: URL, body: Buffer) => Promise<Buffe
   };
 }
 
-/** What a receiver finds too large is sent in halves. */
+/** Splits a batch in half, recursively, if the receiver responds with 413. */
 function halving(send: Exporter): Exporter {
   return async function attempt(entries, warn): Promise<void> {
     try {
@@ -87,7 +87,7 @@ function halving(send: Exporter): Exporter {
   };
 }
 
-/** Reads the files now. @throws Error that says which of them is of no use */
+/** Reads the TLS files immediately. @throws Error naming the unusable file */
 export function secureContextOf({
   caFile,
   certificateFile,
@@ -96,7 +96,7 @@ export function secureContextOf({
   const [ca, cert, key] = [caFile, certificateFile, keyFile].map(readIfNamed);
   if (ca !== undefined) checkRoots(ca);
   try {
-    // TLS itself takes an empty file, or a key of another type, and then shows no certificate.
+    // Node's TLS accepts an empty file or a key of another type, and then presents no certificate.
     if (cert === undefined || new X509Certificate(cert).checkPrivateKey(createPrivateKey(key ?? '')))
       return createSecureContext({ ca, cert, key });
   } catch (cause) {

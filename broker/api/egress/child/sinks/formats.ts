@@ -1,9 +1,12 @@
-/** Entries as receivers get them: JSON lines, syslog messages and OTLP log records. deploy/audit/sinks.md describes each. */
+/**
+ * Formats audit entries as JSON lines, syslog messages and OTLP log records, as described in
+ * docs/guides/export-audit-log.md.
+ */
 
 import { hash } from 'node:crypto';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 
-/** What of an entry goes into headers and attributes. */
+/** The entry fields that are copied into headers and attributes. */
 interface Fields {
   readonly leaf: number;
   readonly time: string;
@@ -13,10 +16,10 @@ interface Fields {
 }
 
 export interface SentEntry {
-  /** Exactly as in the log. */
+  /** The entry exactly as stored in the audit log. */
   readonly text: string;
   readonly fields: Fields;
-  /** RFC 6962, in base64url as `prev` of the subject's next entry has it. */
+  /** The RFC 6962 leaf hash in base64url, the same form as `prev` in the subject's next entry. */
   readonly leafHash: string;
 }
 
@@ -24,12 +27,13 @@ export function toSentEntry(text: string): SentEntry {
   return { text, fields: JSON.parse(text) as Fields, leafHash: hash('sha256', `\0${text}`, 'base64url') };
 }
 
-/** How every JSON line begins. */
+/** The prefix of every JSON line. */
 export const LINE_START = '{"origin":';
 
 /**
- * Printable ASCII, without the line feed. Callers choose some of an entry's texts: escaped, these act on no terminal and end no
- * line, and a syslog message needs no byte order mark, which receivers' JSON parsers refuse.
+ * Returns printable ASCII without a line feed. Callers control some of an entry's strings, so escaping prevents
+ * terminal and line injection. It also lets syslog messages omit the byte order mark, which receivers' JSON parsers
+ * reject.
  */
 export function jsonLine({ text, leafHash }: SentEntry, { origin }: SinkSource): string {
   return `${LINE_START}${JSON.stringify(origin)},"leafHash":"${leafHash}","entry":${text}}`.replace(
@@ -43,10 +47,13 @@ function isWarning({ decision, reason }: Fields): boolean {
 }
 
 const SYSLOG_SEVERITY = { warning: 4, informational: 6 } as const;
-/** More than what surrounds `text` in a part. */
+/** An upper bound on the JSON around `text` in a part. */
 const PART_OVERHEAD = 128;
 
-/** RFC 5424 messages, octet-counted (RFC 6587, 3.4.1; RFC 5425, 4.3): one, or numbered parts where that would be too long. */
+/**
+ * Returns an octet-counted RFC 5424 message (RFC 6587, 3.4.1; RFC 5425, 4.3), or numbered parts if one message would be
+ * too long.
+ */
 export function syslogFrames(
   entry: SentEntry,
   source: SinkSource,
@@ -71,7 +78,7 @@ function headerField(text: string, maxLength: number): string {
   return text.replace(/[^!-~]/g, '_').slice(0, maxLength) || '-';
 }
 
-/** Slices of printable ASCII, each of at most `room` bytes inside a JSON string. */
+/** Splits printable ASCII into slices of at most `room` bytes after JSON escaping. */
 function slices(line: string, room: number): string[] {
   const found: string[] = [];
   let [start, used] = [0, 0];
@@ -90,7 +97,7 @@ const ATTRIBUTE_FIELDS =
   'leaf subject seq kind operation decision reason performed key version rule peer'.split(' ');
 const TRACE_ID = /^(?!0{32})[0-9a-f]{32}$/;
 
-/** ExportLogsServiceRequest in OTLP's JSON encoding. @param now milliseconds of the Unix epoch */
+/** Returns an ExportLogsServiceRequest in OTLP's JSON encoding. @param now Unix time in milliseconds */
 export function otlpRequest(entries: readonly SentEntry[], source: SinkSource, now: number): string {
   const logRecords = entries.map(({ text, fields, leafHash }) => ({
     timeUnixNano: `${Date.parse(fields.time)}000000`,
@@ -104,7 +111,7 @@ export function otlpRequest(entries: readonly SentEntry[], source: SinkSource, n
       ['log.record.uid', leafHash],
       ...ATTRIBUTE_FIELDS.map((name) => [`lastmile.${name}`, fields[name]] as const),
     ]),
-    // Callers choose it, and one that is malformed would make a collector refuse the whole request.
+    // Callers choose the trace id, and a malformed one would make the collector reject the whole request.
     traceId: TRACE_ID.exec(fields.traceId ?? '')?.[0],
   }));
   const resource = {

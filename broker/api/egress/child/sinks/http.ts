@@ -1,11 +1,11 @@
-/** Delivers by HTTP POST: OTLP/HTTP, and JSON lines. */
+/** Delivers OTLP/HTTP requests and JSON lines by HTTP POST. */
 
 import { validateHeaderName, validateHeaderValue } from 'node:http';
 import { type HttpRequest, request } from '../../../../common/http/http-client.ts';
 import { DeliveryError, quoteReceiver, retryAfter } from '../outbound/delivery-error.ts';
 import { readErrorMessage } from './otlp.ts';
 
-/** The receiver has answered, and not with a success. */
+/** The receiver responded with a non-2xx status. */
 export class StatusError extends DeliveryError {
   readonly status: number;
 
@@ -22,20 +22,20 @@ interface Post extends HttpRequest {
 
 const MAX_ANSWER_BYTES = 64 * 1024;
 
-/** Returns the beginning of a 2xx answer. Redirects are not followed. @throws DeliveryError, or the system's error */
+/** Returns the start of a 2xx response body. Does not follow redirects. @throws DeliveryError, or the system error */
 export function post(url: URL, body: string | Buffer, options: Post): Promise<Buffer> {
   const { secretHeaders } = options;
   const headers = { 'user-agent': 'lastmile-courier', ...options.headers, ...secretHeaders };
   return request(url, { ...options, headers, body }, async ({ status, headers, read }) => {
     if (status >= 200 && status < 300) return await read(MAX_ANSWER_BYTES);
-    // The status counts even if the body breaks off.
+    // Report the status even if the body is cut off.
     const answer = await read(MAX_ANSWER_BYTES).catch(() => Buffer.alloc(0));
     const reason = quoteReceiver(readErrorMessage(answer, headers['content-type']), secretHeaders);
     throw new StatusError(status, reason, retryAfter(headers['retry-after']));
   });
 }
 
-/** Lines of `Name: value`. @throws Error that quotes none of them */
+/** Parses `Name: value` lines. @throws Error that never quotes a line, since it may hold a secret */
 export function readHeaders(text: string): Record<string, string> {
   const headers = text.split('\n').flatMap((line, i) => {
     if (line.trim() === '') return [];

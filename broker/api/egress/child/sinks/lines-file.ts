@@ -1,4 +1,4 @@
-/** Appends JSON lines to a file that somebody else reads and rotates. */
+/** Appends JSON lines to a file that another program reads and rotates. */
 
 import { chmod, constants, open } from 'node:fs/promises';
 import { DeliveryError } from '../outbound/delivery-error.ts';
@@ -7,7 +7,10 @@ import { LINE_START } from './formats.ts';
 const { O_RDWR, O_APPEND, O_CREAT, O_EXCL, O_DSYNC, O_NOFOLLOW, O_NONBLOCK } = constants;
 const APPEND = O_RDWR | O_APPEND | O_DSYNC | O_NOFOLLOW | O_NONBLOCK;
 
-/** Durable when it resolves. The file is opened each time, so that rotating it needs no signal. @throws DeliveryError, or the system's error */
+/**
+ * The lines are durable when this resolves. Reopens the file each time, so rotation needs no signal. @throws
+ * DeliveryError, or the system error
+ */
 export async function appendLines(path: string, lines: string): Promise<void> {
   await create(path);
   await using file = await open(path, APPEND);
@@ -16,10 +19,10 @@ export async function appendLines(path: string, lines: string): Promise<void> {
     return buffer.toString('latin1', 0, bytesRead);
   };
   const stats = await file.stat();
-  // A slip in the configuration must not spoil a file that is something else.
+  // A configuration mistake must not corrupt an unrelated file.
   if (!stats.isFile() || (stats.size > 0 && (await textAt(0, LINE_START.length)) !== LINE_START))
     throw new DeliveryError(`${path} holds something other than entries, and is left as it is`);
-  // A crash or a full disk may have left half a line: its entry comes again, on a line of its own.
+  // A crash or full disk may have left a partial line. That entry is resent on a new line.
   const isTorn = stats.size > 0 && (await textAt(stats.size - 1, 1)) !== '\n';
   await file.appendFile(isTorn ? `\n${lines}` : lines);
 }
@@ -27,7 +30,7 @@ export async function appendLines(path: string, lines: string): Promise<void> {
 async function create(path: string): Promise<void> {
   try {
     await (await open(path, APPEND | O_CREAT | O_EXCL, 0o600)).close();
-    // Past the umask: a shipper reads it through the group of a setgid directory.
+    // Override the umask, because a log shipper reads the file through the group of a setgid directory.
     await chmod(path, 0o640);
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;

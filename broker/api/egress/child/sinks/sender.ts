@@ -1,4 +1,4 @@
-/** Empties the queue of one sink: in order, one delivery at a time, and without ever giving up. */
+/** Delivers one sink's queue in order, one delivery at a time, and retries indefinitely. */
 
 import type { QueueState, SinkConfig } from '../../sink-protocol.ts';
 import { DeliveryError, reasonOf } from '../outbound/delivery-error.ts';
@@ -6,9 +6,9 @@ import type { BatchQueue } from './batch-queue.ts';
 import type { Exporter } from './exporter.ts';
 import { type SentEntry, toSentEntry } from './formats.ts';
 
-/** Entries of one delivery. A stream waits before it closes, and makes up for that with more at a time. */
+/** Maximum size of one delivery. A stream lingers before closing, so it sends more at a time to compensate. */
 const DELIVERY_BYTES = { stream: 8 << 20, other: 1 << 20 } as const;
-/** Key use waits for a mandatory sink, so its return is noticed sooner. */
+/** A mandatory sink blocks key use, so it is retried more often. */
 const LONGEST_PAUSE_MS = { mandatory: 2_000, other: 30_000 } as const;
 
 export class Sender {
@@ -16,14 +16,20 @@ export class Sender {
   readonly #queue: BatchQueue;
   readonly #export: Exporter;
   readonly #mostBytes: number;
-  /** Falls to one batch after a failure and doubles with each success: a slow line still gets something through in time. */
+  /**
+   * The current delivery size. Drops to one batch after a failure and doubles on each success, so a slow link still
+   * makes progress.
+   */
   #bytes: number;
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
   #failure: string | undefined;
   #isFinishing = false;
-  /** Since this process started. OTLP does not say which records were rejected, so the leaves are those of the requests. */
+  /**
+   * Rejections since this process started. OTLP does not identify rejected records, so the leaf range covers whole
+   * requests.
+   */
   #rejected: { readonly count: number; readonly firstLeaf: number } | undefined;
   #warning: string | undefined;
 
@@ -35,7 +41,7 @@ export class Sender {
     this.#bytes = this.#mostBytes;
   }
 
-  /** See `SinkPut`. @throws Error when the queue cannot be used */
+  /** See `SinkPut`. @throws Error if the queue is unusable */
   async put(after: string | undefined, body: Buffer): Promise<QueueState> {
     try {
       return { ...(await this.#queue.put(after, body)), failure: this.#failure, warning: this.#warning };
@@ -46,7 +52,7 @@ export class Sender {
     }
   }
 
-  /** Resolves when the delivery that is under way has ended; no other begins. */
+  /** Waits for the in-flight delivery and starts no more. */
   async finish(): Promise<void> {
     this.#isFinishing = true;
     await this.#sending;
@@ -92,10 +98,11 @@ export class Sender {
     const { message, retryAfterMs = 0 } =
       error instanceof DeliveryError ? error : new DeliveryError(reasonOf(error));
     const longestMs = LONGEST_PAUSE_MS[this.#sink.isMandatory ? 'mandatory' : 'other'];
-    // With jitter: all brokers lose a receiver at the same moment.
+    // Add jitter, because all brokers lose a receiver at the same time.
     const pauseMs =
       Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);
-    // One answer of a proxy must not stop key use for longer than the receiver is away.
+    // Cap `Retry-After` for a mandatory sink, so that one proxy response cannot block key use after the receiver is
+    // back.
     const askedMs = this.#sink.isMandatory ? Math.min(retryAfterMs, this.#sink.maxLagMs / 4) : retryAfterMs;
     [this.#failure, this.#failures, this.#bytes] = [message, this.#failures + 1, 0];
     this.#pause = setTimeout(

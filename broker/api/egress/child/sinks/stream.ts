@@ -1,4 +1,4 @@
-/** Delivers over TCP or TLS, where no receiver acknowledges anything. */
+/** Delivers over plain TCP or TLS, where the receiver sends no acknowledgement. */
 
 import { type ConnectOptions, connect } from '../../../../common/http/connect.ts';
 import { DeliveryError } from '../outbound/delivery-error.ts';
@@ -6,13 +6,15 @@ import { DeliveryError } from '../outbound/delivery-error.ts';
 const LINGER_MS = 100;
 
 /**
- * One connection for one delivery. A write that succeeds has only reached our own kernel; what counts is that the receiver
- * closes in answer to our close, which it sees after the last byte. One that dies with bytes unread resets the connection.
+ * Sends one delivery on its own connection. A successful write has only reached the local kernel. Delivery is confirmed
+ * when the receiver closes in response to our close, which it sees after the last byte. A receiver that dies with
+ * unread bytes resets the connection instead.
  *
- * A receiver that turns us away (a proxy without a backend, a refused client certificate) may close in good order too. So we
- * keep our side open for two round trips and a little more, and a close that comes before ours is a failure.
+ * A receiver that rejects us, such as a proxy without a backend or a server that refuses our certificate, may also
+ * close cleanly. We therefore keep our side open for a little over two round trips, and treat a close that precedes
+ * ours as a failure.
  *
- * @throws DeliveryError, or the system's error
+ * @throws DeliveryError, or the system error
  */
 export async function sendStream(
   url: URL,
@@ -32,7 +34,7 @@ export async function sendStream(
     socket.end();
   };
   const lingerMs = Math.min(LINGER_MS + 2 * (performance.now() - began), timeoutMs / 2);
-  // Timers run before sockets are polled: with setImmediate, a close that has arrived already is seen first.
+  // Timers run before sockets are polled. setImmediate lets a close that has already arrived be seen first.
   socket.write(text, () => setTimeout(() => setImmediate(close), lingerMs));
   socket.on('error', (error) => reject(signal.aborted ? new DeliveryError('no answer in time') : error));
   socket.on('close', () => reject(new DeliveryError('the receiver closed the connection early')));

@@ -1,4 +1,4 @@
-/** Follows the log for one sink: fills its queue in the courier, and knows how far behind it is. */
+/** Tails the audit log for one sink, fills its queue in the egress process, and tracks its lag. */
 
 import type { Log } from '../../../../common/telemetry/log.ts';
 import type { QueueState, SinkConfig, SinkPut } from '../../sink-protocol.ts';
@@ -7,9 +7,9 @@ import { markOf, resumeAfter, type SinkLog } from './sink-log.ts';
 
 export interface FeedSources {
   readonly reader: SinkLog;
-  /** Calls `sink.put` of the courier. */
+  /** Calls `sink.put` in the egress process. */
   readonly put: (request: SinkPut, body?: Uint8Array) => Promise<unknown>;
-  /** Milliseconds of the Unix epoch, by the clock that entries have. */
+  /** Returns Unix time in milliseconds, from the clock that timestamps audit entries. */
   readonly now: () => number;
   readonly log: Log;
 }
@@ -31,19 +31,19 @@ export interface SinkStatus {
 const BATCH_BYTES = 256 * 1024;
 const LINE_FEED = Buffer.from('\n');
 
-/** A key use never calls this: entries are read back after they are durable, and only while the queue has room. */
+/** Runs outside the key use path: it reads entries back once they are durable, and only while the queue has space. */
 export class SinkFeed {
   config: SinkConfig;
-  /** The last `warning` of the queue. It outlasts the courier's process. */
+  /** The queue's latest `warning`. It survives a restart of the egress process. */
   warning = '';
   readonly #sources: FeedSources;
-  /** Undefined until the courier has answered. */
+  /** Undefined until the egress process has responded. */
   #queue: QueueState | undefined;
-  /** Leaf index that follows the queue's `last`. */
+  /** The leaf index after the queue's `last`. */
   #resume = 0;
-  /** The log's size when entries were last collected, and when that was on the monotonic clock. */
+  /** The audit log's size at the last collection, and the monotonic time of that collection. */
   #collected = { size: 0, at: Number.NEGATIVE_INFINITY };
-  /** The oldest entry that waits: its time, and when it was first seen waiting on the monotonic clock. */
+  /** The oldest undelivered entry, with its timestamp and the monotonic time at which it was first seen. */
   #oldest: { readonly leaf: number; readonly time: number; readonly seenAt: number } | undefined;
   #failure = '';
   #missed = 0;
@@ -55,12 +55,12 @@ export class SinkFeed {
     this.#sources = sources;
   }
 
-  /** Leaf index of the first entry that the sink still has to get. */
+  /** The leaf index of the first undelivered entry. */
   get nextLeaf(): number {
     return this.#sendable(Math.min(this.#queue?.firstLeaf ?? this.#resume, this.#resume));
   }
 
-  /** Also while nobody knows how far it has come. */
+  /** Also true while the sink's position is unknown. */
   get isOverdue(): boolean {
     return this.#queue === undefined || this.#lagMs() > this.config.maxLagMs;
   }
@@ -82,18 +82,18 @@ export class SinkFeed {
     };
   }
 
-  /** To be called several times a second; never rejects. `isUrgent`: entries do not wait for the sink's interval. */
+  /** Call several times a second. Never rejects. `isUrgent` sends entries without waiting for the sink's interval. */
   async step(isUrgent = false): Promise<void> {
     const { reader, now } = this.#sources;
     const at = performance.now();
-    // Before anything is waited for: the lag has to grow while the courier hangs, too.
+    // Set before any await, so that the lag also grows while the egress process hangs.
     if (this.#queue !== undefined && this.nextLeaf < reader.size)
       this.#oldest ??= { leaf: this.nextLeaf, time: now(), seenAt: at };
     const isDue = isUrgent || at - this.#collected.at >= this.config.intervalMs;
     if (isDue) this.#collected = { size: reader.size, at };
     if (!isDue && (this.#failure !== '' || this.nextLeaf >= this.#collected.size)) return;
     this.#feeding ??= this.#feed()
-      // A new courier that has not tried yet is no sign that the receiver is back.
+      // Keep the old failure until a new egress process has attempted a delivery.
       .then(({ failure, firstLeaf }) => failure ?? (firstLeaf === undefined ? '' : this.#failure))
       .catch((error: Error) => error.message)
       .then((failure) => {
@@ -111,7 +111,10 @@ export class SinkFeed {
     return Math.max(leafIndex, this.config.firstLeaf, this.#sources.reader.prunedBefore);
   }
 
-  /** By the entry's time, which a restart does not reset, and by the monotonic clock, which nobody sets back. */
+  /**
+   * Uses the larger of two ages: by entry timestamp, which survives restarts, and by monotonic clock, which cannot be
+   * set back.
+   */
   #lagMs(): number {
     if (this.#oldest === undefined) return 0;
     return Math.max(this.#sources.now() - this.#oldest.time, performance.now() - this.#oldest.seenAt);
@@ -133,7 +136,7 @@ export class SinkFeed {
     return queue;
   }
 
-  /** Goes by an answer of the courier. `sent`: the last entry of the batch that it answers. */
+  /** Applies a response from the egress process. `sent` is the last entry of the batch that it responds to. */
   async #take(answer: unknown, sent?: { readonly leaf: number; readonly salt: string }): Promise<QueueState> {
     const { reader } = this.#sources;
     const queue = readQueueState(answer);

@@ -1,14 +1,14 @@
-/** The log as sinks read it, and where in it a sink goes on. */
+/** Defines the sinks' view of the audit log and finds where a sink resumes. */
 
 import type { EntryMark } from '../../sink-protocol.ts';
 
 export interface SinkLog {
-  /** Durable entries. */
+  /** The number of durable entries. */
   readonly size: number;
-  /** Leaf index of the first entry that retention has left. */
+  /** The leaf index of the first entry that has not been pruned. */
   readonly prunedBefore: number;
   getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
-  /** One or more consecutive entries, not parsed. */
+  /** Returns one or more consecutive entries, unparsed. */
   entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]>;
   /** Newest first. */
   query(filter: {
@@ -25,9 +25,9 @@ export function markOf(entry: Uint8Array): EntryMark {
 }
 
 /**
- * The leaf index that follows what a queue took last. Where the log has another entry in that place, or none, it was put back to
- * an older copy, and the sink needs all that was written since: that begins with the first `log.open` that is younger than `last`.
- * In doubt the answer is 0, which repeats entries and skips none.
+ * Returns the leaf index at which to resume after `last`. If the log has a different entry at that index, or none, it
+ * was restored from a backup. The sink then needs every entry since the restore, starting at the first `log.open` newer
+ * than `last`. If that point is uncertain the result is 0, which may repeat entries but skips none.
  */
 export async function resumeAfter(
   log: SinkLog,

@@ -1,4 +1,7 @@
-/** All log sinks of a broker: what operators are told of them, what retention has to keep, and whether one stops key use. */
+/**
+ * Manages a broker's audit sinks, including their status, the entries that retention must keep, and whether they block
+ * key use.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { SinkConfig } from '../../sink-protocol.ts';
@@ -12,7 +15,7 @@ export class Sinks {
   #feeds: readonly SinkFeed[] = [];
   #mandatory: readonly SinkFeed[] = [];
   #timer: NodeJS.Timeout | undefined;
-  /** Undefined while the broker starts: a sink that is not heard from yet is no news. */
+  /** Undefined during startup, when a sink with no status yet is expected and not logged. */
   #wasStopping: boolean | undefined;
   #isClosed = false;
 
@@ -21,7 +24,7 @@ export class Sinks {
     this.configure(configs);
   }
 
-  /** A sink is its name: with another address or format it goes on where it was. */
+  /** Sinks are identified by name, so a sink keeps its position when its address or format changes. */
   configure(configs: readonly SinkConfig[]): void {
     const feeds = configs.map((config) => {
       const feed = this.#named(config.name) ?? new SinkFeed(config, this.#sources);
@@ -35,7 +38,10 @@ export class Sinks {
     if (feeds.length > 0) this.#timer = setInterval(() => this.#step(), STEP_MS).unref();
   }
 
-  /** Why a running broker refuses these: a sink that became mandatory before it has caught up would stop key use at once. */
+  /**
+   * Returns the reasons to reject a reload. A sink that became mandatory before catching up would stop key use
+   * immediately.
+   */
   objections(configs: readonly SinkConfig[]): readonly string[] {
     return configs.flatMap(({ name, isMandatory }) => {
       const now = this.#named(name)?.status();
@@ -46,20 +52,20 @@ export class Sinks {
     });
   }
 
-  /** A mandatory sink is further behind than it may be. Asked for every key use. */
+  /** True if a mandatory sink exceeds its maximum lag. Checked on every key use. */
   get isStoppingKeyUse(): boolean {
     for (const feed of this.#mandatory) if (feed.isOverdue) return true;
     return false;
   }
 
-  /** The same in words. */
+  /** Describes each mandatory sink that is stopping key use. */
   obstacles(): readonly string[] {
     return this.#mandatory
       .filter((feed) => feed.isOverdue)
       .map((feed) => `the mandatory ${describe(feed.status())}`);
   }
 
-  /** Leaf index of the first entry that some sink has not got; Infinity without sinks. */
+  /** Returns the lowest leaf index that any sink still needs, or Infinity if there are no sinks. */
   neededFrom(): number {
     return Math.min(...this.#feeds.map((feed) => feed.nextLeaf));
   }
@@ -85,13 +91,13 @@ export class Sinks {
     });
   }
 
-  /** For the start: resolves when each mandatory sink allows key use or fails, or after `limitMs`. */
+  /** Used at startup. Resolves when every mandatory sink allows key use or is failing, or after `limitMs`. */
   async settled(limitMs: number): Promise<void> {
     await this.#hurry((feed) => feed.config.isMandatory && feed.isOverdue, limitMs);
     this.#wasStopping = false;
   }
 
-  /** For the end: resolves when each sink has all entries of now or fails, or after `limitMs`. */
+  /** Used at shutdown. Resolves when every sink has all current entries or is failing, or after `limitMs`. */
   flush(limitMs: number): Promise<void> {
     const { size } = this.#sources.reader;
     return this.#hurry((feed) => feed.nextLeaf < size, limitMs);

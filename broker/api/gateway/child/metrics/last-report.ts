@@ -1,6 +1,6 @@
 /**
- * What the broker has last said of itself, as answers to `/metrics`, `/livez` and `/readyz`. It runs out: a broker that hangs or is
- * stopped says nothing more, and is then neither alive nor ready, whatever it said before.
+ * Serves `/metrics`, `/livez` and `/readyz` from the broker's latest report. Reports expire, so a hung or stopped
+ * broker is neither live nor ready.
  */
 
 import type { IncomingMessage } from 'node:http';
@@ -8,7 +8,7 @@ import { gunzipSync } from 'node:zlib';
 
 /** The broker reports its health several times a second. */
 const SILENCE_MS = 5_000;
-/** It collects its metrics at least every 5 s. */
+/** The broker collects metrics at least every 5 s. */
 const METRICS_MAX_AGE_MS = 30_000;
 
 const WORDS = 'text/plain; charset=utf-8';
@@ -21,7 +21,7 @@ interface Answer {
 }
 
 const OK = words(200, ['ok']);
-// The connection ends with these: what is left of the request is not read.
+// These responses close the connection without reading the rest of the request.
 const NOT_FOUND = words(404, ['there are /metrics, /livez and /readyz'], { connection: 'close' });
 const NOT_ALLOWED = words(405, ['GET or HEAD'], { allow: 'GET, HEAD', connection: 'close' });
 const HAS_CONTENT = words(400, ['a request has no content here'], { connection: 'close' });
@@ -37,18 +37,18 @@ export class LastReport {
     this.#now = now;
   }
 
-  /** @param notServing why no key is used; empty while the broker serves */
+  /** @param notServing the reasons why key use is stopped, or empty if the broker is serving */
   takeHealth(notServing: readonly string[]): void {
     this.#readiness = notServing.length === 0 ? OK : words(503, notServing);
     this.#heardAt = this.#now();
   }
 
-  /** Both answers are made here, so that a request costs neither a copy nor a compression. */
+  /** Prepares the plain and gzip responses once, so that a request needs no copy or compression. */
   takeMetrics(gzip: Buffer): void {
     const headers = { 'content-type': EXPOSITION, vary: 'accept-encoding' };
     this.#metrics = {
       plain: prepared(200, gunzipSync(gzip), headers),
-      // A copy: the payload is a slice of all that the pipe brought at once.
+      // Copy the payload, which is a slice of a larger pipe read.
       gzip: prepared(200, Buffer.from(gzip), { ...headers, 'content-encoding': 'gzip' }),
       at: this.#now(),
     };
@@ -73,7 +73,7 @@ export class LastReport {
   }
 }
 
-/** RFC 9110, section 12.5.3. Whoever does not name it gets the plain text, which all can read. */
+/** See RFC 9110, section 12.5.3. A client that does not list gzip gets plain text. */
 function acceptsGzip(accepted = ''): boolean {
   return accepted.split(',').some((coding) => {
     const [name, weight = 'q=1'] = coding.split(';').map((part) => part.trim().toLowerCase());

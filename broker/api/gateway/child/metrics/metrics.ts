@@ -1,6 +1,6 @@
 /**
- * The metrics gateway: answers scrapers and probes in plain HTTP with what the broker has last brought. No request makes it say
- * anything to the broker, not even a count.
+ * Entry point of the metrics gateway, which serves the broker's latest report to scrapers and probes over plain HTTP.
+ * Requests never cause a message to the broker, not even a count.
  */
 
 import { connectToParent, readChildArguments } from '../../../../../hsm-adapters/processes/child-side.ts';
@@ -48,7 +48,7 @@ const channel = connectToParent({
     }
   },
   closed() {
-    // connectToParent ends the process: nothing answers for a broker that is gone.
+    // connectToParent exits the process, so probes fail once the broker is gone.
   },
 });
 

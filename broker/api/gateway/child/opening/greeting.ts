@@ -1,4 +1,4 @@
-/** What the listener shows in a TLS handshake, and what it keeps of one. */
+/** Configures the listener's TLS context and records client details during the handshake. */
 
 import type { X509Certificate } from 'node:crypto';
 import type { Socket } from 'node:net';
@@ -8,10 +8,10 @@ import type { ClientTrust } from '../../../../identity/x509/client-trust.ts';
 import type { TlsMaterial } from '../../protocol.ts';
 import type { Peer } from './opening.ts';
 
-/** What is kept of a client from its first message on: Node forgets both when it ends a handshake. */
+/** Client details saved from the ClientHello onwards, because Node discards them when it aborts a handshake. */
 export interface Greeting {
   readonly peer: string;
-  /** With its issuers, as they were sent. */
+  /** Linked to its issuers as the client sent them. */
   leaf: X509Certificate | undefined;
 }
 
@@ -20,22 +20,22 @@ export function greeting(socket: TLSSocket, { address, port }: Peer): Greeting {
     peer: joinHostPort(address, port),
     leaf: undefined,
   };
-  // Before Node's own listener, which ends the connection of whom OpenSSL does not believe.
+  // Run before Node's listener, which closes the connection if OpenSSL rejects the client.
   socket.prependListener('secure', () => {
     made.leaf = socket.getPeerX509Certificate();
   });
   return made;
 }
 
-/** The other end of the TCP connection. What Node says of an address is one, so that this only chooses how it is written. */
+/** Returns the TCP peer. Node's address is always valid, so `peerAddress` only normalises it. */
 export function senderOf({ remoteAddress = '', remotePort = 0 }: Socket): Peer {
   return { address: peerAddress(remoteAddress) ?? remoteAddress, port: remotePort };
 }
 
 /**
- * The bundle becomes what this process believes by default, which is what the server then verifies with. Given as `ca`,
- * its names would be sent to every client, and stock clients keep back a certificate whose issuer is not among them: they
- * would be told that they have none, during every change of roots.
+ * Installs the trust bundle as the process's default CAs, which the server then verifies against. Passing it as `ca`
+ * would advertise the CA names, and standard clients withhold a certificate whose issuer is not listed. During every
+ * root rotation they would be told that they sent no certificate.
  */
 export function secureContext(tls: TlsMaterial, trust: ClientTrust): { key: string; cert: string } {
   setDefaultCACertificates(trust.forOpenSsl.roots.map(String));

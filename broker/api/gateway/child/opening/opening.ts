@@ -1,12 +1,12 @@
 /**
- * What a connection begins with, before TLS: from a balancer that the configuration names, a header of the PROXY protocol, version 2
- * (haproxy.org, proxy-protocol.txt, section 2.2), and from nobody else.
+ * Parses the PROXY protocol version 2 header that precedes TLS (haproxy.org, proxy-protocol.txt, section 2.2).
+ * Configured load balancers must send it, and other peers must not.
  */
 
 import { BlockList, type Socket } from 'node:net';
 import { peerAddress } from '../../../../../policy/names/peer-address.ts';
 
-/** The address is in its one form. */
+/** The address is in canonical form. */
 export interface Peer {
   readonly address: string;
   readonly port: number;
@@ -17,23 +17,26 @@ type Fault = {
   readonly why: string;
 };
 
-/** `bytes`: of the header. `peer` undefined: the connection is its sender's own, as a balancer's health check is. */
+/**
+ * `bytes` is the header's length. `peer` is undefined if the connection is not proxied, as with a load balancer's
+ * health check.
+ */
 type Opening = { readonly bytes: number; readonly peer: Peer | undefined } | Fault;
 
 const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
 const VERSION_1 = Buffer.from('PROXY ');
 const FIXED_BYTES = 16;
-/** Balancers add a few hundred bytes of their own, which are passed over. */
+/** Load balancers add a few hundred bytes of TLVs, which are skipped. */
 const MAX_HEADER_BYTES = 4096;
 const LOCAL = 0x20;
 const PROXY = 0x21;
-/** Bytes of an address, by family and transport: TCP over IPv4, and over IPv6. */
+/** Address length by family and transport byte: TCP over IPv4 and TCP over IPv6. */
 const ADDRESS_BYTES: ReadonlyMap<number, number> = new Map([
   [0x11, 4],
   [0x21, 16],
 ]);
 
-/** @param networks addresses, with or without `/` and the length of a prefix */
+/** @param networks IP addresses or CIDR ranges */
 export function balancersOf(networks: readonly string[]): (address: string) => boolean {
   if (networks.length === 0) return () => false;
   const list = new BlockList();
@@ -46,7 +49,7 @@ export function balancersOf(networks: readonly string[]): (address: string) => b
   return (address) => list.check(address, familyOf(address));
 }
 
-/** Undefined: more bytes are needed to tell. */
+/** Returns undefined if more bytes are needed. */
 export function parseOpening(bytes: Buffer, isBalancer: boolean): Opening | undefined {
   const begins = (prefix: Buffer): boolean =>
     prefix.subarray(0, bytes.length).equals(bytes.subarray(0, prefix.length));
@@ -69,7 +72,8 @@ export function parseOpening(bytes: Buffer, isBalancer: boolean): Opening | unde
   if (length > MAX_HEADER_BYTES) return malformed(`has more than ${MAX_HEADER_BYTES} bytes`);
   if (bytes.length < length) return undefined;
   if (command === LOCAL) return { bytes: length, peer: undefined };
-  // The protocol would let these count as the balancer's own: a rule that denies an address would then miss its client.
+  // The protocol allows falling back to the load balancer's address here, but the client could then evade a rule that
+  // denies its address.
   const size = ADDRESS_BYTES.get(family);
   if (size === undefined) return malformed('names no client of TCP over IPv4 or IPv6');
   if (length < FIXED_BYTES + 2 * size + 4) return malformed('is too short for its addresses');
@@ -86,9 +90,9 @@ function malformed(what: string): Fault {
 }
 
 /**
- * Reads as much as tells, and leaves what follows the header in the socket. `done` is called once.
+ * Reads the header, if any, and leaves the following bytes in the socket. Calls `done` exactly once.
  *
- * @param done with `gone` when the socket has closed before, with `late` after `limitMs`
+ * @param done receives `gone` if the socket closes first, or `late` after `limitMs`
  */
 export function readOpening(
   socket: Socket,

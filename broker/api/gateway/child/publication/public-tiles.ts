@@ -1,16 +1,17 @@
 /**
- * The log's checkpoint and tiles of hashes (c2sp.org/tlog-tiles) for anybody. A long log has too many to be brought in
- * ahead, and this process may read no file: it asks the broker for them, one at a time, and keeps the most recent.
+ * Serves the audit log's checkpoint and hash tiles (c2sp.org/tlog-tiles) publicly. A long log has too many tiles to
+ * preload, and this process cannot read files, so it fetches them from the broker one at a time and caches the most
+ * recent.
  */
 
 import type { ServerResponse } from 'node:http';
 import { type Answer, logFileHeaders } from '../../protocol.ts';
 import { refuse } from './static-documents.ts';
 
-/** Of 8 KiB at most. */
+/** Each cached tile is at most 8 KiB. */
 const MAX_CACHED = 2048;
 const MAX_WAITING = 256;
-/** Kept so long here, so that a log which is no longer public stops being served. */
+/** Cached tiles expire, so that a log that is no longer public stops being served. */
 const TILE_MS = 60_000;
 const CHECKPOINT_MS = 250;
 
@@ -20,7 +21,7 @@ export class PublicTiles {
   readonly #ask: (path: string) => void;
   /** Oldest first. */
   readonly #cached = new Map<string, { readonly content: Buffer; readonly until: number }>();
-  /** By path; the broker has been asked for the first. */
+  /** Pending fetches by path. Only the first has been requested from the broker. */
   readonly #wanted = new Map<string, PromiseWithResolvers<Content>>();
   #waiting = 0;
 
@@ -56,7 +57,7 @@ export class PublicTiles {
     return content;
   }
 
-  /** A LogFile frame. */
+  /** Handles a LogFile frame. */
   take(status: number, payload: Buffer): void {
     const [first, second] = this.#wanted;
     if (first === undefined) throw new Error('a file of the log that nobody asked for');

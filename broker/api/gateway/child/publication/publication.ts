@@ -1,7 +1,7 @@
 /**
- * The publication gateway: serves to anybody, over HTTPS, the documents that the broker brings, and carries nothing back
- * but counts and the names of the log's tiles. It is a program of its own beside `../gateway.ts`, so that it neither loads
- * nor may read gRPC, protobuf and the reading of certificates.
+ * Entry point of the publication gateway, which serves the broker's public documents over HTTPS. It sends the broker
+ * only counts and tile paths. It is a separate program from `../gateway.ts`, so that it neither loads nor can read the
+ * gRPC, protobuf and certificate parsing code.
  */
 
 import type { IncomingMessage, ServerResponse } from 'node:http';
@@ -75,11 +75,11 @@ const channel = connectToParent({
     }
   },
   closed() {
-    // connectToParent ends the process: nothing here outlives the broker.
+    // connectToParent exits the process, so the gateway never outlives the broker.
   },
 });
 
-/** The broker's patience bounds how long answers may take that are under way. */
+/** The broker's drain timeout limits responses in progress. */
 async function drain(lingerMs: number): Promise<void> {
   await listener?.drain(lingerMs);
   tellCounts();

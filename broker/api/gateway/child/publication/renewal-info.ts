@@ -1,9 +1,9 @@
-/** When each live certificate should be renewed (RFC 9773), from what the broker has told of it. */
+/** Computes each live certificate's renewal window (RFC 9773) from the broker's updates. */
 
 import type { CertificateUpdate } from '../../../../proto/certificate-update.ts';
 
 const MAX_CERTIFICATES = 1_000_000;
-/** Certificates that are checked for expiry with each update, and four more for each that it brings. */
+/** Each update checks this many certificates for expiry, plus four for each certificate that it adds. */
 const SWEPT = 256;
 const HOUR_MS = 3_600_000;
 
@@ -15,14 +15,14 @@ export class RenewalInfo {
   #sweep = this.#known.entries();
   #renewNow: ReadonlySet<string> = new Set();
   #now = 0;
-  /** How many there was no room for, and when the last of them expires. */
+  /** How many certificates did not fit, and when the last of them expires. */
   #dropped = { count: 0, until: 0 };
 
   constructor(max: number = MAX_CERTIFICATES) {
     this.#max = max;
   }
 
-  /** Above 0, an identifier that is not here may be that of a live certificate all the same. */
+  /** If this is above 0, an unknown identifier may still belong to a live certificate. */
   get dropped(): number {
     return this.#dropped.count;
   }
@@ -43,14 +43,17 @@ export class RenewalInfo {
     }
   }
 
-  /** The RenewalInfo object (section 4.2) as JSON, and its `Retry-After` (section 4.3). Undefined: not a live certificate. */
+  /**
+   * Returns the RenewalInfo object (section 4.2) as JSON and its `Retry-After` (section 4.3), or undefined if the
+   * certificate is not live.
+   */
   find(id: string): { readonly body: string; readonly retryAfterSeconds: number } | undefined {
     const found = this.#known.get(id);
     if (found === undefined || found[1] < this.#now) return undefined;
     const [notBefore, notAfter, revoked] = found;
     const lifetime = notAfter - notBefore;
     const isUrgent = revoked === 1 || this.#renewNow.has(id.slice(0, id.indexOf('.')));
-    // In the past also for a client whose clock is behind.
+    // Far enough in the past for a client whose clock is slow.
     const past = Math.min(notBefore, this.#now) - HOUR_MS;
     const window = isUrgent ? [past - HOUR_MS, past] : [notAfter - lifetime / 3, notAfter - lifetime / 6];
     const [start, end] = window.map((time) => new Date(time).toISOString().replace('.000Z', 'Z'));

@@ -1,9 +1,9 @@
 /**
- * What is published, ready to be sent: every answer is made once, when the documents come, and not for each request.
- * The exception is renewalInfo, of which there are too many: each is made when it is asked for.
+ * Holds the published documents as prepared HTTP responses. Only renewalInfo responses, which are too numerous, are
+ * built per request.
  *
- * A document is served for as long as its `maxAgeSeconds` since the broker last said that it holds, and says by `Age` how much
- * of that is gone: whatever keeps the broker from withdrawing it, nobody who heeds that has it for longer.
+ * A document is served until `maxAgeSeconds` after the broker last confirmed it, and `Age` reports the elapsed time.
+ * Even if the broker cannot withdraw a document, a client that honours `Age` does not keep it beyond that limit.
  */
 
 import { hash } from 'node:crypto';
@@ -16,13 +16,13 @@ import { RenewalInfo } from './renewal-info.ts';
 
 const PIECE_BYTES = 64 << 10;
 const RENEWAL_INFO = '/renewalInfo/';
-/** Of CRLs and renewalInfo: so long a cache may hide a revocation. */
+/** For CRLs and renewalInfo. A cache can hide a revocation for this long. */
 const CERTIFICATES_MAX_AGE_SECONDS = 60;
 
 interface Prepared {
   readonly etag: string;
   readonly body: Buffer;
-  /** Names and values in turns, as `writeHead` takes them fastest. */
+  /** Alternating names and values, the fastest form for `writeHead`. */
   readonly headers: readonly string[];
   readonly unchanged: readonly string[];
   readonly maxAgeSeconds: number;
@@ -31,23 +31,23 @@ interface Prepared {
 interface Found {
   readonly document: Prepared | undefined;
   readonly vouchedAt: number;
-  /** Whether a document that is not here is known not to exist. */
+  /** True if a missing document is known not to exist. */
   readonly isComplete: boolean;
 }
 
 export class StaticDocuments {
-  /** Milliseconds, of a clock that nobody sets. */
+  /** Monotonic clock, in milliseconds. */
   readonly #now: () => number;
-  /** When the broker last said that they hold. */
+  /** When the broker last confirmed that the documents are current. */
   #vouchedAt = 0;
   #parts: Buffer[] = [];
   #partsLength = 0;
-  /** Undefined: none have come yet, and what there will be is not known. */
+  /** Undefined until the first set arrives. */
   #documents: ReadonlyMap<string, Prepared> | undefined;
   readonly #crls = new Map<string, Prepared>();
   readonly #crlParts: Buffer[] = [];
   readonly #renewals: RenewalInfo;
-  /** When the broker last said which CRLs hold, and that all certificates are here. */
+  /** When the broker last confirmed the CRLs, and when it last confirmed that the certificate list is complete. */
   #crlsAt = Number.NEGATIVE_INFINITY;
   #renewalsAt = Number.NEGATIVE_INFINITY;
 
@@ -61,11 +61,11 @@ export class StaticDocuments {
   }
 
   /**
-   * The next part of another set of documents.
+   * Adds the next part of a new document set.
    *
-   * @param following how many parts come after it
-   * @returns whether it was the last one: from now on the new set is served, and nothing of the old one
-   * @throws Error when they are too many
+   * @param following the number of parts still to come
+   * @returns true after the last part, when the new set has completely replaced the old one
+   * @throws Error if the set is too large
    */
   take(following: number, part: Buffer): boolean {
     this.#partsLength += part.length;
@@ -82,7 +82,7 @@ export class StaticDocuments {
     return true;
   }
 
-  /** @returns how many certificates there has been no room for */
+  /** @returns the number of certificates that did not fit */
   update(update: CertificateUpdate): number {
     if (update.kind === 'crl') {
       this.#crlParts.push(Buffer.from(update.base64, 'base64'));
@@ -122,7 +122,7 @@ export class StaticDocuments {
     };
   }
 
-  /** @param authority the name and port that are ours */
+  /** @param authority this server's host name and port */
   answer(request: IncomingMessage, response: ServerResponse, authority: string): Answer {
     const { method, url = '', headers } = request;
     const refused = refuseUnfit(request, response, authority);
@@ -147,7 +147,7 @@ export class StaticDocuments {
   }
 }
 
-/** Answers what is no request for a document of ours; undefined when it is one. */
+/** Rejects a request with a wrong host or method, or with a body. Returns undefined if the request is valid. */
 export function refuseUnfit(
   { method, headers }: IncomingMessage,
   response: ServerResponse,
@@ -164,7 +164,7 @@ export function refuseUnfit(
   return undefined;
 }
 
-/** Piece by piece: TLS holds a copy of its own of whatever it has been given and the reader has not taken. */
+/** Writes in chunks, because TLS keeps its own copy of all data that the client has not read. */
 function send(response: ServerResponse, body: Buffer): void {
   if (body.length <= PIECE_BYTES) response.end(body);
   else
@@ -182,7 +182,7 @@ function prepare(
   bytes: Buffer,
 ): Prepared {
   const etag = `"${hash('sha256', bytes, 'base64url')}"`;
-  // Whatever site a script comes from may read it: it is the same for everybody.
+  // The documents are public, so scripts from any origin may read them.
   const unchanged = [
     'etag',
     etag,
@@ -202,19 +202,19 @@ function prepare(
   return { etag, body: bytes, headers: [...content, ...unchanged], unchanged, maxAgeSeconds };
 }
 
-/** No cache keeps it: what is not there now may be published in a moment. */
+/** Sends an uncacheable error, because a missing document may be published at any moment. */
 export function refuse(response: ServerResponse, status: Answer, text: string): Answer {
   response.setHeader('cache-control', 'no-store');
   plain(response, Number(status), text);
   return status;
 }
 
-/** Some clients say the port that `https` has anyway, or write the name as a person typed it. */
+/** Tolerates an explicit default port and mixed case. */
 function isNamed(host: string | undefined, authority: string): boolean {
   return host === authority || host?.toLowerCase().replace(/:443$/, '') === authority;
 }
 
-/** `If-None-Match` (RFC 9110, section 13.1.2): a list of tags, compared weakly. */
+/** True if `If-None-Match` lists `etag`, by weak comparison (RFC 9110, section 13.1.2). */
 function isAmong(etag: string, known: string): boolean {
   if (known === etag || known === '*') return true;
   return known.split(',').some((tag) => tag.trim().replace(/^W\//, '') === etag);
