@@ -1,4 +1,4 @@
-/** Decodes each request of the KeyUse service, has it done and encodes what came out. Nothing is decided here. */
+/** Decodes KeyUse requests, delegates them and encodes the responses. It makes no decisions. */
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { leafHash } from '../../audit/tlog/hash.ts';
@@ -28,7 +28,7 @@ import type { KeyUse } from './key-use.ts';
 import { idempotentOperation, operationHandler } from './operation-handler.ts';
 import { type TypedSources, typedHandlers } from './typed-handlers.ts';
 
-/** What GetReceipt needs of the log. */
+/** The parts of the audit log that GetReceipt needs. */
 interface ReceiptSource {
   readonly origin: string;
   getReceipt(leafIndex: number): Promise<string | undefined>;
@@ -213,7 +213,8 @@ export function keyUseHandlers(
       await keyUse.standing.identify(caller, call, 'get-receipt');
       const entry = await receipts.getEntry(leafIndex);
       const shown = entry === undefined ? undefined : ownUse(entry, caller);
-      // Somebody else's entry and none at all look the same; and a refusal's says more than its caller was told.
+      // Another workload's entry must look like a missing one. A denial's entry is withheld because it reveals more
+      // than the error did.
       if (entry === undefined || shown === undefined) {
         throw await keyUse.standing.refuse(caller, call, 'get-receipt', denied());
       }
@@ -251,7 +252,7 @@ function watchedKey({ name, versions }: WatchedKey): object {
 }
 
 function contentOf(request: { message?: Uint8Array; digest?: Uint8Array }): Content | undefined {
-  // protobufjs keeps unset members of a oneof off the object itself.
+  // In protobufjs, unset oneof members are not own properties.
   if (Object.hasOwn(request, 'message')) return { kind: 'message', bytes: request.message! };
   if (Object.hasOwn(request, 'digest')) return { kind: 'digest', bytes: request.digest! };
   return undefined;
@@ -264,8 +265,8 @@ function isDer(format: number): boolean {
 }
 
 /**
- * What a caller may see of an entry: all of it, or nothing but its leaf hash (empty) when it names return
- * values of a token. Undefined: it is not the entry of a use by this workload, for the subject that it acts for now.
+ * Returns the entry if the caller may see it. Returns empty bytes, meaning the leaf hash only, if it contains a token's
+ * return values. Returns undefined unless it records a key use by this workload on behalf of its current subject.
  */
 function ownUse(entry: Uint8Array, { identity }: Caller): Uint8Array | undefined {
   const { subject, attested, kind, decision, performed, attempts } = JSON.parse(

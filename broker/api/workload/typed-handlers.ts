@@ -1,4 +1,4 @@
-/** The methods of typed signing: JWTs, certificates and DSSE envelopes. */
+/** Implements the typed signing RPCs for JWTs, certificates and DSSE envelopes. */
 
 import type { JwtNotBefore } from '../../../policy/decision.ts';
 import { isProfileFor } from '../../../policy/tenant.ts';
@@ -19,11 +19,11 @@ import type { KeyUse } from './key-use.ts';
 import { operationHandler } from './operation-handler.ts';
 
 export interface TypedSources {
-  /** The profile of the policy in force, by its id. */
+  /** Returns the active policy's certificate profile with this id. */
   readonly profileOf: (id: string) => CertificateProfile | undefined;
-  /** What rules say of `nbf` to who does not say. */
+  /** Returns the rules' default for `nbf` when the request does not set it. */
   readonly notBeforeOf: (spiffeId: string, key: string, subject?: string) => JwtNotBefore;
-  /** Milliseconds of the Unix epoch. */
+  /** Returns Unix time in milliseconds. */
   readonly now: () => number;
 }
 
@@ -31,13 +31,13 @@ export interface TypedKeyUse extends Pick<KeyUse, 'once'> {
   readonly typedSigning: Pick<KeyUse['typedSigning'], 'sign' | 'refuse' | 'mayAskFor'>;
 }
 
-/** Typed signing: what stands in a request becomes what its type says, key use does the rest. */
+/** Each handler builds a typed request and passes it to the key use pipeline. */
 export function typedHandlers(
   keyUse: TypedKeyUse,
   sources: TypedSources,
   log: (leafIndex: number) => object,
 ): Readonly<Record<'SignJwt' | 'SignCertificate' | 'SignDsse', Handler>> {
-  /** Of a request that is made again: the moment of its first try. */
+  /** Returns the request's time. A retry uses the time of its first attempt. */
   const momentOf = (call: Call): number => call.request?.at ?? sources.now();
 
   return {
@@ -66,7 +66,7 @@ export function typedHandlers(
       async (caller, call, request: SignCertificateRequest__Output) => {
         const { key, version, algorithm, profile, lifetimeSeconds } = request;
         const typed = await made(caller, call, 'sign-certificate', request, async () => {
-          // Loaded by the first who asks: most brokers sign no certificates.
+          // Loaded lazily, because most brokers issue no certificates.
           const { certificateRequest, isSameFor } = await import(
             '../../keyuse/certificates/issuance/sign-certificate.ts'
           );
@@ -75,12 +75,13 @@ export function typedHandlers(
             return found !== undefined && isProfileFor(found, key) ? found : undefined;
           };
           const made = inForce();
-          // Rules look at facts; what else is signed is the profile's, and it may become another while this waits.
+          // Rules check only the request's facts. The certificate profile supplies the rest, and may change while this
+          // request waits.
           const stands = (publicKeys: readonly Uint8Array[]): boolean =>
             isSameFor(publicKeys, made, inForce());
           const at = (moment: number): TypedRequest => ({
             ...certificateRequest(
-              // Field by field: a decoded message has what was not sent on its prototype, which a spread leaves behind.
+              // Copy field by field: a decoded message keeps its defaults on the prototype, which a spread omits.
               { key, version, algorithm, profile, lifetimeSeconds, applicant: applicantOf(request) },
               made,
               moment,
@@ -109,7 +110,7 @@ export function typedHandlers(
     ),
   };
 
-  /** A request that nothing can be made of is a refusal of key use like any other: on record before it is told. */
+  /** Builds the typed request. A failure is audited before it is returned, like any other key use denial. */
   async function made(
     caller: Caller,
     call: Call,
@@ -132,7 +133,7 @@ export function typedHandlers(
 }
 
 function applicantOf(request: SignCertificateRequest__Output): Applicant | undefined {
-  // protobufjs keeps unset members of a oneof off the object itself.
+  // In protobufjs, unset oneof members are not own properties.
   if (Object.hasOwn(request, 'csr')) return { kind: 'csr', der: request.csr! };
   const { publicKey } = request;
   if (publicKey === undefined || publicKey === null) return undefined;
