@@ -1,4 +1,4 @@
-/** Puts the methods of Admin and Audit together. */
+/** Assembles the handlers of the Admin and Audit services. */
 
 import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
 import { serveExport } from './control/audit/export-service.ts';
@@ -33,7 +33,7 @@ import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
 import type { Handler } from './wire/handler.ts';
 import type { TrailSource } from './wire/trail-page.ts';
 
-/** What all of Admin and Audit needs; each area says what of it. */
+/** All dependencies of Admin and Audit. Each area declares its own subset. */
 export interface OperatorServices
   extends OperatorMethodsServices,
     KeyServices,
@@ -46,32 +46,32 @@ export interface OperatorServices
   readonly reader: AuditServices['reader'] & AskedLog;
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
-  /** Of the other brokers of a cluster. */
+  /** Returns the log origins of the cluster's other brokers. */
   readonly otherOrigins?: () => readonly string[];
   readonly destructions: DestructionServices['destructions'];
   readonly sharedUses?: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
-  /** GetStatusResponse, but for what is known here. */
+  /** Returns a GetStatusResponse without `clock`, `tokens` and `freezes`, which are added here. */
   readonly status: () => Promise<object>;
-  /** Name of the key that signs the log. */
+  /** The name of the key that signs the audit log. */
   readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
-  /** Absent: this broker is alone. */
+  /** Absent on a standalone broker. */
   readonly clusterPolicy?: PolicyOfCluster | undefined;
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
   readonly snapshots?: StateSnapshots | undefined;
-  /** Absent: this broker is alone. */
+  /** Absent on a standalone broker. */
   readonly repairs?: Repairs | undefined;
   readonly reconciler?: Reconciler | undefined;
-  /** Absent where no service runs, as in `lastmile init`. */
+  /** Absent if no service is running, as in `lastmile init`. */
   readonly control?: BrokerControl | undefined;
 }
 
 /**
- * Admin and Audit: the same default deny as key use, by `roles`. Whoever may not call a method learns nothing else;
- * every call that changes something, and every look into the log, is an entry before it is answered.
+ * Returns the Admin and Audit handlers. Access is denied unless the policy's `roles` allow it, and a denied caller
+ * learns nothing else. Every change and every read of audit entries is audited before the response.
  */
 export function operatorHandlers(services: OperatorServices): ReadonlyMap<string, Handler> {
   const handlers = new Map<string, Handler>();

@@ -35,7 +35,7 @@ interface ApprovalsServices {
   };
 }
 
-const NO_SUCH = 'there is no such approval that you may see';
+const NOT_FOUND = 'the approval does not exist or you may not see it';
 const DEFAULT_LIMIT = 100;
 const MAX_LIMIT = 1000;
 
@@ -95,13 +95,14 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     const view = await approvals.get(id, { approver, spiffeId });
     if (view !== undefined) return { approval: wireApproval(view) };
     if (approver === undefined) throw await denied(caller, 'Get');
-    throw new Failure('REQUEST_INVALID', NO_SUCH);
+    throw new Failure('REQUEST_INVALID', NOT_FOUND);
   });
 
   serve<GetAttachmentRequest__Output>('GetAttachment', async ({ id }, caller) => {
     const { approver } = await voter(caller, 'GetAttachment');
     const content = await approvals.attachment(id, approver);
-    if (content === undefined) throw new Failure('REQUEST_INVALID', 'nothing is attached that you may see');
+    if (content === undefined)
+      throw new Failure('REQUEST_INVALID', 'the attachment does not exist or you may not see it');
     return { content };
   });
 
@@ -120,8 +121,8 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
 
   serve<WithdrawRequest__Output>('Withdraw', async ({ id }, caller) => {
     const by = actor(caller);
-    const isAsker = (await approvals.get(id, { spiffeId: by.spiffeId })) !== undefined;
-    if (!isAsker) throw await denied(caller, 'Withdraw');
+    const isRequester = (await approvals.get(id, { spiffeId: by.spiffeId })) !== undefined;
+    if (!isRequester) throw await denied(caller, 'Withdraw');
     return { approval: wireApproval(await approvals.withdraw(id, by)) };
   });
 
@@ -167,7 +168,7 @@ function signatureOf(request: ApproveRequest__Output): VoteSignature {
     const { credentialId, authenticatorData, clientDataJson, signature } = webauthn;
     return { method: 'webauthn', credentialId, authenticatorData, clientDataJson, signature };
   }
-  throw new Failure('REQUEST_INVALID', 'an approval is a signature: sshsig, jws or webauthn');
+  throw new Failure('REQUEST_INVALID', 'an approval needs a signature: set sshsig, jws or webauthn');
 }
 
 function wireApproval(view: ApprovalView): object {

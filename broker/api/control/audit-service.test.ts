@@ -193,6 +193,6 @@ it('evidence, and what was done with it, is found by its digest within the scope
   fixture.policy = policyOf(
     OPERATORS_POLICY.replace('[Admin.*, Audit.*]', '[Audit.*], scope: { trustDomains: [example.org] }'),
   );
-  await expect(ask({ digest })).rejects.toThrow('no evidence of that digest in your scope');
+  await expect(ask({ digest })).rejects.toThrow('no evidence with that digest in your scope');
   await logged.close();
 });

@@ -53,7 +53,7 @@ export interface AuditServices {
  * Registers the Audit RPCs. Entries are limited to the scope of the caller's role, and each read of entries is audited
  * first.
  */
-export function serveAudit({ serve, look }: OperatorMethods, services: AuditServices): void {
+export function serveAudit({ serve, auditRead }: OperatorMethods, services: AuditServices): void {
   serve<CountUsesRequest__Output>('Audit', 'CountUses', async (request, permission, call) => {
     const { key, version } = request;
     const { scope } = permission.decision;
@@ -63,9 +63,9 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
       version === 0 ||
       (scope === undefined && services.catalog.find(key, version) === undefined)
     )
-      throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
+      throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${version}`);
     const since = request.since === '' ? undefined : instant(request.since);
-    await look(permission, { key, version });
+    await auditRead(permission, { key, version });
     const question = {
       key,
       version,
@@ -83,7 +83,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     return { totals, continueBefore, scoped: scope !== undefined, start };
   });
   serve<GetEntryRequest__Output>('Audit', 'GetEntry', async ({ leafIndex }, permission) => {
-    await look(permission, { leaf: leafIndex });
+    await auditRead(permission, { leaf: leafIndex });
     const entry = await services.reader.getEntry(leafIndex);
     const inScope = compileScope(permission.decision.scope);
     if (entry === undefined || !inScope(JSON.parse(Buffer.from(entry).toString('utf8')))) {
@@ -94,8 +94,8 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
   });
   serve<GetEvidenceRequest__Output>('Audit', 'GetEvidence', async ({ digest }, permission, call) => {
     if (!/^[0-9a-f]{64}$/.test(digest))
-      throw new Failure('REQUEST_INVALID', 'a digest is a SHA-256 in 64 lower-case hex digits');
-    await look(permission, { evidence: digest });
+      throw new Failure('REQUEST_INVALID', 'digest must be a SHA-256 in 64 lower-case hex digits');
+    await auditRead(permission, { evidence: digest });
     // Scan the whole log, because a truncated scan would look like missing evidence.
     const filter = {
       ...KEPT,
@@ -109,7 +109,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     if (entries[0] === undefined)
       throw new Failure(
         'REQUEST_INVALID',
-        'there is no evidence of that digest in your scope: only what a workload has attested with is kept, not an X.509-SVID that was used without a credential',
+        'there is no evidence with that digest in your scope: the broker keeps evidence from attestations, but not X.509-SVIDs used without a credential',
       );
     const { leafIndex, entry } = entries[0];
     const content = await services.evidence.read(entry).catch((cause: unknown) => {
@@ -120,14 +120,14 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
   serve<GetCheckpointRequest__Output>('Audit', 'GetCheckpoint', async (request, permission) => {
     const fresh = request.fresh || request.commitHeads;
     if (request.commitHeads) {
-      await look(permission, { commitHeads: true });
+      await auditRead(permission, { commitHeads: true });
       await services.heads.commit();
     }
     const checkpoint = await (fresh
       ? services.reader.witnessedCheckpoint()
       : services.reader.getCheckpoint());
     if (checkpoint === undefined)
-      throw new AuditError('KEY_UNUSABLE', 'the log is written, and nothing of it is signed yet');
+      throw new AuditError('KEY_UNUSABLE', 'the audit log has no signed checkpoint yet');
     const verifierKeys = services.verifierKeys();
     return {
       checkpoint: checkpoint.note,
@@ -156,10 +156,10 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
     if (isPrivate && permission.decision.scope !== undefined) {
       throw new Failure(
         'POLICY_DENIED',
-        'your role sees part of the log: whole entry bundles are not for it',
+        'your role has a scope: reading whole entry bundles needs an unscoped role',
       );
     }
-    if (isPrivate) await look(permission, { tile: bounded(path) });
+    if (isPrivate) await auditRead(permission, { tile: bounded(path) });
     let content: Uint8Array | undefined;
     try {
       content = await (snapshotSize === undefined
@@ -167,7 +167,7 @@ export function serveAudit({ serve, look }: OperatorMethods, services: AuditServ
         : services.heads.history.readSnapshot(snapshotSize));
     } catch (cause) {
       if (cause instanceof TlogError)
-        throw new Failure('REQUEST_INVALID', 'path is not one of a tile', { cause });
+        throw new Failure('REQUEST_INVALID', 'path is not a valid tile path', { cause });
       if (cause instanceof AuditError) throw new Failure(cause.reason, cause.message, { cause });
       throw cause;
     }

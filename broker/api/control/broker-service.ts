@@ -49,7 +49,7 @@ export function serveBroker({ serve, change, position }: OperatorMethods, broker
   serve<DrainBrokerRequest__Output>('Admin', 'DrainBroker', async ({ reason, afterSeconds }, permission) => {
     requireReason(reason);
     if (afterSeconds > MAX_DRAIN_SECONDS)
-      throw new Failure('REQUEST_INVALID', 'a drain takes an hour at most');
+      throw new Failure('REQUEST_INVALID', 'a drain may last at most one hour');
     const { leafIndex } = await change(permission, { why: bounded(reason), afterSeconds }, () =>
       broker.drain(afterSeconds * 1000),
     );

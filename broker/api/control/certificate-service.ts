@@ -43,7 +43,7 @@ export interface CertificateServices extends Pick<OperatorMethodsServices, 'keyU
 }
 
 export function serveCertificates(
-  { serve, look, change, position }: OperatorMethods,
+  { serve, auditRead, change, position }: OperatorMethods,
   services: CertificateServices,
 ): void {
   const { catalog, keyUse, policy, certificates, clock } = services;
@@ -61,9 +61,10 @@ export function serveCertificates(
   });
 
   serve<ListCertificatesRequest__Output>('Admin', 'ListCertificates', async (request, permission) => {
-    if (request.limit > MAX_LIMIT) throw invalid(`limit is at most ${MAX_LIMIT}: go on with before`);
+    if (request.limit > MAX_LIMIT)
+      throw invalid(`limit must be at most ${MAX_LIMIT}: set before to fetch the next page`);
     const filter = { ...filterOf(services, request.selection), isRevoked: request.revoked || undefined };
-    await look(permission, filter);
+    await auditRead(permission, filter);
     await certificates.settled();
     const { rows, continueBefore } = await pageOf(
       services,
@@ -85,14 +86,14 @@ export function serveCertificates(
       requireReason(request.reason);
       const reasonCode = REASON_CODES.get(request.reasonCode || 'unspecified');
       if (reasonCode === undefined)
-        throw invalid(`reason_code is one of ${[...REASON_CODES.keys()].join(', ')}`);
+        throw invalid(`reason_code must be one of ${[...REASON_CODES.keys()].join(', ')}`);
       await certificates.settled();
       const { rows, adopted, ...page } = await toRevoke(services, request);
       const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
       const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
       const why = bounded(request.reason);
       if (request.dryRun || fresh.length === 0)
-        await look(permission, { why, dryRun: request.dryRun, found: found.length });
+        await auditRead(permission, { why, dryRun: request.dryRun, found: found.length });
       if (request.dryRun)
         return {
           ...page,
@@ -109,7 +110,9 @@ export function serveCertificates(
       const revocation = { at, reasonCode, serials, adopted };
       // The audit log would drop an oversized detail, and recovery from a backup could then not replay the revocation.
       if (Buffer.byteLength(JSON.stringify(revocation)) > MAX_REVOCATION_BYTES)
-        throw invalid('these are more than one entry of the log has room for: name fewer, or one issuer');
+        throw invalid(
+          'the revocation is too large for one audit entry: select fewer certificates, or a single issuer',
+        );
       // Wait for at most half of the remaining time, so the caller learns of the revocation even if CRL publication
       // stalls.
       const publish = (): Promise<boolean> =>
@@ -171,7 +174,7 @@ async function revoke(
   if (unsent === undefined) return count;
   throw new Failure(
     unsent.reason,
-    'no CRL can have them without the shared database: this broker keeps the revocation, and sends it when that is back',
+    'the CRLs cannot be updated without the shared database: this broker keeps the revocation and sends it when the database is available',
     { performed: 'unknown', cause: unsent },
   );
 }
@@ -184,7 +187,7 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
   const ways = [isSelected, request.serials.length > 0, request.certificates.length > 0].filter(Boolean);
   if (ways.length !== 1 || (filter.since !== undefined && !isSelected))
     throw invalid(
-      'either name certificates, or select those of a workload, a credential or an issuer (since a time)',
+      'either name certificates, or select them by workload, credential or issuer (optionally since a time)',
     );
   if (isSelected) {
     const page = await pageOf(services, { ...filter, isRevoked: false }, request.before, MAX_REVOKED.serials);
@@ -192,7 +195,7 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
   }
   for (const what of ['serials', 'certificates'] as const)
     if (request[what].length > MAX_REVOKED[what])
-      throw invalid(`one call takes ${MAX_REVOKED[what]} ${what} at most`);
+      throw invalid(`one call accepts at most ${MAX_REVOKED[what]} ${what}`);
   const { findNamed } = await import('../../keyuse/certificates/named-certificates.ts');
   const issuers = await certificates.keys.of(policy().certificateProfiles);
   return { ...(await findNamed(certificates.store, issuers, request, filter.liveAt)), continueBefore: 0 };

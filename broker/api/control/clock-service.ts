@@ -36,7 +36,10 @@ export function describeClock(clock: OperatorClock): {
 export function serveClock({ serve, change, position }: OperatorMethods, clock: OperatorClock): void {
   serve<AcceptClockRequest__Output>('Admin', 'AcceptClock', async ({ reason }, permission) => {
     if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES) {
-      throw new Failure('REQUEST_INVALID', 'a reason of at most 256 bytes is required: it goes into the log');
+      throw new Failure(
+        'REQUEST_INVALID',
+        'a reason of at most 256 bytes is required: it is recorded in the audit log',
+      );
     }
     const before = describeClock(clock);
     const detail = {

@@ -20,15 +20,25 @@ export function requireExactNames({
       parseSpiffeId(workload);
     } catch (cause) {
       if (!(cause instanceof SpiffeIdError)) throw cause;
-      throw new Failure('REQUEST_INVALID', `workload is one SPIFFE ID, and no pattern: ${cause.message}`, {
-        cause,
-      });
+      throw new Failure(
+        'REQUEST_INVALID',
+        `workload must be a single SPIFFE ID, not a pattern: ${cause.message}`,
+        {
+          cause,
+        },
+      );
     }
   }
   if (credential !== '' && !/^[0-9a-f]{64}$/.test(credential))
-    throw new Failure('REQUEST_INVALID', 'credential is the SHA-256 of a certificate, in lower-case hex');
+    throw new Failure(
+      'REQUEST_INVALID',
+      'credential must be the SHA-256 of a certificate, in lower-case hex',
+    );
   if (key !== '' && !isKeyName(key))
-    throw new Failure('REQUEST_INVALID', 'key is the name of one key, such as payments/jwt, and no pattern');
+    throw new Failure(
+      'REQUEST_INVALID',
+      'key must be a single key name, such as payments/jwt, not a pattern',
+    );
 }
 
 /** Normalises a timestamp to the audit entry format, UTC with milliseconds. @throws Failure REQUEST_INVALID */
@@ -37,7 +47,7 @@ export function instant(text: string): string {
   if (time === undefined)
     throw new Failure(
       'REQUEST_INVALID',
-      'times are RFC 3339 with their offset, such as 2026-11-21T08:00:00Z',
+      'times must be RFC 3339 with an offset, such as 2026-11-21T08:00:00Z',
     );
   return new Date(time).toISOString();
 }

@@ -98,35 +98,38 @@ function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: stri
       return services.freezes.subjectFor(token);
     }
     case 'credential':
-      if (!/^[0-9a-f]{64}$/.test(subject)) throw invalid('a credential is its SHA-256 in 64 hex digits');
+      if (!/^[0-9a-f]{64}$/.test(subject))
+        throw invalid('a credential must be given as its SHA-256 in 64 hex digits');
       return subject;
     case 'workload':
       if (servedId(services, subject).segments.length === 0)
-        throw invalid('a workload is its whole SPIFFE ID; to freeze all of a trust domain, use trust-domain');
+        throw invalid(
+          'a workload must be a full SPIFFE ID; to freeze a whole trust domain, use trust-domain',
+        );
       return subject;
     case 'trust-domain':
       if (servedId(services, `spiffe://${subject}`).segments.length > 0)
-        throw invalid('a trust domain is its name alone, such as example.org');
+        throw invalid('a trust domain must be a bare name, such as example.org');
       return subject;
     case 'approver':
       if (!services.policy().approvers.has(subject))
-        throw invalid('the policy in force has no approver of that id');
+        throw invalid('the active policy has no approver with that id');
       return subject;
     case 'issuer': {
       const known = [...services.issuers(), ...services.trustDomains()];
       if (!known.includes(subject))
         throw invalid(
-          `an issuer is a name of attestation.issuers, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
+          `an issuer must be a name in attestation.issuers, or a trust domain for its JWT-SVIDs: ${known.join(', ')}`,
         );
       return subject;
     }
     case 'subject':
       if (servedId(services, subject).segments.length === 0)
-        throw invalid("a subject is the whole SPIFFE ID that the subject's token maps to");
+        throw invalid("a subject must be the full SPIFFE ID that the subject's token maps to");
       return subject;
     case 'rule':
       if (!services.policy().allowRules.has(subject))
-        throw invalid('the policy in force has no allow rule of that id');
+        throw invalid('the active policy has no allow rule with that id');
       return subject;
     default:
       return kind satisfies never;
@@ -139,14 +142,14 @@ function servedId(services: FreezeServices, text: string): ReturnType<typeof par
     id = parseSpiffeId(text);
   } catch (cause) {
     if (!(cause instanceof SpiffeIdError)) throw cause;
-    throw new Failure('REQUEST_INVALID', `not a SPIFFE ID that anybody can have: ${cause.message}`, {
+    throw new Failure('REQUEST_INVALID', `not a valid SPIFFE ID: ${cause.message}`, {
       cause,
     });
   }
   if (!services.trustDomains().includes(id.trustDomain)) {
     throw new Failure(
       'REQUEST_INVALID',
-      `nobody of that trust domain is served: this broker serves ${services.trustDomains().join(', ')}`,
+      `that trust domain is not served: this broker serves ${services.trustDomains().join(', ')}`,
     );
   }
   return id;

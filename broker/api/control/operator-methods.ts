@@ -61,7 +61,7 @@ export interface OperatorMethods {
     more?: ChangeOptions,
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
-  look(permission: Permission, detail: Detail): Promise<number>;
+  auditRead(permission: Permission, detail: Detail): Promise<number>;
   /** Returns the LogPosition message for an entry. */
   position(leafIndex: number): object;
 }
@@ -82,7 +82,7 @@ export function operatorMethods(
     await services.keyUse.standing.identify(caller, call, method);
     const decision = services.policy().decideMethod({ spiffeId: caller.identity.spiffeId.id, method });
     const permission = { decision, caller, method };
-    return decision.effect === 'deny' ? refuse(permission, whyNot(permission)) : permission;
+    return decision.effect === 'deny' ? refuse(permission, denialReason(permission)) : permission;
   }
 
   async function refuse(permission: Permission, why: string): Promise<never> {
@@ -154,7 +154,7 @@ export function operatorMethods(
     );
   }
 
-  async function look(permission: Permission, detail: Detail): Promise<number> {
+  async function auditRead(permission: Permission, detail: Detail): Promise<number> {
     return (await services.audit.append({ ...entryOf(permission), performed: 'yes', detail })).leafIndex;
   }
 
@@ -184,11 +184,11 @@ export function operatorMethods(
 
   const position = (leafIndex: number): object => ({ origin: services.audit.origin, leafIndex });
 
-  return { serve, change, look, position };
+  return { serve, change, auditRead, position };
 }
 
 /** Distinguishes a caller with no role from one whose role lacks the method. Reveals nothing about other callers. */
-function whyNot({ decision, caller, method }: Permission): string {
+function denialReason({ decision, caller, method }: Permission): string {
   const who = caller.identity.spiffeId.id;
   return decision.isMember === true
     ? `no role of ${who} allows ${method}`
@@ -203,7 +203,7 @@ export function bounded(text: string): string {
 /** Every operator change is audited with a reason. @throws Failure if `reason` is blank */
 export function requireReason(reason: string): void {
   if (reason.trim() === '')
-    throw new Failure('REQUEST_INVALID', 'a reason is required: it goes into the log');
+    throw new Failure('REQUEST_INVALID', 'a reason is required: it is recorded in the audit log');
 }
 
 export function operatorOf({ caller }: Permission): string {

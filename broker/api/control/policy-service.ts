@@ -80,7 +80,7 @@ export interface PolicyOfCluster extends Pick<PolicyVersions, 'read'> {
   abort(by: string, why: string): Promise<void>;
 }
 
-const ALONE = 'this broker is of no cluster, and so has no stages';
+const NOT_CLUSTERED = 'staged rollouts need a cluster, and this broker is standalone';
 const MAX_STEPS = 8;
 const MAX_HOLD_SECONDS = 86_400;
 const HASH = /^sha256:[0-9a-f]{64}$/;
@@ -105,7 +105,7 @@ export function servePolicies(
 ): void {
   serve<ExplainPolicyRequest__Output>('Admin', 'ExplainPolicy', async (request) => {
     const { refusals, ...explained } = await keyUse.foresight.foresee(
-      askedQuestion(request, { nowMs: clock.now(), doubtMs: clock.doubtMs() }),
+      parseExplainRequest(request, { nowMs: clock.now(), doubtMs: clock.doubtMs() }),
     );
     const [first] = refusals;
     const decision =
@@ -129,7 +129,7 @@ export function servePolicies(
     const wanted = policyHash === '' ? inForce : policyHash;
     const content = await (clusterPolicy ?? policies()).read(wanted);
     if (content === undefined)
-      throw new Failure('REQUEST_INVALID', 'no policy of this hash was ever in force or proposed here');
+      throw new Failure('REQUEST_INVALID', 'no policy with this hash was ever active or proposed here');
     return { policyHash: wanted, content, inForce: wanted === inForce };
   });
 
@@ -167,7 +167,7 @@ export function servePolicies(
     requireReason(reason);
     const rollout = rolloutOf(request);
     if (typeof rollout === 'object' && clusterPolicy === undefined)
-      throw new Failure('REQUEST_INVALID', ALONE);
+      throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     const by = permission.caller.identity.spiffeId.id;
     const { value, leafIndex } = await change<Awaited<ReturnType<PolicyOfCluster['activate']>>>(
       permission,
@@ -178,13 +178,13 @@ export function servePolicies(
   });
 
   serve('Admin', 'GetPolicyStage', () => {
-    if (clusterPolicy === undefined) throw new Failure('REQUEST_INVALID', ALONE);
+    if (clusterPolicy === undefined) throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     return { stage: clusterPolicy.stage() };
   });
 
   serve<AbortPolicyStageRequest__Output>('Admin', 'AbortPolicyStage', async ({ reason }, permission) => {
     requireReason(reason);
-    if (clusterPolicy === undefined) throw new Failure('REQUEST_INVALID', ALONE);
+    if (clusterPolicy === undefined) throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     const { leafIndex } = await change(permission, { why: reason }, () =>
       clusterPolicy.abort(permission.caller.identity.spiffeId.id, reason),
     );
@@ -197,20 +197,23 @@ function rolloutOf({ stages, atOnce }: ActivatePolicyRequest__Output): StagePlan
   if (!stages) return atOnce ? 'at-once' : undefined;
   const { steps, holdSeconds, minRequests, expectsDenials } = stages;
   if (atOnce)
-    throw new Failure('REQUEST_INVALID', 'a policy comes into force in stages or at once, not both');
+    throw new Failure('REQUEST_INVALID', 'a policy is activated either in stages or at once, not both');
   if (
     steps.length === 0 ||
     steps.length > MAX_STEPS ||
     steps.some((count, i) => count <= (steps[i - 1] ?? 0))
   )
-    throw new Failure('REQUEST_INVALID', `stages are 1 to ${MAX_STEPS} rising numbers of brokers, from 1 on`);
+    throw new Failure(
+      'REQUEST_INVALID',
+      `stages must be 1 to ${MAX_STEPS} increasing broker counts, each at least 1`,
+    );
   if (holdSeconds === 0 || holdSeconds > MAX_HOLD_SECONDS)
-    throw new Failure('REQUEST_INVALID', 'a step of a stage is held for 1s to 1d');
+    throw new Failure('REQUEST_INVALID', 'the hold time of a rollout step must be between 1s and 1d');
   return { steps: [...steps], holdMs: holdSeconds * 1000, minRequests, expectsDenials };
 }
 
 /** @throws Failure REQUEST_INVALID */
-function askedQuestion(...asked: Parameters<typeof questionOf>): ReturnType<typeof questionOf> {
+function parseExplainRequest(...asked: Parameters<typeof questionOf>): ReturnType<typeof questionOf> {
   try {
     return questionOf(...asked);
   } catch (cause) {
@@ -221,7 +224,10 @@ function askedQuestion(...asked: Parameters<typeof questionOf>): ReturnType<type
 
 function requireReason(reason: string): void {
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES) {
-    throw new Failure('REQUEST_INVALID', 'a reason of at most 256 bytes is required: it goes into the log');
+    throw new Failure(
+      'REQUEST_INVALID',
+      'a reason of at most 256 bytes is required: it is recorded in the audit log',
+    );
   }
 }
 
@@ -231,5 +237,5 @@ function sha256Name(bytes: Uint8Array): string {
 
 function requireHash(hash: string): void {
   if (!HASH.test(hash))
-    throw new Failure('REQUEST_INVALID', 'a policy is named by its hash: `sha256:` and 64 hex digits');
+    throw new Failure('REQUEST_INVALID', 'a policy hash must be `sha256:` followed by 64 hex digits');
 }

@@ -36,10 +36,10 @@ export function serveRepairs(
   { serve, change, position }: OperatorMethods,
   repairs: Repairs | undefined,
 ): void {
-  const ofCluster = (reason: string): Repairs => {
+  const requireCluster = (reason: string): Repairs => {
     requireReason(reason);
     if (repairs === undefined)
-      throw new Failure('CONFLICT', 'this broker is alone: lastmile.yaml has no `cluster`');
+      throw new Failure('CONFLICT', 'this broker is standalone: lastmile.yaml has no `cluster`');
     return repairs;
   };
 
@@ -47,7 +47,7 @@ export function serveRepairs(
     'Admin',
     'GoOnWithout',
     async ({ origins, nothingLost, reason }, permission) => {
-      const cluster = ofCluster(reason);
+      const cluster = requireCluster(reason);
       if (origins.length > MAX_ORIGINS)
         throw new Failure('REQUEST_INVALID', `a cluster has at most ${MAX_ORIGINS} brokers`);
       const detail = { why: bounded(reason), without: bounded(origins.join(' ')), nothingLost };
@@ -63,7 +63,7 @@ export function serveRepairs(
   );
 
   serve<RewriteJournalRequest__Output>('Admin', 'RewriteJournal', async ({ reason }, permission) => {
-    const cluster = ofCluster(reason);
+    const cluster = requireCluster(reason);
     const { value, leafIndex } = await change(permission, { why: bounded(reason) }, async (note) => {
       const version = await cluster.rewriteJournal();
       note({ version });

@@ -123,7 +123,7 @@ describe('an owner', () => {
     await keys.create('bank/k', 'ES256');
     const create = (key: string) => asOwner('CreateKey', { key, purpose: 'sign', algorithms: ['ES256'] });
     await create('shop/a');
-    expect((await failureOf(create('shop/b'))).message).toBe('your tenant has its 1 keys');
+    expect((await failureOf(create('shop/b'))).message).toBe('your tenant has reached its limit of 1 keys');
   });
 
   it('is refused what is not known to be confined, and more calls at once than its share', async () => {
@@ -138,7 +138,7 @@ describe('an owner', () => {
         refuse: (why) => Promise.reject(new Error(why)),
         run: () => promise,
       });
-    await expect(call('Admin.GetStatus')).rejects.toThrow('not for the owners');
+    await expect(call('Admin.GetStatus')).rejects.toThrow('not available to tenant owners');
     const open = [call('Admin.CreateKey')];
     await expect(call('Admin.CreateKey')).rejects.toMatchObject({ reason: 'BUSY' });
     open.push(...Array.from({ length: 15 }, () => call('Admin.GetKey')), call('Admin.GetKey', bank));

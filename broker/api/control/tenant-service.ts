@@ -33,10 +33,10 @@ const MAX_CHANGES_AN_HOUR = 60;
  * A staged rollout counts as this many changes. It blocks all other policy changes, so a tenant must not keep one
  * running constantly.
  */
-const CHANGES_OF_A_STAGE = 10;
+const STAGED_ROLLOUT_COST = 10;
 const HOUR_MS = 3_600_000;
 const WHOLE = 'policy';
-const ELSEWHERE = `the file is right by itself, and does not fit the rest of the policy: an operator finds out why with ${commandName('tenants compose')}`;
+const CONFLICTS_WITH_POLICY = `the file is valid on its own but conflicts with the rest of the policy: an operator can find the cause with ${commandName('tenants compose')}`;
 
 export function serveTenants({ serve, change, position }: OperatorMethods, services: TenantServices): void {
   const { policy, policies, clusterPolicy, catalog } = services;
@@ -54,13 +54,13 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     return id;
   }
 
-  async function inForce(): Promise<{ readonly policyHash: string; readonly bytes: Uint8Array }> {
+  async function activePolicy(): Promise<{ readonly policyHash: string; readonly bytes: Uint8Array }> {
     const policyHash = policy().hash;
     const bytes = await policies().read(policyHash);
     if (bytes !== undefined) return { policyHash, bytes };
     throw new Failure(
       'CONFLICT',
-      'the policy in force is no longer among the kept policies: an operator brings their directory back from a copy',
+      'the active policy is missing from the stored policies: an operator must restore their directory from a backup',
     );
   }
 
@@ -70,7 +70,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
    * @throws Failure REQUEST_INVALID listing every error in the file
    */
   async function check(file: TenantFile, name: string): Promise<readonly SourceIssue[]> {
-    const { platform, files } = splitPolicy((await inForce()).bytes);
+    const { platform, files } = splitPolicy((await activePolicy()).bytes);
     const alone = joinPolicy({ platform, files: files.map((one) => ({ ...one, bytes: new Uint8Array() })) });
     const own = (found: readonly SourceIssue[]): SourceIssue[] =>
       found
@@ -79,12 +79,14 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     try {
       const { issues, warnings } = await policies().check(withTenantFile(alone, file, name), WHOLE);
       if (issues.length === 0) return own(warnings);
-      throw own(issues).length > 0 ? new PolicyError(own(issues)) : new Failure('CONFLICT', ELSEWHERE);
+      throw own(issues).length > 0
+        ? new PolicyError(own(issues))
+        : new Failure('CONFLICT', CONFLICTS_WITH_POLICY);
     } catch (cause) {
       if (!(cause instanceof PolicyError)) throw cause;
       throw new Failure(
         'REQUEST_INVALID',
-        `the file is refused, the old one stays in force:\n${cause.message}`,
+        `the file is rejected and the previous one stays active:\n${cause.message}`,
         { cause },
       );
     }
@@ -100,23 +102,23 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     if (permission.decision.tenant !== undefined && recent.length >= MAX_CHANGES_AN_HOUR)
       throw new Failure(
         'BUSY',
-        `a tenant changes its file ${MAX_CHANGES_AN_HOUR} times an hour at most, and a stage counts as ${CHANGES_OF_A_STAGE}: freezes work meanwhile`,
+        `a tenant may change its file at most ${MAX_CHANGES_AN_HOUR} times an hour, and a staged rollout counts as ${STAGED_ROLLOUT_COST}: freezes still work`,
       );
     const edit = (bytes: Uint8Array): Uint8Array => {
       // Authorise again: this edit may have been queued behind a policy change that removed the caller as owner.
       const now = policy().decideMethod({ spiffeId: by, method: permission.method });
       if (now.effect === 'deny' || now.tenant?.id !== permission.decision.tenant?.id)
-        throw new Failure('POLICY_DENIED', 'the policy does not allow this any more');
+        throw new Failure('POLICY_DENIED', 'the policy no longer allows this');
       return withTenantFile(bytes, file);
     };
     try {
       const next = await (clusterPolicy ?? policies()).amend(edit, by, why);
       const isStaged = 'isStaged' in next && next.isStaged === true;
-      const counted = new Array<number>(isStaged ? CHANGES_OF_A_STAGE : 1).fill(performance.now());
+      const counted = new Array<number>(isStaged ? STAGED_ROLLOUT_COST : 1).fill(performance.now());
       changes.set(file.tenant, [...recent, ...counted]);
       return { policyHash: next.hash, isStaged };
     } catch (cause) {
-      throw cause instanceof PolicyError ? new Failure('CONFLICT', ELSEWHERE, { cause }) : cause;
+      throw cause instanceof PolicyError ? new Failure('CONFLICT', CONFLICTS_WITH_POLICY, { cause }) : cause;
     }
   }
 
@@ -142,7 +144,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
 
   serve<GetTenantPolicyRequest__Output>('Admin', 'GetTenantPolicy', async (request, permission) => {
     const tenant = tenantOf(request.tenant, permission);
-    const { policyHash, bytes } = await inForce();
+    const { policyHash, bytes } = await activePolicy();
     return {
       tenant,
       policyHash,

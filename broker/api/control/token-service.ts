@@ -75,7 +75,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
   });
 }
 
-const NAMED = 16;
+const MAX_LISTED_KEYS = 16;
 
 /** @throws Failure CONFLICT unless `stranded` equals the number of keys that the drain would leave without a token */
 function requireStranded(services: LossSources, name: string, stranded: number): void {
@@ -84,13 +84,13 @@ function requireStranded(services: LossSources, name: string, stranded: number):
   if (loss === undefined) return;
   const { soleKeys } = loss;
   if (soleKeys.length === stranded) return;
-  const rest = soleKeys.length - NAMED;
-  const listed = `${soleKeys.slice(0, NAMED).join(', ')}${rest <= 0 ? '' : ` and ${rest} more`}`;
+  const rest = soleKeys.length - MAX_LISTED_KEYS;
+  const listed = `${soleKeys.slice(0, MAX_LISTED_KEYS).join(', ')}${rest <= 0 ? '' : ` and ${rest} more`}`;
   throw new Failure(
     'CONFLICT',
     soleKeys.length === 0
-      ? `every key on token ${name} has another token that serves: none is stranded`
-      : `${soleKeys.length === 1 ? '1 key has' : `${soleKeys.length} keys have`} no other token that serves: ${listed}; have other versions of them used (${lastmile`keys prepare KEY --token OTHER --reason '…'`}, then activate that and deactivate the one before; what an earlier version has encrypted needs it until it is encrypted anew), or ${lastmile`tokens drain ${name} --stranded ${soleKeys.length} --reason '…'`}`,
+      ? `every key on token ${name} is also served by another token: none is stranded`
+      : `${soleKeys.length === 1 ? '1 key has' : `${soleKeys.length} keys have`} no other token in service: ${listed}; switch to versions on another token (${lastmile`keys prepare KEY --token OTHER --reason '…'`}, then activate the new version and deactivate the old one; data encrypted by an earlier version needs that version until it is re-encrypted), or ${lastmile`tokens drain ${name} --stranded ${soleKeys.length} --reason '…'`}`,
   );
 }
 

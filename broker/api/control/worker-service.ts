@@ -25,7 +25,7 @@ export function serveWorkers(
 ): void {
   const pins = () => workers().shared?.plans ?? workers().pins;
 
-  async function ofToken(
+  async function changeToken(
     request: HoldLoginsRequest__Output,
     permission: Permission,
     more: Record<string, string | boolean>,
@@ -45,16 +45,16 @@ export function serveWorkers(
 
   serve<ChangePinRequest__Output>('Admin', 'ChangePin', (request, permission) => {
     const { othersHold } = request;
-    return ofToken(request, permission, { othersHold }, (token) => pins().change(token, othersHold));
+    return changeToken(request, permission, { othersHold }, (token) => pins().change(token, othersHold));
   });
   serve<HoldLoginsRequest__Output>('Admin', 'HoldLogins', (request, permission) =>
-    ofToken(request, permission, {}, (token) => pins().hold(token)),
+    changeToken(request, permission, {}, (token) => pins().hold(token)),
   );
   serve<ReleaseLoginsRequest__Output>('Admin', 'ReleaseLogins', (request, permission) => {
     const { use } = request;
     if (use !== 'pin' && use !== 'next_pin')
       throw new Failure('REQUEST_INVALID', '`use` is `pin` or `next_pin`');
-    return ofToken(request, permission, { use }, (token) => pins().release(token, use));
+    return changeToken(request, permission, { use }, (token) => pins().release(token, use));
   });
   serve<SwapModuleRequest__Output>(
     'Admin',
@@ -62,7 +62,10 @@ export function serveWorkers(
     async ({ tokens, reason, trialSeconds }, permission) => {
       requireReason(reason);
       if (tokens.length === 0 || trialSeconds > MAX_TRIAL_SECONDS)
-        throw new Failure('REQUEST_INVALID', 'a swap needs a token, and its trial takes an hour at most');
+        throw new Failure(
+          'REQUEST_INVALID',
+          'a swap needs at least one token, and its trial may last at most one hour',
+        );
       const named = [...new Set(tokens.map((word) => workers().named(word)))];
       const { value, leafIndex } = await change(
         permission,

@@ -31,19 +31,19 @@ const ID = /^[A-Za-z0-9._:-]{1,128}$/;
 
 /** Parses and validates a notification. @throws TypeError describing the problem */
 export function readNotice(json: string): Notice {
-  if (Buffer.byteLength(json) > MAX_NOTICE_BYTES) throw new TypeError('the notice is too long');
+  if (Buffer.byteLength(json) > MAX_NOTICE_BYTES) throw new TypeError('the notification is too long');
   const parsed: unknown = JSON.parse(json);
   const { id, type, timestamp, data } = (parsed ?? {}) as Record<string, unknown>;
-  if (typeof id !== 'string' || !ID.test(id)) throw new TypeError('the notice has no id');
+  if (typeof id !== 'string' || !ID.test(id)) throw new TypeError('the notification has no valid id');
   const known = NOTICE_TYPES.find((candidate) => candidate === type);
-  if (known === undefined) throw new TypeError('the notice is of no known type');
+  if (known === undefined) throw new TypeError('the notification has an unknown type');
   if (typeof timestamp !== 'string' || Number.isNaN(Date.parse(timestamp)))
-    throw new TypeError('the notice says no time');
+    throw new TypeError('the notification has no valid timestamp');
   if (typeof data !== 'object' || data === null || Array.isArray(data))
-    throw new TypeError('the notice has no data');
+    throw new TypeError('the notification has no data');
   for (const value of Object.values(data)) {
     if (typeof value !== 'string' && typeof value !== 'boolean' && !Number.isFinite(value))
-      throw new TypeError('the notice has data that is neither text, number nor truth');
+      throw new TypeError('the notification has data that is not a string, number or boolean');
   }
   return { id, type: known, timestamp, data: data as Notice['data'] };
 }

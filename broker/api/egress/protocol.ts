@@ -6,23 +6,26 @@ import type { CollectorConfig } from './otlp-protocol.ts';
 import type { SinkConfig, SinkSource } from './sink-protocol.ts';
 
 /**
- * What the courier and the broker say to each other.
+ * Frame types. The sender is the broker or the egress process.
  *
- * | frame     | direction | id     | payload |
- * | --- | --- | --- | --- |
- * | Configure | broker →  | 0      | JSON `CourierConfiguration` |
- * | Ready     | ← courier | 0      | JSON `{ queued }`: the queue of an earlier run is taken up |
- * | Failed    | ← courier | 0      | UTF-8: why it cannot work; it exits |
- * | Tell      | broker →  | notice | JSON `Notice` |
- * | Taken     | ← courier | notice | –: on disk for every destination that wants it |
- * | Full      | ← courier | notice | UTF-8: the destinations that it has no room for; on disk for the others |
- * | NotWritten| ← courier | notice | UTF-8: the system's error; it may be on disk for some |
- * | Outcome   | ← courier | queued | JSON `Outcome`; the id is how many deliveries are still to be made |
- * | Try       | broker →  | 0      | as `Configure`: it reads the files and leaves the queue alone. Answers `Failed`, or `Ready` with a line of UTF-8 for each unreachable peer |
- * | Finish    | broker →  | 0      | –: it begins no more deliveries, and exits after those that are under way |
- * | Call      | broker →  | call   | a line of JSON, `[method, request]`, then the body: for a service (child/service.ts) |
- * | Answer    | ← courier | call   | JSON |
- * | CallFailed| ← courier | call   | UTF-8: why |
+ * | frame      | sender | id           | payload |
+ * | ---        | ---    | ---          | --- |
+ * | Configure  | broker | 0            | JSON `CourierConfiguration` |
+ * | Ready      | egress | 0            | JSON `{ queued }`: the previous process's queue is loaded |
+ * | Failed     | egress | 0            | UTF-8: why the process cannot start. It then exits |
+ * | Tell       | broker | notification | JSON `Notice` |
+ * | Taken      | egress | notification | none: on disk for every subscribed destination |
+ * | Full       | egress | notification | UTF-8: the destinations that did not fit. On disk for the others |
+ * | NotWritten | egress | notification | UTF-8: the system error. May be on disk for some destinations |
+ * | Outcome    | egress | queue length | JSON `Outcome` |
+ * | Try        | broker | 0            | as `Configure`, for a dry run |
+ * | Finish     | broker | 0            | none: complete in-flight deliveries, start no more, and exit |
+ * | Call       | broker | call         | a JSON line `[method, request]`, then the body (child/service.ts) |
+ * | Answer     | egress | call         | JSON |
+ * | CallFailed | egress | call         | UTF-8: the error message |
+ *
+ * A dry run reads the files and does not touch the queue. It responds with `Failed`, or with `Ready` and one UTF-8 line
+ * for each unreachable peer.
  */
 export const CourierFrame = {
   Configure: 1,

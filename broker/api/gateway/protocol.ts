@@ -1,57 +1,57 @@
-/** The frames between broker and gateway, and the configuration that a gateway starts with. */
+/** Defines the frames between the broker and its gateways, and the gateways' configuration. */
 
 import { BROKEN_RULES } from '../../identity/identity.ts';
 
 /**
- * What a gateway and the broker say to each other. Payload layouts:
+ * Frame types and payload layouts. A count covers the time since the previous frame of its kind.
  *
- * | frame           | direction | id         | payload |
- * | --- | --- | --- | --- |
- * | Configure       | broker →  | 0          | JSON `GatewayConfiguration` |
- * | Listening       | ← gateway | 0          | JSON `{ address, port, pagesPort? }` |
- * | ListenFailed    | ← gateway | 0          | JSON `{ code, message, isPages? }` |
- * | Open            | ← gateway | connection | u16be peer length · peer · (u32be length · DER)*, leaf first |
- * | Client          | ← gateway | connection | ASCII: the first word of `user-agent`, before the first request |
- * | Closed          | ← gateway | connection | – |
- * | Reject          | broker →  | connection | UTF-8 reason: the gateway closes that connection |
- * | Request         | ← gateway | request    | u32be connection · u8 method · u32be milliseconds left · protobuf bytes |
- * | RequestWithMetadata | ← gateway | request | the same, with u16be length · credential · u16be length · proof before the protobuf bytes |
- * | Attested        | broker →  | connection | ASCII SPIFFE ID: a connection with a self-signed certificate counts under it from now on |
- * | Cancel          | ← gateway | request    | – |
- * | Reply           | broker →  | request    | protobuf bytes; for a health check, followed by why it is not serving, in printable ASCII |
- * | Departed        | ← gateway | 0          | (u32be request · moment)*: the answers to these `TIMED` requests were handed to HTTP/2 then |
- * | Failure         | broker →  | request    | u8 gRPC code · i32be milliseconds until a retry, or -1 · u16be message length · message · google.rpc.Status bytes |
- * | Refused         | ← gateway | count      | UTF-8 reason: so many handshakes were refused since the last such frame |
- * | Shed            | ← gateway | count      | u8 method · ASCII reason: so many calls were refused by the gateway itself since the last such frame |
- * | Certificates    | broker →  | renewal    | JSON `TlsMaterial`: for new connections |
- * | Accept          | broker →  | 0          | –: a gateway that was started `isWaiting` accepts connections from now on |
- * | Limits          | broker →  | renewal    | JSON `GatewayLimits`: for new connections and calls; answered by `Renewed` |
- * | Drain           | broker →  | milliseconds for connections that have asked nothing yet | –: stop accepting, finish, close |
- * | Draining        | ← gateway | 0          | –: it accepts no more, and has sent GOAWAY |
- * | PageCall        | ← gateway | page call  | JSON `PageCall` (proto/page-calls.ts) |
- * | PageAnswer      | broker →  | page call  | JSON `PageAnswer` |
- * | RefusedPeer     | ← gateway | 0          | JSON `RefusedPeer`: one of those counted, for the operator's log |
- * | Renewed         | ← gateway | renewal    | –: new connections get what that `Certificates` frame brought |
- * | Documents       | broker →  | frames that follow | the next part of JSON `StaticDocument[]`: with the last one, all that is served |
- * | Update          | broker →  | 0          | JSON `CertificateUpdate`; the next one comes after Updated |
- * | Updated         | → broker  | certificates without room | –: it is served |
- * | Vouched         | broker →  | 0          | –: the documents still hold; each is served for its `maxAgeSeconds` after this |
- * | Published       | ← gateway | 0          | –: nothing older than those documents is served any more |
- * | Answered        | ← gateway | count      | HTTP status: so many requests were answered so since the last such frame |
- * | WantLogFile     | ← gateway | 0          | a `PUBLIC_LOG_PATH`; the next one comes after LogFile |
- * | LogFile         | broker →  | HTTP status | the file |
- * | Health          | broker →  | renewal    | JSON `string[]`: why no key is used now; answered by `Renewed` |
- * | Metrics         | broker →  | renewal    | gzip of the text that Prometheus reads; answered by `Renewed` |
+ * | frame               | sender  | id          | payload |
+ * | ---                 | ---     | ---         | --- |
+ * | Configure           | broker  | 0           | JSON `GatewayConfiguration` |
+ * | Listening           | gateway | 0           | JSON `{ address, port, pagesPort? }` |
+ * | ListenFailed        | gateway | 0           | JSON `{ code, message, isPages? }` |
+ * | Open                | gateway | connection  | u16be peer length · peer · (u32be length · DER)*, leaf first |
+ * | Client              | gateway | connection  | ASCII: the first word of `user-agent`, sent before the first request |
+ * | Closed              | gateway | connection  | none |
+ * | Reject              | broker  | connection  | UTF-8 reason: close the connection |
+ * | Request             | gateway | request     | u32be connection · u8 method · u32be milliseconds left · protobuf bytes |
+ * | RequestWithMetadata | gateway | request     | as Request, with u16be length · credential · u16be length · proof before the protobuf bytes |
+ * | Attested            | broker  | connection  | ASCII SPIFFE ID that a self-signed connection now counts against |
+ * | Cancel              | gateway | request     | none |
+ * | Reply               | broker  | request     | protobuf bytes. A health check appends its not-serving reasons in printable ASCII |
+ * | Departed            | gateway | 0           | (u32be request · timestamp)*: when each `TIMED` request's response was handed to HTTP/2 |
+ * | Failure             | broker  | request     | u8 gRPC code · i32be retry delay in milliseconds, or -1 · u16be message length · message · google.rpc.Status bytes |
+ * | Refused             | gateway | count       | UTF-8 reason for the refused handshakes |
+ * | Shed                | gateway | count       | u8 method · ASCII reason for the calls that the gateway rejected |
+ * | Certificates        | broker  | update      | JSON `TlsMaterial` for new connections |
+ * | Accept              | broker  | 0           | none: a gateway started with `isWaiting` begins to accept |
+ * | Limits              | broker  | update      | JSON `GatewayLimits` for new connections and calls |
+ * | Drain               | broker  | linger ms   | none: stop accepting, finish and exit. Idle connections get the linger time to send a request |
+ * | Draining            | gateway | 0           | none: it has stopped accepting and sent GOAWAY |
+ * | PageCall            | gateway | page call   | JSON `PageCall` (proto/page-calls.ts) |
+ * | PageAnswer          | broker  | page call   | JSON `PageAnswer` |
+ * | RefusedPeer         | gateway | 0           | JSON `RefusedPeer`: details of one counted refusal, for the operational log |
+ * | Renewed             | gateway | update      | none: acknowledges Certificates, Limits, Health or Metrics |
+ * | Documents           | broker  | parts left  | the next part of JSON `StaticDocument[]`. The last part replaces all documents |
+ * | Update              | broker  | 0           | JSON `CertificateUpdate`. The next one waits for Updated |
+ * | Updated             | gateway | dropped     | none: the update is served. The id counts certificates that did not fit |
+ * | Vouched             | broker  | 0           | none: the documents are current, and each is served for another `maxAgeSeconds` |
+ * | Published           | gateway | 0           | none: no older document is served any more |
+ * | Answered            | gateway | count       | the HTTP status of the counted responses |
+ * | WantLogFile         | gateway | 0           | a `PUBLIC_LOG_PATH`. The next one waits for LogFile |
+ * | LogFile             | broker  | HTTP status | the file |
+ * | Health              | broker  | update      | JSON `string[]`: the reasons why key use is stopped |
+ * | Metrics             | broker  | update      | gzipped Prometheus exposition text |
  *
- * Those from Documents to LogFile are the publication gateway's, which of the others knows those about its listener alone: Configure,
- * Listening, ListenFailed, Refused, Certificates, Limits, Renewed, Accept, Drain. Health and Metrics are the metrics gateway's,
- * which sends Listening, ListenFailed and Renewed, and nothing that a request causes.
+ * The publication gateway uses Documents through LogFile, plus the listener frames: Configure, Listening, ListenFailed,
+ * Refused, Certificates, Limits, Renewed, Accept and Drain. Health and Metrics go to the metrics gateway, which sends
+ * only Listening, ListenFailed and Renewed, and never a frame caused by a request.
  *
- * While `isTracing`, both kinds of Request are `TIMED`, and begin with `ARRIVAL_BYTES`: a moment (shared-clock.ts) · u8 length ·
- * the caller's `traceparent`, unchecked, in a field of `MAX_TRACEPARENT_BYTES`.
+ * If `isTracing` is set, both kinds of Request are `TIMED` and start with `ARRIVAL_BYTES`: a timestamp
+ * (shared-clock.ts) · u8 length · the caller's unvalidated `traceparent`, in a field of `MAX_TRACEPARENT_BYTES`.
  *
- * A message of SignStream is a Request of its own: the stream lives in the gateway, which keeps at most
- * `maxStreamInFlight` of them unanswered and stops reading the stream beyond that, or while its reader is slow.
+ * Each SignStream message is a separate Request. The gateway owns the stream. It stops reading while
+ * `maxStreamInFlight` messages are pending or the client is slow to read responses.
  */
 export const EdgeFrame = {
   Configure: 1,
@@ -91,15 +91,18 @@ export const EdgeFrame = {
   Departed: 34,
 } as const;
 
-/** How a gateway gets its connections. */
+/** The listening sockets that a gateway inherits. */
 export interface Inherited {
-  /** Its listening sockets, bound already: that of `host` and `port`, then that of the pages. It has no others. */
+  /** Bound sockets: first for `host` and `port`, then for the pages. The gateway has no other sockets. */
   readonly descriptors: readonly number[];
-  /** Another broker's gateways still accept from them: this one begins at `Accept`. */
+  /** True if another broker's gateways still accept on these sockets. This gateway starts at `Accept`. */
   readonly isWaiting: boolean;
 }
 
-/** The first product of a `user-agent` (RFC 9110, section 10.1.5), cut to 64 harmless characters; empty: it names none. */
+/**
+ * Returns the first product of a `user-agent` (RFC 9110, section 10.1.5), limited to 64 safe characters, or an empty
+ * string.
+ */
 export function clientOf(userAgent = ''): string {
   return /^[\w.+/-]{1,64}/.exec(userAgent)?.[0] ?? '';
 }
@@ -110,29 +113,29 @@ export interface TlsMaterial {
   readonly key: string;
   /** PEM certificates of the trust domain's roots. */
   readonly trustBundle: readonly string[];
-  /** The other trust domains that this listener serves. PEM, one root each. */
+  /** The other trust domains that this listener serves. Each of `roots` is one PEM certificate. */
   readonly federated?: readonly { readonly trustDomain: string; readonly roots: readonly string[] }[];
-  /** For the pages, where there are any: a certificate that browsers trust. PEM. */
+  /** A browser-trusted certificate and key in PEM for the approvers' pages, if they are enabled. */
   readonly pages?: { readonly certificate: string; readonly key: string } | undefined;
 }
 
-/** HTTPS for whoever shows no certificate, on a port of its own: the approvers' pages, or what is published. */
+/** An HTTPS listener without client certificates, on its own port, for the approvers' pages or published documents. */
 export interface HttpsConfiguration {
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects any free port. */
   readonly port: number;
-  /** The DNS name in the address bar: requests for another name are refused. */
+  /** The public DNS name. Requests for other names are rejected. */
   readonly name: string;
-  /** The port in the address bar, where something forwards it; undefined: the one that is listened on. */
+  /** The public port, if it is forwarded. Defaults to the listening port. */
   readonly publicPort?: number | undefined;
 }
 
-/** As in the address bar: what passkeys are bound to. */
+/** Returns the web origin, to which passkeys are bound. */
 export function httpsOrigin(name: string, port: number): string {
   return `https://${httpsAuthority(name, port)}`;
 }
 
-/** The same without `https://`, as requests say it in `Host`. */
+/** Returns the authority as it appears in the `Host` header. */
 export function httpsAuthority(name: string, port: number): string {
   return port === 443 ? name : `${name}:${port}`;
 }
@@ -141,27 +144,30 @@ export interface GatewayConfiguration {
   readonly role: 'workload' | 'control';
   readonly trustDomain: string;
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects any free port. */
   readonly port: number;
   readonly tls: TlsMaterial;
-  /** The control gateway alone, and only with `tls.pages`. */
+  /** Only for the control gateway. Requires `tls.pages`. */
   readonly pages?: HttpsConfiguration | undefined;
   readonly maxConnections: number;
   readonly maxConnectionsPerAddress: number;
   readonly maxStreamsPerConnection: number;
   readonly maxStreamInFlight: number;
   readonly maxRequestsPerWorkload: number;
-  /** Upper bound for every deadline, and the deadline of callers that give none. */
+  /** The maximum deadline, and the default for callers that set none. */
   readonly maxDeadlineMs: number;
-  /** `attestation.self_signed`: a client with a self-signed certificate may connect, to attest. Never to the control gateway. */
+  /**
+   * `attestation.self_signed`: lets a client with a self-signed certificate connect in order to attest. Never applies
+   * to the control gateway.
+   */
   readonly allowsSelfSigned?: boolean | undefined;
-  /** `listen.balancers`: who says in a PROXY header whose connection it is. For the workloads' gateway alone. */
+  /** `listen.balancers`: the addresses trusted to name the client in a PROXY header. Only for the workload gateway. */
   readonly balancers?: readonly string[] | undefined;
-  /** `telemetry.traces`: it tells when requests arrive and answers leave. */
+  /** `telemetry.traces`: makes the gateway report request and response times. */
   readonly isTracing?: boolean | undefined;
 }
 
-/** What can change while a gateway serves. Lower ones end no connection that is open. */
+/** The settings that can change at run time. Lowering a limit closes no open connection. */
 export type GatewayLimits = Pick<
   GatewayConfiguration,
   | 'maxConnections'
@@ -174,13 +180,11 @@ export type GatewayLimits = Pick<
   | 'isTracing'
 >;
 
-/** What the publication gateway starts with. */
 export interface PublicationConfiguration extends HttpsConfiguration {
   readonly tls: Pick<TlsMaterial, 'certificate' | 'key'>;
   readonly maxConnections: number;
 }
 
-/** What the metrics gateway starts with. */
 export interface MetricsConfiguration {
   readonly host: string;
   readonly port: number;
@@ -188,12 +192,12 @@ export interface MetricsConfiguration {
   readonly notServing: readonly string[];
 }
 
-/** Of all documents together, as JSON. */
+/** The total size of all documents, as JSON. */
 export const MAX_DOCUMENTS_BYTES: number = 16 << 20;
 
-/** Where the publication gateway and the control gateway serve the log (c2sp.org/tlog-tiles). */
+/** The URL prefix under which the publication and control gateways serve the audit log (c2sp.org/tlog-tiles). */
 export const LOG_PREFIX = '/log/';
-/** What strangers may have of it: no entry bundle. */
+/** The paths that anonymous clients may read. Entry bundles are excluded. */
 export const PUBLIC_LOG_PATH: RegExp = /^(checkpoint|tile\/\d\/(x\d{3}\/){0,5}\d{3}(\.p\/\d{1,3})?)$/;
 
 export function logFileHeaders(
@@ -210,31 +214,31 @@ export function logFileHeaders(
   };
 }
 
-/** What the publication gateway answers with: counted by these. */
+/** The HTTP statuses that the publication gateway returns and counts. */
 export const ANSWERS = ['200', '304', '400', '404', '405', '421', '503'] as const;
 export type Answer = (typeof ANSWERS)[number];
 
-/** Why a gateway refuses a call without the broker. */
+/** The reasons for which a gateway rejects a call without the broker. */
 export const SHED_REASONS = ['BUSY', 'REQUEST_INVALID', 'DEADLINE_EXCEEDED'] as const;
 export type ShedReason = (typeof SHED_REASONS)[number];
 
-/** What precedes the message in a Failure. */
+/** The bytes before the message in a Failure frame. */
 export const FAILURE_HEADER_BYTES = 7;
 
-/** What precedes the protobuf bytes in a Request. */
+/** The bytes before the protobuf message in a Request frame. */
 export const REQUEST_HEADER_BYTES = 9;
 
-/** Version 00 has 55. One more shows whether a later version goes on as it may. */
+/** Version 00 is 55 bytes. One more byte shows whether a later version continues with a valid separator. */
 export const MAX_TRACEPARENT_BYTES = 56;
-/** What precedes a Request that is `TIMED`. */
+/** The prefix of a `TIMED` Request frame. */
 export const ARRIVAL_BYTES: number = 8 + 1 + MAX_TRACEPARENT_BYTES;
-/** Of each request in Departed. */
+/** The size of one record in a Departed frame. */
 export const DEPARTURE_BYTES = 12;
 
-/** Of `lastmile-credential` and of `lastmile-proof`, each. */
+/** The limit for each of `lastmile-credential` and `lastmile-proof`. */
 export const MAX_METADATA_BYTES = 8192;
 
-/** All that can precede the protobuf bytes of a request. */
+/** The maximum number of bytes before a request's protobuf message. */
 export const MAX_REQUEST_PREFIX_BYTES: number =
   ARRIVAL_BYTES + REQUEST_HEADER_BYTES + 2 * (2 + MAX_METADATA_BYTES);
 
@@ -260,7 +264,7 @@ export const REFUSALS = [
 ] as const;
 export type Refusal = (typeof REFUSALS)[number];
 
-/** A connection that was refused for its certificate, as the gateway saw it. */
+/** A connection that was refused because of its certificate, as reported by the gateway. */
 export interface RefusedPeer {
   readonly reason: Refusal;
   readonly why: string;
@@ -268,10 +272,10 @@ export interface RefusedPeer {
   readonly peer: string;
   /** SHA-256 of the leaf's DER, hex. */
   readonly certificate?: string | undefined;
-  /** What the certificate says, and nobody has vouched for. */
+  /** The SPIFFE ID in the certificate. It is unverified. */
   readonly claimedSpiffeId?: string | undefined;
 }
-/** In JSON. */
+/** Measured as JSON. */
 export const MAX_REFUSED_PEER_BYTES = 8 * 1024;
 
 export interface EdgeRequest {
@@ -281,8 +285,8 @@ export interface EdgeRequest {
   /** On the broker's monotonic clock (`performance.now()`), milliseconds. */
   readonly deadline: number;
   readonly payload: Buffer;
-  /** The metadata `lastmile-credential`, unverified. Each message of a stream has that of its stream. */
+  /** The unverified `lastmile-credential` metadata. Each stream message inherits its stream's value. */
   readonly credential?: string;
-  /** The metadata `lastmile-proof`, likewise. */
+  /** The unverified `lastmile-proof` metadata, inherited in the same way. */
   readonly proof?: string;
 }

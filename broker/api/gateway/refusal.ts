@@ -1,4 +1,4 @@
-/** Names why a connection was refused before anybody was authenticated, for counts and for the operator's log. */
+/** Classifies connections that were refused before authentication, for metrics and the operational log. */
 
 import { createHash, type X509Certificate } from 'node:crypto';
 import type { TLSSocket } from 'node:tls';
@@ -7,21 +7,21 @@ import type { IdentityError, IdentityReason } from '../../identity/identity.ts';
 import type { Refusal, RefusedPeer } from './protocol.ts';
 
 /**
- * Why a connection was refused before anybody was authenticated: a name to count it by, and the sentence that the
- * operator's log has. The client learns no more than its own TLS library tells it.
+ * A reason to count the refusal under, and an explanation for the operational log. The client sees only its own TLS
+ * library's error.
  */
 export interface Verdict {
   readonly reason: Refusal;
-  /** Undefined: nothing that an operator could do something about. */
+  /** Undefined if there is nothing that an operator could fix. */
   readonly why?: string | undefined;
 }
 
 export const NOT_ATTESTED: Verdict = {
   reason: 'not-attested',
-  why: 'its certificate is self-signed, and it neither obtained nor showed a credential in time',
+  why: 'its certificate is self-signed, and it neither obtained nor presented a credential in time',
 };
 
-const OF_IDENTITY: Readonly<Record<IdentityReason, Refusal>> = {
+const REFUSAL_BY_IDENTITY_REASON: Readonly<Record<IdentityReason, Refusal>> = {
   SVID_MISSING: 'no-certificate',
   SVID_INVALID: 'not-an-x509-svid',
   SVID_EXPIRED: 'expired',
@@ -32,15 +32,15 @@ const OF_IDENTITY: Readonly<Record<IdentityReason, Refusal>> = {
 };
 
 export function refusalOfIdentity({ reason, rule }: IdentityError): Refusal {
-  return rule ?? OF_IDENTITY[reason];
+  return rule ?? REFUSAL_BY_IDENTITY_REASON[reason];
 }
 
 export function verdictOfIdentity(error: IdentityError): Verdict {
   return { reason: refusalOfIdentity(error), why: error.message };
 }
 
-/** OpenSSL's verdicts on a client's chain (X509_V_ERR_*); all others are `untrusted`. */
-const OF_OPENSSL: Readonly<Record<string, Refusal>> = {
+/** Maps OpenSSL's chain errors (X509_V_ERR_*). All others are `untrusted`. */
+const REFUSAL_BY_OPENSSL_CODE: Readonly<Record<string, Refusal>> = {
   CERT_HAS_EXPIRED: 'expired',
   CERT_NOT_YET_VALID: 'not-yet-valid',
   INVALID_PURPOSE: 'not-an-x509-svid',
@@ -48,27 +48,31 @@ const OF_OPENSSL: Readonly<Record<string, Refusal>> = {
   UNHANDLED_CRITICAL_EXTENSION: 'not-an-x509-svid',
 };
 
-/** Of a chain that our own check accepts, these mean that OpenSSL took one certificate for another of the same name. */
-const NAMESAKE = /SELF_SIGNED|CERT_SIGNATURE_FAILURE/;
+/**
+ * If our own check accepts the chain, these errors mean that OpenSSL confused two certificates with the same subject.
+ */
+const SAME_SUBJECT_ERRORS = /SELF_SIGNED|CERT_SIGNATURE_FAILURE/;
 
-/** Of OpenSSL's verdict on a chain; `other` where it found no fault. `ours` as for `verdictOfTls`. */
+/**
+ * Classifies OpenSSL's result for the chain, or returns `other` if it found no error. See `verdictOfTls` for `ours`.
+ */
 export function verdictOfOpenSsl(socket: TLSSocket, ours?: IdentityError | 'accepted'): Verdict {
   // On the server side this is OpenSSL's code, not an Error.
   const code = socket.authorizationError as unknown;
   if (typeof code !== 'string') return { reason: 'other' };
-  if (ours === 'accepted' && NAMESAKE.test(code))
+  if (ours === 'accepted' && SAME_SUBJECT_ERRORS.test(code))
     return {
       reason: 'ambiguous-issuer',
       why: 'two certificates of the chain have the same subject: give them different names, or key identifiers',
     };
   const fault = ours === 'accepted' ? undefined : ours;
   return {
-    reason: fault?.rule ?? OF_OPENSSL[code] ?? 'untrusted',
+    reason: fault?.rule ?? REFUSAL_BY_OPENSSL_CODE[code] ?? 'untrusted',
     why: fault?.message ?? `OpenSSL: ${code}`,
   };
 }
 
-const OF_CODE: Readonly<Record<string, Refusal>> = {
+const REFUSAL_BY_TLS_CODE: Readonly<Record<string, Refusal>> = {
   ERR_TLS_HANDSHAKE_TIMEOUT: 'handshake-timeout',
   ERR_SSL_WRONG_VERSION_NUMBER: 'not-tls',
   ERR_SSL_HTTP_REQUEST: 'not-tls',
@@ -78,13 +82,14 @@ const OF_CODE: Readonly<Record<string, Refusal>> = {
   ERR_SSL_UNEXPECTED_MESSAGE: 'not-tls',
 };
 
-/** Alerts of a client that does not believe the server's certificate (RFC 8446, section 6.2). */
-const ALERT_ON_OURS = /_ALERT_(BAD_CERTIFICATE|UNSUPPORTED_CERTIFICATE|CERTIFICATE_\w+|UNKNOWN_CA)$/;
+/** Alerts from a client that rejects the server's certificate (RFC 8446, section 6.2). */
+const SERVER_CERTIFICATE_ALERT =
+  /_ALERT_(BAD_CERTIFICATE|UNSUPPORTED_CERTIFICATE|CERTIFICATE_\w+|UNKNOWN_CA)$/;
 
 /**
- * Of a handshake that OpenSSL or Node ended.
+ * Classifies a handshake that OpenSSL or Node aborted.
  *
- * @param ours what our own check says of the chain that was shown: the rule that it broke, and in more detail
+ * @param ours the result of our own check of the client's chain, which names the violated rule in more detail
  */
 export function verdictOfTls(
   error: NodeJS.ErrnoException,
@@ -96,28 +101,28 @@ export function verdictOfTls(
   if (code === 'ERR_SSL_PEER_DID_NOT_RETURN_A_CERTIFICATE') {
     return {
       reason: 'no-certificate',
-      why: 'the client sent none: it has none, or found none to be fit for this server',
+      why: 'the client sent no certificate: it has none, or none that it considers suitable for this server',
     };
   }
-  const alert = ALERT_ON_OURS.exec(code)?.[1];
+  const alert = SERVER_CERTIFICATE_ALERT.exec(code)?.[1];
   if (alert !== undefined) {
     return {
       reason: 'broker-not-believed',
       why: `the client did not accept the broker's certificate (TLS alert ${alert.toLowerCase()}): does it have this trust bundle?`,
     };
   }
-  return { reason: OF_CODE[code] ?? 'other' };
+  return { reason: REFUSAL_BY_TLS_CODE[code] ?? 'other' };
 }
 
 const MAX_WHY = 500;
 
-/** For the operator's log. What the certificate says of its holder is a claim: nobody has vouched for it. */
+/** Describes a refused client for the operational log. The identity in its certificate is unverified. */
 export function refusedPeer(
   { reason, why = '' }: Verdict,
   peer: string,
   leaf: X509Certificate | undefined,
 ): RefusedPeer {
-  // A certificate's own names and numbers are in it, as long as it likes.
+  // The text may quote certificate fields of any length.
   const sentence = why.slice(0, MAX_WHY);
   if (leaf === undefined) return { reason, why: sentence, peer };
   const certificate = createHash('sha256').update(leaf.raw).digest('hex');

@@ -1,4 +1,4 @@
-/** The one way from a connection, and the credential and proof of a request, to the `Caller` that a handler is given. */
+/** The only path from a connection and a request's credential and proof to the `Caller` that handlers receive. */
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -9,20 +9,22 @@ import type { IncomingRequest } from './handler.ts';
 
 export interface Authenticating {
   readonly credentials?: {
-    /** `boundKey`: it counts only with a proof made with this key. @throws Failure CREDENTIAL_* */
+    /**
+     * If `boundKey` is set, the credential is valid only with a proof signed by that key. @throws Failure CREDENTIAL_*
+     */
     open(
       text: string,
       connected: Connected,
     ): { readonly identity: Caller['identity']; readonly boundKey: KeyObject | undefined };
   };
   /**
-   * Checks `request.proof` against the workload's `key`, and returns the caller with `isProven`. Called when the request's turn
-   * has come, so for one workload in the order of arrival. @throws Failure PROOF_*
+   * Verifies `request.proof` with the workload's `key` and returns the caller with `isProven` set. Called when the
+   * request is dequeued, so one workload's proofs are checked in arrival order. @throws Failure PROOF_*
    */
   readonly prove?: (caller: Caller, key: KeyObject, request: IncomingRequest, method: Method) => Caller;
 }
 
-/** Operators, auditors and approvers are who their X.509-SVID says, whatever else they show. */
+/** Only these services use credentials. Operators, auditors and approvers are always identified by their X.509-SVID. */
 const FOR_WORKLOADS: ReadonlySet<Method['service']> = new Set(['KeyUse', 'Attestation', 'Health']);
 
 /** @throws Failure CREDENTIAL_*, PROOF_* */
@@ -48,13 +50,13 @@ export function authenticate(
       'this credential is bound to a key: send `lastmile-proof`, signed with that key, with each request',
     );
   }
-  if (prove === undefined) throw new Failure('PROOF_INVALID', 'this broker checks no proofs');
+  if (prove === undefined) throw new Failure('PROOF_INVALID', 'this broker does not verify proofs');
   return prove(caller, shown.boundKey ?? holderOf(connected).publicKey, request, method);
 }
 
 /**
- * In whose queue a request waits for its proof to be verified. A credential counts here only over a connection that has its key:
- * a thief must not fill its victim's queue.
+ * Returns the name under which a request is queued until its proof is verified. A credential counts only on a
+ * connection that holds its key, so a thief cannot fill the victim's queue.
  */
 export function nameBeforeProof(
   { credentials }: Authenticating,
@@ -67,7 +69,7 @@ export function nameBeforeProof(
     const isOwn = boundKey === undefined || boundKey.equals(holderOf(connected).publicKey);
     return isOwn ? identity.spiffeId.id : nameOf(connected);
   } catch (_refusal) {
-    // `authenticate` throws it again when the request's turn has come.
+    // `authenticate` throws the same error when the request is dequeued.
     return nameOf(connected);
   }
 }
@@ -76,6 +78,6 @@ function bySvid(connected: Connected): Caller {
   if (connected.identity !== undefined) return connected;
   throw new Failure(
     'CREDENTIAL_MISSING',
-    'a self-signed certificate is no identity: call Attestation.Attest, and send its credential as `lastmile-credential`',
+    'a self-signed certificate is not an identity: call Attestation.Attest, and send its credential as `lastmile-credential`',
   );
 }

@@ -1,44 +1,44 @@
-/** What a request is handed to once its method is known. */
+/** Defines the request and handler types that the router uses. */
 
 import type { Failure } from '../../common/errors/failure.ts';
 import type { Caller, Connected } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 
-/** One undecoded request, from whatever carried it here. */
+/** An undecoded request, independent of its transport. */
 export interface IncomingRequest {
   readonly connection: number;
   readonly method: number;
   /** `performance.now()`, milliseconds. */
   readonly deadline: number;
   readonly payload: Uint8Array;
-  /** The metadata `lastmile-credential`; of a message of a stream, its stream's. */
+  /** The `lastmile-credential` metadata. A stream message inherits its stream's value. */
   readonly credential?: string | undefined;
   /** The metadata `lastmile-proof`. */
   readonly proof?: string | undefined;
 }
 
-/** What a request keeps in memory while it waits. */
+/** Returns the memory that a pending request holds, in bytes. */
 export function bytesOf({ payload, credential = '', proof = '' }: IncomingRequest): number {
   return payload.length + credential.length + proof.length;
 }
 
 export type Handler = (caller: Caller, call: Call, payload: Uint8Array) => Promise<Uint8Array>;
 
-/** For every method of the KeyUse service. */
+/** One handler for each KeyUse method. */
 export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>, Handler>> & {
-  /** One message of a stream: an error is an answer of its own, carrying the caller's request id. */
+  /** Handles one stream message. An error becomes a normal response that carries the caller's request id. */
   readonly signStream: (
     caller: Caller,
     call: (deadline: number, traceparent?: string) => Call,
     deadline: number,
     payload: Uint8Array,
-    /** Hears of every refusal and failure, with the cause of what the caller is only told is an internal error. */
+    /** Called for every denial and failure, including the cause of an internal error that the caller does not see. */
     onFailure: (failure: Failure) => void,
   ) => Promise<Uint8Array>;
 };
 
-/** For the Attestation service. GetChallenge and Attest are the only handlers that a connection without an identity reaches. */
+/** The Attestation handlers. A connection without an identity can reach only GetChallenge and Attest. */
 export interface AttestationHandlers {
   GetChallenge(connected: Connected, payload: Uint8Array): Uint8Array;
   Attest(

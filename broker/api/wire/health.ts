@@ -1,4 +1,4 @@
-/** Whether the broker serves, as probes ask it. */
+/** Implements the gRPC health check. */
 
 import { codec } from '../../proto/codec.ts';
 import { Unreadable } from './messages.ts';
@@ -7,9 +7,9 @@ import { Unreadable } from './messages.ts';
 const SERVING = 1;
 const NOT_SERVING = 2;
 
-/** The overall status is that of key use: it is what the broker is there for. */
+/** The overall status, under the empty name, is the status of key use. */
 const KEY_USE = ['', 'lastmile.v1.KeyUse'];
-/** Whoever is answered at all is answered by these: they go on while the log cannot be written and tokens are away. */
+/** These are always SERVING, because they keep working while the audit log is unwritable or tokens are unreachable. */
 const OPERATORS = ['lastmile.v1.Admin', 'lastmile.v1.Audit'];
 
 const MAX_TRAILER_LENGTH = 1024;
@@ -18,11 +18,11 @@ const request = codec<object, { readonly service: string }>('grpc.health.v1.Heal
 const response = codec<{ readonly status: number }, object>('grpc.health.v1.HealthCheckResponse');
 
 /**
- * grpc.health.v1 `Check`. Tells nobody anything about a key, needs no role and leaves no entry: a probe of every second would
- * be most of the log.
+ * Handles grpc.health.v1 `Check`. It reveals nothing about keys, needs no role, and is not audited, because frequent
+ * probes would dominate the audit log.
  *
- * @param notServing why no key is used, as `status` says it
- * @returns the response, followed by the reasons for the gateway's trailer; undefined for a service that is not one of ours
+ * @param notServing the reasons why key use is stopped, as `status` reports them
+ * @returns the response followed by the reasons for the gateway's trailer, or undefined for an unknown service
  * @throws Unreadable
  */
 export function checkHealth(notServing: readonly string[], payload: Uint8Array): Uint8Array | undefined {
@@ -34,11 +34,14 @@ export function checkHealth(notServing: readonly string[], payload: Uint8Array):
   }
   if (!KEY_USE.includes(service) && !OPERATORS.includes(service)) return undefined;
   if (notServing.length === 0 || OPERATORS.includes(service)) return response.encode({ status: SERVING });
-  return Buffer.concat([response.encode({ status: NOT_SERVING }), Buffer.from(inBrief(notServing))]);
+  return Buffer.concat([response.encode({ status: NOT_SERVING }), Buffer.from(summarize(notServing))]);
 }
 
-/** Without the details behind a colon or semicolon: paths and the errors of others are for operators, and any workload can ask. */
-function inBrief(notServing: readonly string[]): string {
+/**
+ * Drops the details after a colon or semicolon. Any workload can call this, and paths and upstream errors are only for
+ * operators.
+ */
+function summarize(notServing: readonly string[]): string {
   const heads = notServing.map((reason) => reason.replace(/[:;].*/s, ''));
   return heads
     .join('; ')

@@ -1,4 +1,7 @@
-/** Stands in for the router while a new broker's gateways accept already and the old broker still has the log. */
+/**
+ * Buffers requests during an upgrade, while the new broker's gateways are accepting but the old broker still owns the
+ * audit log.
+ */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Connected } from '../../identity/caller.ts';
@@ -9,10 +12,10 @@ export type Routing = Pick<Router, 'opened' | 'noteClient' | 'closed' | 'handle'
 
 const MAX_BYTES_PER_WORKLOAD = 16 << 20;
 const MAX_BYTES = 128 << 20;
-/** Counted for each request beside its payload. */
+/** Added to each request's size. */
 const OVERHEAD_BYTES = 1024;
 
-/** Deadlines keep running: they are points in time, and the gateway cancels a request whose deadline has passed. */
+/** Deadlines are absolute and keep running. The gateway cancels a request whose deadline passes. */
 export class HeldRequests implements Routing {
   readonly #callers = new Map<number, Connected>();
   readonly #held = new Map<Reply, { readonly request: IncomingRequest; readonly spiffeId: string }>();
@@ -39,11 +42,11 @@ export class HeldRequests implements Routing {
       (this.#bytes.get(spiffeId) ?? 0) + size > MAX_BYTES_PER_WORKLOAD ||
       this.#allBytes + size > MAX_BYTES
     ) {
-      refuse(reply, new Failure('BUSY', 'too many requests wait for this broker to start: try again'));
+      refuse(reply, new Failure('BUSY', 'too many requests are waiting for this broker to start: try again'));
       return;
     }
     this.#count(spiffeId, size);
-    // Copied: the payload is a view that would keep a larger buffer alive.
+    // Copy the payload, which is a view that would keep a larger buffer alive.
     this.#held.set(reply, { request: { ...request, payload: Buffer.from(request.payload) }, spiffeId });
   }
 
@@ -54,7 +57,7 @@ export class HeldRequests implements Routing {
     this.#count(held.spiffeId, -sizeOf(held.request));
   }
 
-  /** Passes on the open connections, then the requests in the order in which they came. */
+  /** Hands the open connections to `router`, then the requests in arrival order. */
   releaseTo(router: Pick<Routing, 'opened' | 'handle'>): void {
     for (const [connection, caller] of this.#callers) router.opened(connection, caller);
     this.#callers.clear();

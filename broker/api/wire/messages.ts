@@ -1,16 +1,16 @@
-/** Requests and answers between their bytes and plain objects. */
+/** Decodes protobuf requests and encodes responses. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 
-/** Nothing can be read of a request, so that nobody else puts its refusal on record. */
+/** The request cannot be decoded. No handler audits this failure, so the router does. */
 export class Unreadable extends Failure {
   constructor(cause: unknown) {
     super('REQUEST_INVALID', 'request is not a well-formed message of this method', { cause });
   }
 }
 
-/** Reads messages of one type. Bytes that are none are the caller's mistake. */
+/** Returns a decoder for one message type. It throws `Unreadable` on malformed input. */
 export function message<T>(name: string): { decode(bytes: Uint8Array): T } {
   const { decode } = codec<object, object>(`lastmile.v1.${name}`);
   return {

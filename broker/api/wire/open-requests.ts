@@ -1,37 +1,40 @@
-/** Counts the requests that each workload has open, and bounds their bytes. */
+/** Counts each workload's pending requests and limits their total size. */
 
 import type { Method } from '../../proto/methods.ts';
 
-/** Bytes of requests that are not answered, of one workload and of all: what waits stays in memory. */
+/** Limits on the memory held by pending requests, per workload and in total. */
 const MAX_BYTES_PER_WORKLOAD = 32 << 20;
 const MAX_BYTES = 256 << 20;
-/** Of those of all, for who has little: a few workloads do not keep out all others, nor the operator who would freeze them. */
-const LEFT_TO_OTHERS = 32 << 20;
-const LITTLE = 1 << 20;
+/**
+ * This much of the total is reserved for callers that hold little, so a few workloads cannot lock out the others or the
+ * operator who would freeze them.
+ */
+const RESERVED_BYTES = 32 << 20;
+const SMALL_USER_BYTES = 1 << 20;
 
-/** What a workload has open. */
-interface Open {
+/** A workload's pending requests. */
+interface Usage {
   bytes: number;
   requests: number;
-  /** Of them, those that wait for news. */
+  /** How many of `requests` are watch calls. */
   watches: number;
 }
 
-const NOTHING_OPEN: Readonly<Open> = { bytes: 0, requests: 0, watches: 0 };
+const NO_USAGE: Readonly<Usage> = { bytes: 0, requests: 0, watches: 0 };
 
 export class OpenRequests {
-  readonly #workloads = new Map<string, Open>();
+  readonly #workloads = new Map<string, Usage>();
   #allBytes = 0;
 
-  of(spiffeId: string): Readonly<Open> {
-    return this.#workloads.get(spiffeId) ?? NOTHING_OPEN;
+  of(spiffeId: string): Readonly<Usage> {
+    return this.#workloads.get(spiffeId) ?? NO_USAGE;
   }
 
-  /** False: there is no room. */
+  /** Reserves memory for a request. Returns false if a limit would be exceeded. */
   take(spiffeId: string, size: number, { isWatch }: Method): boolean {
-    const open = this.#workloads.get(spiffeId) ?? { ...NOTHING_OPEN };
+    const open = this.#workloads.get(spiffeId) ?? { ...NO_USAGE };
     const own = open.bytes + size;
-    const most = own > LITTLE ? MAX_BYTES - LEFT_TO_OTHERS : MAX_BYTES;
+    const most = own > SMALL_USER_BYTES ? MAX_BYTES - RESERVED_BYTES : MAX_BYTES;
     if (own > MAX_BYTES_PER_WORKLOAD || this.#allBytes + size > most) return false;
     open.bytes += size;
     open.requests += 1;

@@ -1,4 +1,4 @@
-/** Refusals that no handler has put on record: of a request that cannot be read, or whose credential or proof does not count. */
+/** Audits denials that no handler records, namely undecodable requests and invalid credentials or proofs. */
 
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
@@ -16,36 +16,37 @@ const KINDS: Partial<Record<Method['service'], EntryKind>> = {
 };
 
 /**
- * Resolves to what the caller is told. The subject is who is proven, never whom a refused credential names: a thief must not use up
- * its victim's quota of log bytes.
+ * Audits the denial and resolves to the failure to return. The entry's subject is the authenticated peer, never the
+ * identity in a rejected credential, so a thief cannot exhaust the victim's audit log quota.
  */
 export async function recordRefusal(
   { audit, log }: { readonly audit: AuditLog; readonly log?: Log },
   method: Method,
-  asker: Connected,
+  connected: Connected,
   failure: Failure,
 ): Promise<Failure> {
   if (failure instanceof NonceNeeded) return failure;
   try {
     const first = await audit.appendRefusal({
       kind: KINDS[method.service] ?? 'method',
-      ...(asker.identity === undefined
-        ? { subject: nameOf(asker), credential: holderOf(asker).sha256, peer: asker.peer }
-        : callerFields(asker)),
+      ...(connected.identity === undefined
+        ? { subject: nameOf(connected), credential: holderOf(connected).sha256, peer: connected.peer }
+        : callerFields(connected)),
       operation: `${method.service}.${method.name}`,
       decision: 'deny',
       reason: failure.reason,
       performed: 'no',
       ...(failure instanceof Unreadable ? {} : { detail: { ...failure.metadata, why: failure.message } }),
     });
-    // Repeats are only counted in the audit log, and so cannot flood the operator's either.
+    // Log only the first occurrence. The audit log merely counts repeats, so they cannot flood the operational log
+    // either.
     if (first !== undefined && !(failure instanceof Unreadable)) {
       const { reason, message: why, metadata } = failure;
       log?.('warn', `${method.name} is refused`, {
         ...metadata,
         reason,
         why,
-        peer: asker.peer,
+        peer: connected.peer,
         entry: first.leafIndex,
       });
     }
@@ -55,11 +56,11 @@ export async function recordRefusal(
   }
 }
 
-/** What a caller is told of anything that was thrown. */
+/** Converts any thrown value to the failure that the caller sees. */
 export function failureOf(error: unknown): Failure {
   if (!(error instanceof AuditError)) return asFailure(error);
   if (error.reason === 'CONFLICT') return new Failure(error.reason, error.message, { cause: error });
-  // Nothing was in the way of what was asked but a signature of the log's own key.
+  // The request failed only because the audit log's own key could not sign.
   if (error.reason === 'KEY_UNUSABLE' || error.reason === 'TOKEN_UNREACHABLE')
     return new Failure(error.reason, error.message, { metadata: { key_of: 'log' }, cause: error });
   return new Failure(error.reason, 'the audit log cannot be written, so nothing is done', { cause: error });

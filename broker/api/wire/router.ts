@@ -1,4 +1,4 @@
-/** Requests of all connections, from their bytes to their status. */
+/** Routes the requests of all connections to their handlers and converts the outcomes to gRPC statuses. */
 
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
@@ -34,28 +34,31 @@ export interface Reply {
 interface RouterOptions extends Authenticating {
   readonly keyUse: KeyUseHandlers;
   readonly attestation?: AttestationHandlers;
-  /** A self-signed connection has got or shown its first credential. */
+  /** Called when a self-signed connection obtains or presents its first credential. */
   readonly onAuthenticated?: (connection: number, spiffeId: string) => void;
-  /** Admin and Audit, by gRPC path. */
+  /** The Admin and Audit handlers, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
-  /** In a cluster: what is done around each of them. */
+  /** In a cluster, wraps each handler in `operators`. */
   readonly amongBrokers?: ((method: Method, handler: Handler) => Handler) | undefined;
   readonly audit: AuditLog;
   readonly log?: Log;
   readonly tracer?: Tracer;
-  /** The connection is to be closed: its workload floods the log with refusals, or it goes on calling after its last credential. */
+  /**
+   * Must close the connection: its workload is flooding the audit log with denials, or it is still calling after its
+   * last credential expired.
+   */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly notServing: () => readonly string[];
   /**
-   * Hears how every request ended, every message of a stream on its own, probes excepted.
-   * `reason`: what the caller was told; undefined when it was served.
+   * Called when any request or stream message ends, except health checks. `reason` is the failure returned to the
+   * caller, or undefined on success.
    */
   readonly onEnd?: (method: Method, reason: Reason | undefined, milliseconds: number) => void;
 }
 
-/** Answered without a key, and without a rule: who asks for nothing else is answered no faster than who is refused. */
-const FREE: ReadonlySet<string> = new Set([
+/** Methods that need no key and no rule. Their responses are throttled like denials. */
+const UNMETERED_METHODS: ReadonlySet<string> = new Set([
   'Check',
   'ListKeys',
   'WatchKeys',
@@ -63,36 +66,42 @@ const FREE: ReadonlySet<string> = new Set([
   'GetIdentity',
   'GetTrail',
 ]);
-/** Whoever has waited so long for news floods nobody: thousands of replicas are told in time. */
-const PATIENT_MS = 10_000;
+/**
+ * A watch that waited this long is not a flood. Its response is not throttled, so thousands of replicas are notified
+ * promptly.
+ */
+const LONG_WATCH_MS = 10_000;
 
-/** Who asks. Without `caller`: the method needs none, or `refusal` says why there is none. */
-interface Asking {
+/**
+ * The result of authentication. `caller` is absent if the method needs none, or if authentication failed with
+ * `refusal`.
+ */
+interface Authentication {
   readonly connected: Connected;
   readonly caller?: Caller;
   readonly refusal?: Failure;
 }
 
-/** A request that is not answered yet. */
-interface Open {
+/** A request that has no response yet. */
+interface OpenRequest {
   /** `performance.now()`. */
   readonly since: number;
-  /** Its turn has come. */
+  /** True once the request has left the queue. */
   isBegun: boolean;
   readonly calls: Call[];
   isCancelled: boolean;
-  /** While its answer is held back. */
+  /** Set while the response is throttled. Sends it immediately. */
   answerNow?: (() => void) | undefined;
 }
 
-/** Brings each request to its handler, and every outcome back as a status. Nothing it is given makes it throw. */
+/** Dispatches each request and always reports the outcome as a status. No input makes it throw. */
 export class Router {
   readonly #options: RouterOptions;
   readonly #callers = new Map<number, Connected>();
   readonly #leases = new Leases();
-  readonly #open = new TransientMap<Reply, Open>();
+  readonly #open = new TransientMap<Reply, OpenRequest>();
   readonly #workloads = new OpenRequests();
-  readonly #turns = new Turns();
+  readonly #scheduler = new Turns();
   #isHurried = false;
   #isClosed = false;
   readonly #whenIdle: (() => void)[] = [];
@@ -101,7 +110,7 @@ export class Router {
     this.#options = options;
   }
 
-  /** A connection whose chain the broker has verified, or found to be one self-signed certificate. */
+  /** Registers a connection whose chain the broker has verified or found to be a single self-signed certificate. */
   opened(connection: number, caller: Connected): void {
     this.#callers.set(connection, caller);
   }
@@ -119,7 +128,7 @@ export class Router {
     return this.#open.size;
   }
 
-  /** The broker is ending: calls stop waiting for approvals and the like. Resolves when no request is open. */
+  /** Starts shutdown: calls stop waiting for approvals and other events. Resolves when no request is open. */
   hurry(): Promise<void> {
     this.#isHurried = true;
     for (const [, open] of this.#open) {
@@ -129,7 +138,7 @@ export class Router {
     return this.#open.size === 0 ? Promise.resolve() : new Promise((resolve) => this.#whenIdle.push(resolve));
   }
 
-  /** The same, and every request that has not been begun is answered BUSY, `performed: no`. */
+  /** Like `hurry`, and also fails every request that has not started with BUSY and `performed: no`. */
   close(): Promise<void> {
     this.#isClosed = true;
     for (const [reply, { isBegun }] of this.#open) {
@@ -140,14 +149,14 @@ export class Router {
     return this.hurry();
   }
 
-  /** After `close`: answers what is still open with `performed: unknown`, and cancels it. */
+  /** Call after `close`. Fails the remaining requests with `performed: unknown` and cancels them. */
   abandon(): void {
     for (const [reply] of this.#open) {
       refuse(
         reply,
         new Failure(
           'TOKEN_UNREACHABLE',
-          'this broker ended before the result was there: ask again with the same request_id',
+          'this broker stopped before the result was available: retry with the same request_id',
           { performed: 'unknown' },
         ),
       );
@@ -182,33 +191,41 @@ export class Router {
       refuse(reply, new Failure('SVID_MISSING', 'the connection has no verified identity'));
       return;
     }
-    // Verifying a proof is work like any other: it waits for its workload's turn.
-    const asking = request.proof === undefined ? this.#whoAsks(connected, request, method) : undefined;
-    const id = asking
-      ? nameOf(asking.caller ?? connected)
+    // Verifying a proof is expensive, so it waits in the workload's queue like other work.
+    const authentication =
+      request.proof === undefined ? this.#authenticate(connected, request, method) : undefined;
+    const id = authentication
+      ? nameOf(authentication.caller ?? connected)
       : nameBeforeProof(this.#options, connected, request);
     reply.trace?.admit(this.#options.tracer, id, method);
     const size = bytesOf(request);
     if (!this.#workloads.take(id, size, method)) {
-      refuse(reply, new Failure('BUSY', 'too many bytes of requests are waiting: slow down and try again'));
+      refuse(reply, new Failure('BUSY', 'too much request data is pending: slow down and try again'));
       if (method.service !== 'Health') this.#options.onEnd?.(method, 'BUSY', 0);
       return;
     }
-    const own: Open = { since: performance.now(), isBegun: false, calls: [], isCancelled: false };
+    const own: OpenRequest = { since: performance.now(), isBegun: false, calls: [], isCancelled: false };
     this.#open.set(reply, own);
-    this.#turns.add(id, () => {
-      // Cancelled before its turn came.
+    this.#scheduler.add(id, () => {
+      // The request was cancelled while queued.
       if (!this.#open.has(reply)) {
         this.#workloads.give(id, size, method);
         this.#options.onEnd?.(method, 'CANCELLED', performance.now() - own.since);
         return false;
       }
-      this.#begin(id, method, asking ?? this.#whoAsks(connected, request, method), request, reply, own);
+      this.#begin(
+        id,
+        method,
+        authentication ?? this.#authenticate(connected, request, method),
+        request,
+        reply,
+        own,
+      );
       return true;
     });
   }
 
-  #whoAsks(connected: Connected, request: IncomingRequest, method: Method): Asking {
+  #authenticate(connected: Connected, request: IncomingRequest, method: Method): Authentication {
     if (method.service === 'Attestation' && method.name !== 'GetIdentity') return { connected };
     try {
       const caller = authenticate(this.#options, connected, request, method);
@@ -227,12 +244,12 @@ export class Router {
   #begin(
     id: string,
     method: Method,
-    asking: Asking,
+    authentication: Authentication,
     request: IncomingRequest,
     reply: Reply,
-    own: Open,
+    own: OpenRequest,
   ): void {
-    const asker = asking.caller ?? asking.connected;
+    const origin = authentication.caller ?? authentication.connected;
     own.isBegun = true;
     const newCall = (deadline: number, traceparent?: string): Call => {
       const call = new Call(deadline, reply.trace?.ifSampled(traceparent));
@@ -240,21 +257,22 @@ export class Router {
       own.calls.push(call);
       return call;
     };
-    // Not before the work is over: what was cancelled may still be waiting with all its bytes.
+    // Release only when the work ends, because a cancelled request may still hold its bytes.
     const over = (): void => {
       this.#forget(reply);
       this.#workloads.give(id, bytesOf(request), method);
-      // Refusals of a stream's messages are answers, too. Strangers share one quota: a flood must not shut out who comes to attest.
-      if (asker.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(asker, Date.now()))
+      // Check after every response, because a denied stream message is a normal response. Unauthenticated peers share
+      // one quota, so it is not applied to them: a flood must not lock out clients that need to attest.
+      if (origin.identity ? this.#options.audit.isOverQuota(id) : this.#leases.isOverdue(origin, Date.now()))
         this.#options.onOverQuota(request.connection);
     };
     const end = (reason: Reason | undefined, answer: () => void): void => {
       if (method.service !== 'Health') this.#options.onEnd?.(method, reason, performance.now() - own.since);
       if (reply.trace !== undefined) reply.trace.reason = reason;
-      const isPatient = method.isWatch && performance.now() - own.since >= PATIENT_MS;
-      const isPaid = reason === undefined && (isPatient || !FREE.has(method.name));
-      // Nobody waits for what was cancelled: held back, it would be held for as long as its caller likes.
-      const waitMs = isPaid || own.isCancelled || this.#isHurried ? 0 : this.#refusalWaits(id, method);
+      const isLongWatch = method.isWatch && performance.now() - own.since >= LONG_WATCH_MS;
+      const isMetered = reason === undefined && (isLongWatch || !UNMETERED_METHODS.has(method.name));
+      // Never throttle a cancelled request, or its caller could make the broker hold it indefinitely.
+      const waitMs = isMetered || own.isCancelled || this.#isHurried ? 0 : this.#throttleDelay(id, method);
       const answered = (): void => {
         answer();
         over();
@@ -270,23 +288,23 @@ export class Router {
       const answerNow = (): void => {
         clearTimeout(timer);
         own.answerNow = undefined;
-        this.#turns.refusalForgone(id);
+        this.#scheduler.refusalForgone(id);
         answered();
       };
       own.answerNow = answerNow;
     };
-    if (method.service === 'Health' && asking.caller !== undefined) {
+    if (method.service === 'Health' && authentication.caller !== undefined) {
       end(undefined, () => this.#health(request.payload, reply));
       return;
     }
-    // A refused message of a stream is a reply that goes well.
+    // A denied stream message is sent as a successful reply, so capture its reason here.
     let inStream: Reason | undefined;
     const onStreamFailure = ({ reason }: Failure): void => {
       inStream = reason;
     };
     let answer: Promise<Uint8Array>;
     try {
-      answer = this.#dispatch(method, asking, newCall, request, onStreamFailure);
+      answer = this.#dispatch(method, authentication, newCall, request, onStreamFailure);
     } catch (error) {
       answer = Promise.reject(error);
     }
@@ -296,29 +314,35 @@ export class Router {
         const failure = failureOf(error);
         if (failure.reason === 'INTERNAL')
           this.#options.onInternalError(method.path, failure.cause ?? failure);
-        if (asking.caller !== undefined && !(failure instanceof Unreadable)) {
+        if (authentication.caller !== undefined && !(failure instanceof Unreadable)) {
           end(failure.reason, () => refuse(reply, failure));
           return;
         }
-        recordRefusal(this.#options, method, asker, failure).then((told) =>
+        recordRefusal(this.#options, method, origin, failure).then((told) =>
           end(told.reason, () => refuse(reply, told)),
         );
       },
     );
   }
 
-  /** Who waits for each answer before it asks again floods nobody, whatever it watches meanwhile. */
-  #refusalWaits(spiffeId: string, { isWatch }: Method): number {
+  /**
+   * Returns the throttling delay. A caller with only one request in flight, not counting watches, is not flooding and
+   * gets none.
+   */
+  #throttleDelay(spiffeId: string, { isWatch }: Method): number {
     const { requests, watches } = this.#workloads.of(spiffeId);
     return (isWatch ? requests : requests - watches) > 1
-      ? this.#turns.refusalWaits(spiffeId, performance.now())
+      ? this.#scheduler.refusalWaits(spiffeId, performance.now())
       : 0;
   }
 
-  /** Throws, or rejects. Not `async`: each such function on a request's way is half a kilobyte for as long as that takes. */
+  /**
+   * May throw or reject. Not `async`, because each async function on the request path holds about half a kilobyte until
+   * it completes.
+   */
   #dispatch(
     method: Method,
-    { connected, caller, refusal }: Asking,
+    { connected, caller, refusal }: Authentication,
     newCall: (deadline: number, traceparent?: string) => Call,
     request: IncomingRequest,
     onStreamFailure: (failure: Failure) => void,

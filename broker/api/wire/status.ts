@@ -1,4 +1,4 @@
-/** Failures as gRPC tells them: a code, a message and details. */
+/** Converts failures to gRPC statuses with a code, a message and details. */
 
 import type { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
@@ -7,8 +7,8 @@ import type { Reason } from '../../proto/reasons.ts';
 import { retryAfterMs } from '../../proto/retry-advice.ts';
 
 /**
- * The only place that turns a reason into a gRPC code. UNAUTHENTICATED comes from identity alone,
- * PERMISSION_DENIED from policy alone; UNKNOWN would be a bug.
+ * The only mapping from reasons to gRPC codes. Only identity failures produce UNAUTHENTICATED, only the policy produces
+ * PERMISSION_DENIED, and UNKNOWN would be a bug.
  */
 const CODES: Readonly<Record<Reason, number>> = {
   SVID_MISSING: 16,
@@ -59,11 +59,11 @@ interface WireStatus {
   readonly code: number;
   readonly message: string;
   readonly details: readonly { readonly type_url: string; readonly value: Uint8Array }[];
-  /** The same call may be made again after so many milliseconds; undefined: it may not. */
+  /** The delay after which the call may be retried. Undefined if it must not be retried. */
   readonly retryAfterMs?: number | undefined;
 }
 
-/** grpc.health.v1 wants NOT_FOUND for a service that it does not know; nothing else here ever says so. */
+/** grpc.health.v1 requires NOT_FOUND for an unknown service. No other response uses that code. */
 export const NO_SUCH_SERVICE: WireStatus = { code: 5, message: 'there is no such service here', details: [] };
 
 const statusCodec = codec<Status, object>('google.rpc.Status');
@@ -74,9 +74,13 @@ export function codeOf(reason: Reason): number {
   return CODES[reason];
 }
 
-/** google.rpc.Status with ErrorInfo{reason, domain: "lastmile", metadata: {performed, …}}, and RetryInfo where it may be retried. */
+/**
+ * Returns a google.rpc.Status with ErrorInfo{reason, domain: "lastmile", metadata: {performed, …}}, plus RetryInfo if
+ * the call may be retried.
+ */
 export function wireStatus(failure: Failure): WireStatus {
-  // Whether a token was asked would tell what was wrong with a ciphertext: that is for the entry alone.
+  // Revealing whether a token was called would reveal why the ciphertext was rejected. Only the audit entry records
+  // that.
   const performed = failure.reason === 'CIPHERTEXT_REJECTED' ? 'unknown' : failure.performed;
   const { reason, message, metadata } = failure;
   const info = errorInfo.encode({ reason, domain: 'lastmile', metadata: { ...metadata, performed } });

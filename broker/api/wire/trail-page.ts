@@ -1,4 +1,4 @@
-/** What Audit.Export and KeyUse.GetTrail share: from a request to a page of a subject's trail. */
+/** Builds a page of one subject's audit trail, for both Audit.Export and KeyUse.GetTrail. */
 
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
@@ -12,7 +12,7 @@ import { whileWanted } from './while-wanted.ts';
 
 export interface TrailSource {
   readonly exported: () => ExportedLog;
-  /** C2SP vkeys of the keys that sign now, the one in use first. */
+  /** Returns the C2SP vkeys of the current signing keys, with the active one first. */
   readonly verifierKeys: () => readonly string[];
 }
 
@@ -25,7 +25,10 @@ export function trailQuestion(
   const from = parseInstant(since);
   const to = until === '' ? Number.POSITIVE_INFINITY : parseInstant(until);
   if (from === undefined || to === undefined || from >= to)
-    throw new Failure('REQUEST_INVALID', 'since is a time before until, in RFC 3339 with its offset');
+    throw new Failure(
+      'REQUEST_INVALID',
+      'since must be before until, and both must be RFC 3339 times with an offset',
+    );
   return {
     subject,
     since: new Date(from).toISOString(),
@@ -33,7 +36,7 @@ export function trailQuestion(
   };
 }
 
-/** The `detail` of the entry that puts the look on record. */
+/** Returns the `detail` of the entry that audits this read. */
 export function lookAt(question: ExportQuestion) {
   const workload = question.subject;
   return 'pageToken' in question
@@ -41,7 +44,7 @@ export function lookAt(question: ExportQuestion) {
     : { workload, since: question.since, until: question.until };
 }
 
-/** The response. @throws Failure, AuditError */
+/** Returns the response message. @throws Failure, AuditError */
 export async function trailPage(
   source: TrailSource,
   question: ExportQuestion,
@@ -54,8 +57,8 @@ export async function trailPage(
     );
     return { ...page, subject: question.subject, verifierKeys: source.verifierKeys() };
   } catch (cause) {
-    const isTold =
+    const isCallerVisible =
       cause instanceof ExportError || (cause instanceof AuditError && cause.reason === 'AUDIT_INCONSISTENT');
-    throw isTold ? new Failure(cause.reason, cause.message, { cause }) : cause;
+    throw isCallerVisible ? new Failure(cause.reason, cause.message, { cause }) : cause;
   }
 }

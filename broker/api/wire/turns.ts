@@ -1,33 +1,33 @@
-/** The order in which requests are begun, workload by workload. */
+/** Schedules requests fairly between workloads and throttles denials. */
 
 import { FairQueue } from '../../common/fair-queue.ts';
 
-/** Requests that are begun in one turn of the event loop: what comes meanwhile of others is next. */
-const AT_ONCE = 32;
-/** Of one workload. A key use is not among them: that has limits of its own, and a price. */
+/** Requests started per event loop turn. Yielding after that lets other workloads' new requests join the queue. */
+const REQUESTS_PER_TICK = 32;
+/** Per workload. Successful key uses are not counted, because they have their own limits and cost. */
 const REFUSALS_PER_SECOND = 500;
-/** So many may come at once before that holds. */
+/** Denials allowed in a burst before throttling starts. */
 const BURST = 2_000;
-/** Workloads that are remembered before those with nothing to remember are looked for. */
-const MANY = 1_024;
+/** Idle workloads are pruned once more than this many are tracked. */
+const PRUNE_THRESHOLD = 1_024;
 
 /**
- * Whose request is begun next, and how fast a workload is told no.
- *
- * Deciding takes the broker's one thread, whatever comes of it: thousands of requests of one workload must not stand before
- * one of another. And whoever is refused asks again at once, as fast as it is answered: so the answer takes its time.
+ * Every decision uses the broker's single thread, so thousands of requests from one workload must not delay one from
+ * another. A denied client retries as fast as it gets responses, so delaying denials slows it down.
  */
 export class Turns {
   readonly #waiting = new FairQueue<() => unknown>(() => 1);
-  /** When the next refusal of a workload is due, on the monotonic clock; what lies in the past is its burst. */
+  /** The monotonic time at which each workload's next denial is due. Time in the past is unused burst allowance. */
   readonly #due = new Map<string, number>();
-  /** Begun in this turn of the event loop. */
+  /** Requests started in this event loop turn. */
   #begun = 0;
   #isScheduled = false;
 
-  /** Begins it at once, or after what is due to others. It must not throw, and returns false when there was nothing to do. */
+  /**
+   * Runs `begin` immediately or queues it fairly. `begin` must not throw, and returns false if it had nothing to do.
+   */
   add(workload: string, begin: () => unknown): void {
-    if (this.#waiting.size > 0 || this.#begun === AT_ONCE) this.#waiting.push(workload, begin);
+    if (this.#waiting.size > 0 || this.#begun === REQUESTS_PER_TICK) this.#waiting.push(workload, begin);
     else {
       this.#begun += 1;
       begin();
@@ -35,21 +35,24 @@ export class Turns {
     this.#schedule();
   }
 
-  /** Workloads that it has to remember something of. */
+  /** The number of workloads with throttling state. */
   get remembered(): number {
     return this.#due.size;
   }
 
-  /** @returns how many milliseconds this refusal has to wait */
+  /** @returns the delay for this denial, in milliseconds */
   refusalWaits(workload: string, now: number): number {
     const earliest = now - (BURST * 1_000) / REFUSALS_PER_SECOND;
-    if (this.#due.size > MANY) this.#forget(earliest);
+    if (this.#due.size > PRUNE_THRESHOLD) this.#prune(earliest);
     const due = Math.max(this.#due.get(workload) ?? earliest, earliest);
     this.#due.set(workload, due + 1_000 / REFUSALS_PER_SECOND);
     return Math.max(0, due - now);
   }
 
-  /** Nobody waits for it any more. Otherwise who never waits would leave a debt of hours to the next refusal. */
+  /**
+   * Refunds a delayed denial that was cancelled. Otherwise a client that never waits could build up hours of delay for
+   * the next one.
+   */
   refusalForgone(workload: string): void {
     const due = this.#due.get(workload);
     if (due !== undefined) this.#due.set(workload, due - 1_000 / REFUSALS_PER_SECOND);
@@ -61,7 +64,7 @@ export class Turns {
     setImmediate(() => {
       this.#isScheduled = false;
       this.#begun = 0;
-      while (this.#begun < AT_ONCE && this.#waiting.take(this.#run));
+      while (this.#begun < REQUESTS_PER_TICK && this.#waiting.take(this.#run));
       if (this.#begun > 0) this.#schedule();
     });
   }
@@ -71,7 +74,7 @@ export class Turns {
     return true;
   };
 
-  #forget(earliest: number): void {
+  #prune(earliest: number): void {
     for (const [workload, due] of this.#due) if (due <= earliest) this.#due.delete(workload);
   }
 }

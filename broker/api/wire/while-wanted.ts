@@ -1,9 +1,9 @@
-/** Ends the work of a request that nobody waits for any more. */
+/** Connects a call's cancellation and deadline to an AbortSignal. */
 
 import { brokerEnding, Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 
-/** Hands `work` a signal that ends it when its caller has gone, or waits no longer. */
+/** Runs `work` with a signal that aborts on cancellation, at the deadline, or at shutdown. */
 export async function whileWanted<T>(call: Call, work: (signal: AbortSignal) => Promise<T>): Promise<T> {
   const controller = new AbortController();
   const cancel = (): void => controller.abort(new Failure('CANCELLED', 'the caller went away'));

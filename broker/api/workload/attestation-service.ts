@@ -1,4 +1,4 @@
-/** Decodes each request of the Attestation service, has it done and encodes what came out. Nothing is decided here. */
+/** Decodes Attestation requests, delegates them and encodes the responses. It makes no decisions. */
 
 import type { OwnRule } from '../../../policy/decision.ts';
 import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
@@ -10,7 +10,7 @@ import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRe
 import type { AttestationHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
 
-/** Room for five JWTs of 16 KiB. */
+/** Enough for five JWTs of 16 KiB. */
 const MAX_ATTEST_BYTES = 96 * 1024;
 
 interface AttestationServices {
@@ -39,7 +39,7 @@ export function attestationHandlers({
     },
 
     Attest: async (connected, payload) => {
-      // Before it is decoded: megabytes of empty `evidence` would become a million objects.
+      // Check before decoding, because megabytes of empty `evidence` would become a million objects.
       if (payload.length > MAX_ATTEST_BYTES)
         throw new Failure('EVIDENCE_INVALID', `the request is larger than ${MAX_ATTEST_BYTES} bytes`);
       const { text, identity } = await exchange.attest(connected, attestRequest.decode(payload));

@@ -212,7 +212,7 @@ export function keyUseHandlers(
       const { leafIndex } = receiptRequest.decode(payload);
       await keyUse.standing.identify(caller, call, 'get-receipt');
       const entry = await receipts.getEntry(leafIndex);
-      const shown = entry === undefined ? undefined : ownUse(entry, caller);
+      const shown = entry === undefined ? undefined : visibleEntry(entry, caller);
       // Another workload's entry must look like a missing one. A denial's entry is withheld because it reveals more
       // than the error did.
       if (entry === undefined || shown === undefined) {
@@ -222,7 +222,7 @@ export function keyUseHandlers(
       if (receipt === undefined) {
         throw new Failure(
           'TOKEN_UNREACHABLE',
-          'the log is written, and not signed: the token with its key does not sign now',
+          'the entry is in the audit log but is not signed yet: the token with the log key is unavailable',
         );
       }
       return receiptResponse({ receipt, entry: shown, leafHash: leafHash(entry) });
@@ -268,7 +268,7 @@ function isDer(format: number): boolean {
  * Returns the entry if the caller may see it. Returns empty bytes, meaning the leaf hash only, if it contains a token's
  * return values. Returns undefined unless it records a key use by this workload on behalf of its current subject.
  */
-function ownUse(entry: Uint8Array, { identity }: Caller): Uint8Array | undefined {
+function visibleEntry(entry: Uint8Array, { identity }: Caller): Uint8Array | undefined {
   const { subject, attested, kind, decision, performed, attempts } = JSON.parse(
     Buffer.from(entry).toString('utf8'),
   ) as EntryDraft;

@@ -1,4 +1,4 @@
-/** Key use as the broker serves it: every operation over the same steps, and each request answered once for its id. */
+/** Assembles the key use operations, which share one pipeline and are idempotent by request id. */
 
 import type { SignatureVerifier } from '../../common/crypto/signature-verifier.ts';
 import { Standing, type StandingOptions } from '../../identity/standing.ts';
@@ -26,9 +26,11 @@ export interface KeyUseOptions
   readonly verifier: SignatureVerifier;
   readonly encryptions: EncryptionCounter;
   readonly onIssued: OnIssued;
-  /** What is durable of requests that carry an id, and what makes their digests. */
+  /** The durable idempotency records, and the secret for request digests. */
   readonly requests: RequestMemory;
-  /** Whether this signature of a key with `verify: sampled` is looked at; unpredictable, one in 64 by default. */
+  /**
+   * Decides whether to verify a signature from a key with `verify: sampled`. Defaults to an unpredictable one in 64.
+   */
   readonly isSampled?: (() => boolean) | undefined;
 }
 
@@ -44,9 +46,9 @@ export class KeyUse {
   readonly lookup: KeyLookup;
   readonly watch: KeyWatch;
   readonly foresight: Foresight;
-  /** For a method, by its name: runs what a request asks for once for its id. */
+  /** Returns the idempotency wrapper for the named method. */
   readonly once: (method: string) => Once;
-  readonly #answers: Answers;
+  readonly #responseCache: Answers;
 
   constructor(options: KeyUseOptions) {
     const { catalog, clock, policy, requests, consumption, verifier } = options;
@@ -63,15 +65,15 @@ export class KeyUse {
     this.lookup = new KeyLookup(steps, policy, catalog, options.consumers);
     this.watch = new KeyWatch({ ...options, steps });
     this.foresight = new Foresight(steps, policy, consumption);
-    this.#answers = new Answers({
+    this.#responseCache = new Answers({
       requests,
       now: () => clock.now(),
       refuse: (caller, call, method, failure) => this.standing.refuse(caller, call, method, failure),
     });
-    this.once = onceFor(this.#answers, requests.secret);
+    this.once = onceFor(this.#responseCache, requests.secret);
   }
 
   close(): void {
-    this.#answers.close();
+    this.#responseCache.close();
   }
 }

@@ -1,4 +1,4 @@
-/** Answers a request once for its id: made again, it gets what it got, and takes nothing a second time. */
+/** Makes a handler idempotent by `request_id`. A retry returns the first response and is not charged again. */
 
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
@@ -7,30 +7,34 @@ import type { Answers } from '../../keyuse/idempotency/answers.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { canonicalEncoder } from '../../proto/canonical.ts';
 
-/** Says nothing of what is asked for: the id itself, and how long the caller would wait for people. */
-const WITHOUT = ['requestId', 'waitForApproval'] as const;
+/** Fields left out of the request digest, because they do not affect the operation. */
+const EXCLUDED_FIELDS = ['requestId', 'waitForApproval'] as const;
 
-/** A decoded request that may carry an id. */
-interface Named {
+/** A decoded request with an optional idempotency key. */
+interface IdempotentRequest {
   readonly requestId: Uint8Array;
 }
 
-/** Runs what a request asks for, or answers it as before. */
+/** Calls `run`, or returns the first response if the request is a retry. */
 export type Once = <T extends object>(
   caller: Caller,
   call: Call,
-  request: Named,
+  request: IdempotentRequest,
   run: () => Promise<T>,
 ) => Promise<T>;
 
-/** For a method, by its name. `secret`: nobody can guess from the digest of a request what was asked for. */
+/**
+ * Returns a factory that takes a method name. `secret` keys the digest, so that a request's content cannot be guessed
+ * from it.
+ */
 export function onceFor(answers: Answers, secret: Uint8Array): (method: string) => Once {
   return (name) => {
-    const encode = canonicalEncoder(`lastmile.v1.${name}Request`, WITHOUT);
+    const encode = canonicalEncoder(`lastmile.v1.${name}Request`, EXCLUDED_FIELDS);
     const method = `KeyUse.${name}`;
     const prefix = Buffer.concat([secret, Buffer.from(`${method}\0`)]);
     return (caller, call, request, run) => {
-      // For another subject it is another request: it gets neither the first one's answer nor what was taken for it.
+      // A request on behalf of another subject is a different request. It shares neither the first response nor its
+      // reservations.
       const subject = actsFor(caller.identity);
       const start =
         subject === undefined ? prefix : Buffer.concat([secret, Buffer.from(`${method} ${subject}\0`)]);

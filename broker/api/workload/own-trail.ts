@@ -1,4 +1,7 @@
-/** KeyUse.GetTrail: a workload reads its own chain of entries. It needs no rule, so it is paced. */
+/**
+ * Implements KeyUse.GetTrail, with which a workload reads its own audit entries. It needs no rule, so it is
+ * rate-limited.
+ */
 
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -13,15 +16,15 @@ import { lookAt, type TrailSource, trailPage, trailQuestion } from '../wire/trai
 interface OwnTrailOptions extends TrailSource {
   readonly standing: Pick<Standing, 'identify'>;
   readonly audit: Pick<AuditLog, 'append'>;
-  /** Monotonic, milliseconds. */
+  /** Monotonic clock, in milliseconds. */
   readonly now?: () => number;
 }
 
 const OPERATION = 'get-trail';
 const WINDOW_MS = 15_000;
-/** For one workload. Each page is an entry, and a first page a `log.heads` and a signature as well. */
+/** Per workload. Each page costs an audit entry, and a first page also costs a `log.heads` entry and a signature. */
 const PAGES_PER_WINDOW = 10;
-/** Workloads that are served at once, one page each. */
+/** Workloads served concurrently, one page each. */
 const MAX_READERS = 4;
 
 export function ownTrailHandler(options: OwnTrailOptions): Handler {
@@ -78,8 +81,9 @@ export function ownTrailHandler(options: OwnTrailOptions): Handler {
 }
 
 /**
- * The entry of a refusal tells an unknown key from a forbidden one, that of a failed attempt has the token's return value, and what
- * was done for one subject is not for another: such entries are withheld, as GetReceipt withholds them.
+ * True if the workload may see the entry. As in GetReceipt, three kinds are withheld: denials, which distinguish an
+ * unknown key from a forbidden one; failed attempts, which contain the token's return value; and entries made on behalf
+ * of another subject.
  */
 function isForWorkload(
   { kind, operation, decision, reason, performed, attempts = [], attested }: EntryDraft,

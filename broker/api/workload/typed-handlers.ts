@@ -45,7 +45,7 @@ export function typedHandlers(
       keyUse,
       'SignJwt',
       async (caller, call, request: SignJwtRequest__Output) => {
-        const typed = await made(caller, call, 'sign-jwt', request, () =>
+        const typed = await buildRequest(caller, call, 'sign-jwt', request, () =>
           jwtRequest(
             request,
             momentOf(call),
@@ -65,20 +65,20 @@ export function typedHandlers(
       'SignCertificate',
       async (caller, call, request: SignCertificateRequest__Output) => {
         const { key, version, algorithm, profile, lifetimeSeconds } = request;
-        const typed = await made(caller, call, 'sign-certificate', request, async () => {
+        const typed = await buildRequest(caller, call, 'sign-certificate', request, async () => {
           // Loaded lazily, because most brokers issue no certificates.
           const { certificateRequest, isSameFor } = await import(
             '../../keyuse/certificates/issuance/sign-certificate.ts'
           );
-          const inForce = (): CertificateProfile | undefined => {
+          const activeProfile = (): CertificateProfile | undefined => {
             const found = sources.profileOf(profile);
             return found !== undefined && isProfileFor(found, key) ? found : undefined;
           };
-          const made = inForce();
+          const made = activeProfile();
           // Rules check only the request's facts. The certificate profile supplies the rest, and may change while this
           // request waits.
           const stands = (publicKeys: readonly Uint8Array[]): boolean =>
-            isSameFor(publicKeys, made, inForce());
+            isSameFor(publicKeys, made, activeProfile());
           const at = (moment: number): TypedRequest => ({
             ...certificateRequest(
               // Copy field by field: a decoded message keeps its defaults on the prototype, which a spread omits.
@@ -103,7 +103,7 @@ export function typedHandlers(
       keyUse,
       'SignDsse',
       async (caller, call, request: SignDsseRequest__Output) => {
-        const typed = await made(caller, call, 'sign-dsse', request, () => dsseRequest(request));
+        const typed = await buildRequest(caller, call, 'sign-dsse', request, () => dsseRequest(request));
         return keyUse.typedSigning.sign(caller, call, typed);
       },
       (done) => ({ envelope: done.result, version: done.version, log: log(done.leafIndex) }),
@@ -111,7 +111,7 @@ export function typedHandlers(
   };
 
   /** Builds the typed request. A failure is audited before it is returned, like any other key use denial. */
-  async function made(
+  async function buildRequest(
     caller: Caller,
     call: Call,
     operation: TypedRequest['operation'],

@@ -45,12 +45,12 @@ function show(view: keyof typeof views): void {
   views[view].querySelector('h1')?.focus();
 }
 
-function say(text: string): void {
+function showMessage(text: string): void {
   message.textContent = text;
 }
 
 /** Runs a user action with all buttons disabled, so actions cannot overlap, and displays any error. */
-async function attempt(work: () => Promise<void>): Promise<void> {
+async function runAction(work: () => Promise<void>): Promise<void> {
   const buttons = [...document.querySelectorAll('button')].filter((button) => !button.disabled);
   for (const button of buttons) button.disabled = true;
   try {
@@ -61,13 +61,16 @@ async function attempt(work: () => Promise<void>): Promise<void> {
       current = undefined;
       show('sign-in');
     }
-    say(error instanceof Error ? error.message : String(error));
+    showMessage(error instanceof Error ? error.message : String(error));
   } finally {
     for (const button of buttons) button.disabled = false;
   }
 }
 
-async function passkey(challenge: BufferSource, credentialIds: readonly string[]): Promise<PasskeyAssertion> {
+async function getAssertion(
+  challenge: BufferSource,
+  credentialIds: readonly string[],
+): Promise<PasskeyAssertion> {
   let credential: Credential | null;
   try {
     credential = await navigator.credentials.get({
@@ -84,7 +87,7 @@ async function passkey(challenge: BufferSource, credentialIds: readonly string[]
   } catch (error) {
     throw new Error(passkeyTrouble(error), { cause: error });
   }
-  if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser gave no passkey');
+  if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser returned no passkey');
   const { authenticatorData, clientDataJSON, signature } =
     credential.response as AuthenticatorAssertionResponse;
   return {
@@ -97,8 +100,8 @@ async function passkey(challenge: BufferSource, credentialIds: readonly string[]
 
 async function signIn(): Promise<void> {
   const { challenge } = await ask<SignInChallenge>('sign-in-challenge', {});
-  signedIn = await ask<SignedIn>('sign-in', await passkey(fromBase64(challenge), []));
-  say('');
+  signedIn = await ask<SignedIn>('sign-in', await getAssertion(fromBase64(challenge), []));
+  showMessage('');
   await route();
 }
 
@@ -108,7 +111,7 @@ async function signOut(): Promise<void> {
   current = undefined;
   location.hash = '';
   show('sign-in');
-  say('Signed out.');
+  showMessage('Signed out.');
 }
 
 async function showList(): Promise<void> {
@@ -124,8 +127,8 @@ function summaryItem(approval: ApprovalSummary): HTMLLIElement {
   const item = document.createElement('li');
   const link = document.createElement('a');
   link.href = `#${approval.id}`;
-  link.append(text('strong', what(approval)), text('span', `asked by ${approval.requester}`));
-  link.append(text('span', facts(approval)));
+  link.append(text('strong', titleOf(approval)), text('span', `requested by ${approval.requester}`));
+  link.append(text('span', statusLine(approval)));
   if (approval.isEmergency) {
     link.className = 'emergency';
     link.prepend(text('span', 'Emergency access', 'loud'));
@@ -141,11 +144,11 @@ function text(tag: string, content: string, className = ''): HTMLElement {
   return element;
 }
 
-function what({ operation, key }: ApprovalSummary): string {
+function titleOf({ operation, key }: ApprovalSummary): string {
   return key === '' ? operation : `${operation} with ${key}`;
 }
 
-function facts(approval: ApprovalSummary): string {
+function statusLine(approval: ApprovalSummary): string {
   const until = new Date(approval.notAfter).toLocaleString(undefined, {
     dateStyle: 'medium',
     timeStyle: 'long',
@@ -159,12 +162,12 @@ async function showApproval(id: string): Promise<void> {
   const detail = await ask<ApprovalDetail>('approval', { id });
   current = detail;
   contentProof = '';
-  element('approval-title', HTMLElement).textContent = what(detail);
-  element('approval-facts', HTMLElement).textContent = `${detail.state} · ${facts(detail)}`;
+  element('approval-title', HTMLElement).textContent = titleOf(detail);
+  element('approval-facts', HTMLElement).textContent = `${detail.state} · ${statusLine(detail)}`;
   element('approval-lost', HTMLElement).textContent =
-    detail.lostVotes.length === 0 ? '' : `Votes that count no more: ${detail.lostVotes.join('; ')}.`;
+    detail.lostVotes.length === 0 ? '' : `Votes that no longer count: ${detail.lostVotes.join('; ')}.`;
   element('approval-why', HTMLElement).textContent =
-    detail.why === '' ? '' : `Who asks says why: ${detail.why}`;
+    detail.why === '' ? '' : `Requester's reason: ${detail.why}`;
   element('approval-text', HTMLElement).textContent = detail.text;
   element('approval-document', HTMLElement).textContent = detail.documentText;
   element('approval-digest', HTMLElement).textContent = toHex(await challengeOf(detail.document));
@@ -188,9 +191,10 @@ async function fetchAttachment(): Promise<void> {
   const bytes = fromBase64(content);
   const digest = toBase64Url(await sha256(bytes));
   const inAct = (JSON.parse(current.document) as { content: { sha256?: string } }).content.sha256;
-  if (inAct !== digest) throw new Error('what came is not the content of this act: do not approve it');
+  if (inAct !== digest)
+    throw new Error('the fetched content does not match the digest in this request: do not approve it');
   element('attachment-digest', HTMLElement).textContent =
-    `${bytes.length} bytes; their SHA-256 is the one in the act.`;
+    `${bytes.length} bytes; the SHA-256 matches the digest in the request.`;
   const view = element('attachment-text', HTMLElement);
   view.textContent = readable;
   view.hidden = false;
@@ -213,24 +217,27 @@ async function approve(): Promise<void> {
   if (current === undefined || signedIn === undefined) return;
   const { id, document: act, hasAttachment } = current;
   if (hasAttachment && contentProof === '')
-    throw new Error('Fetch the content and read it first: the act has only its digest.');
-  const assertion = await passkey(await challengeOf(act), signedIn.credentialIds);
+    throw new Error('Fetch and read the content first: the request contains only its digest.');
+  const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
   const { state } = await ask<VoteTaken>('approve', { id, contentProof, ...assertion });
-  await leave(state === 'open' ? 'Approved by you; others have to approve it too.' : `Approved: ${state}.`);
+  await returnToList(
+    state === 'open' ? 'Your approval is recorded. The request needs more approvals.' : `Approved: ${state}.`,
+  );
 }
 
 async function reject(): Promise<void> {
   if (current === undefined) return;
   const reason = element('reason', HTMLTextAreaElement).value.trim();
-  if (reason === '') throw new Error('say why: the requester and the log are told');
+  if (reason === '')
+    throw new Error('enter a reason: it is shown to the requester and recorded in the audit log');
   await ask<VoteTaken>('reject', { id: current.id, reason });
-  await leave('Rejected.');
+  await returnToList('Rejected.');
 }
 
-async function leave(text: string): Promise<void> {
+async function returnToList(text: string): Promise<void> {
   history.replaceState(null, '', '/');
   await showList();
-  say(text);
+  showMessage(text);
 }
 
 /** Shows the approval named by the URL fragment. Notifications link to it, and the fragment survives sign-in. */
@@ -243,8 +250,8 @@ async function route(): Promise<void> {
 
 function onClick(id: string, work: () => Promise<void>): void {
   element(id, HTMLButtonElement).addEventListener('click', () => {
-    say('');
-    void attempt(work);
+    showMessage('');
+    void runAction(work);
   });
 }
 
@@ -255,16 +262,16 @@ onClick('attachment-fetch', fetchAttachment);
 onClick('approve', approve);
 element('reject-form', HTMLFormElement).addEventListener('submit', (event) => {
   event.preventDefault();
-  say('');
-  void attempt(reject);
+  showMessage('');
+  void runAction(reject);
 });
 window.addEventListener('hashchange', () => {
-  say('');
-  void attempt(route);
+  showMessage('');
+  void runAction(route);
 });
 
 // A reload restores the current view if the approver is still signed in, and otherwise shows the sign-in view.
-void attempt(async () => {
+void runAction(async () => {
   try {
     await route();
   } catch (error) {

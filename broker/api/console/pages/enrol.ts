@@ -21,7 +21,7 @@ interface Passkey {
   readonly publicKey: Uint8Array<ArrayBuffer>;
 }
 
-async function makePasskey(approver: string): Promise<Passkey> {
+async function createPasskey(approver: string): Promise<Passkey> {
   let credential: Credential | null;
   try {
     credential = await navigator.credentials.create({
@@ -46,14 +46,14 @@ async function makePasskey(approver: string): Promise<Passkey> {
   } catch (error) {
     throw new Error(passkeyTrouble(error), { cause: error });
   }
-  if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser made no passkey');
+  if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser did not create a passkey');
   const response = credential.response as AuthenticatorAttestationResponse;
   return readPasskey(new Uint8Array(response.getAuthenticatorData()));
 }
 
 function readPasskey(data: Uint8Array<ArrayBuffer>): Passkey {
   const view = new DataView(data.buffer, data.byteOffset, data.byteLength);
-  if ((view.getUint8(FLAGS_AT) & HAS_CREDENTIAL) === 0) throw new Error('the authenticator gave no key');
+  if ((view.getUint8(FLAGS_AT) & HAS_CREDENTIAL) === 0) throw new Error('the authenticator returned no key');
   const idAt = CREDENTIAL_ID_LENGTH_AT + 2;
   const keyAt = idAt + view.getUint16(CREDENTIAL_ID_LENGTH_AT);
   return {
@@ -69,7 +69,7 @@ function endOfCbor(view: DataView, at: number): number {
   const type = first >> 5;
   const short = first & 0x1f;
   const extra = short < 24 ? 0 : 2 ** (short - 24);
-  if (short > 26) throw new Error('the authenticator gave a key that cannot be read');
+  if (short > 26) throw new Error('the authenticator returned a key that cannot be parsed');
   let next = at + 1 + extra;
   const value =
     extra === 0
@@ -87,7 +87,7 @@ function endOfCbor(view: DataView, at: number): number {
 
 async function enrol(): Promise<void> {
   const approver = element('approver', HTMLInputElement).value;
-  const { credentialId, publicKey } = await makePasskey(approver);
+  const { credentialId, publicKey } = await createPasskey(approver);
   element('block', HTMLElement).textContent = [
     'approvers:',
     // Quoted, because YAML would parse some ids as numbers.
@@ -119,7 +119,7 @@ element('copy', HTMLButtonElement).addEventListener('click', () => {
       message.textContent = 'Copied.';
     },
     () => {
-      message.textContent = 'The browser does not let this page copy: select the block instead.';
+      message.textContent = 'The browser denied clipboard access. Select and copy the text instead.';
     },
   );
 });

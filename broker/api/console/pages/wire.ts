@@ -60,8 +60,8 @@ export function toHex(bytes: Uint8Array): string {
 /** Returns a message for a failed WebAuthn call. Browsers deliberately withhold the exact cause. */
 export function passkeyTrouble(error: unknown): string {
   if (error instanceof DOMException && error.name === 'NotAllowedError')
-    return 'the passkey was not used: cancelled, too late, or none of this site is on this device';
+    return 'the passkey was not used: the prompt was cancelled or timed out, or this device has no passkey for this site';
   if (error instanceof DOMException && error.name === 'InvalidStateError')
-    return 'this device has a passkey for that id already';
+    return 'this device already has a passkey for that id';
   return error instanceof Error ? error.message : String(error);
 }

@@ -124,7 +124,7 @@ describe('before the sign-in', () => {
       ok: false,
       reason: 'refused',
     });
-    expect(logged).toEqual(['a sign-in to the pages is refused']);
+    expect(logged).toEqual(['sign-in to the pages refused']);
   });
 });
 

@@ -78,7 +78,7 @@ export class ApproverPages {
   /** Never rejects. */
   async call(call: PageCall): Promise<PageAnswer> {
     try {
-      return await this.#answer(call);
+      return await this.#dispatch(call);
     } catch (error) {
       if (error instanceof SignInRefused) return { ok: false, reason: error.reason, message: error.message };
       if (error instanceof Malformed) return { ok: false, reason: 'request-invalid', message: error.message };
@@ -96,7 +96,7 @@ export class ApproverPages {
     this.#options.signIns.endAll();
   }
 
-  async #answer(call: PageCall): Promise<PageAnswer> {
+  async #dispatch(call: PageCall): Promise<PageAnswer> {
     const { signIns } = this.#options;
     const body = readBody(call.body);
     switch (call.name) {
@@ -105,7 +105,7 @@ export class ApproverPages {
           challenge: Buffer.from(signIns.challenge()).toString('base64url'),
         });
       case 'sign-in':
-        return this.#signIn(call, assertionIn(body));
+        return this.#signIn(call, parseAssertion(body));
       case 'sign-out':
         signIns.end(call.signIn);
         return { ok: true, body: {}, signIn: null };
@@ -115,7 +115,7 @@ export class ApproverPages {
       case 'approve':
       case 'reject': {
         const signIn = signIns.find(call.signIn, call.peer);
-        return signIn === undefined ? SIGNED_OUT : this.#answerSignedIn(call.name, signIn, call.peer, body);
+        return signIn === undefined ? SIGNED_OUT : this.#dispatchSignedIn(call.name, signIn, call.peer, body);
       }
       default:
         return call.name satisfies never;
@@ -128,19 +128,19 @@ export class ApproverPages {
     signIns.end(call.signIn);
     try {
       const { secret, signIn } = await signIns.signIn(assertion, call.peer);
-      log('info', 'an approver has signed in to the pages', {
+      log('info', 'approver signed in to the pages', {
         approver: signIn.approver.id,
         peer: call.peer,
       });
       return { ok: true, body: this.#signedIn(signIn), signIn: secret };
     } catch (error) {
       if (error instanceof SignInRefused && error.reason === 'refused')
-        log('warn', 'a sign-in to the pages is refused', { peer: call.peer });
+        log('warn', 'sign-in to the pages refused', { peer: call.peer });
       throw error;
     }
   }
 
-  async #answerSignedIn(
+  async #dispatchSignedIn(
     name: 'approvals' | 'approval' | 'attachment' | 'approve' | 'reject',
     signIn: SignIn,
     peer: string,
@@ -151,7 +151,7 @@ export class ApproverPages {
     const person: PagePerson = { approver, spiffeId, peer };
     if (name === 'approvals')
       return ok<ApprovalList>({ ...this.#signedIn(signIn), open: await desk.list(person) });
-    const id = textIn(body, 'id', 128);
+    const id = textField(body, 'id', 128);
     switch (name) {
       case 'approval': {
         const detail = await desk.get(person, id);
@@ -166,7 +166,7 @@ export class ApproverPages {
         });
       }
       case 'approve': {
-        const assertion = assertionIn(body);
+        const assertion = parseAssertion(body);
         // Another approver's passkey would cast that approver's vote, so reject it to prevent mistakes.
         if (!isPasskeyOf(signIn.approver, assertion.credentialId))
           throw new Failure('POLICY_DENIED', 'this passkey is not one of yours');
@@ -174,14 +174,15 @@ export class ApproverPages {
           person,
           id,
           { method: 'webauthn', ...assertion },
-          Object.hasOwn(body, 'contentProof') ? textIn(body, 'contentProof', 64) : '',
+          Object.hasOwn(body, 'contentProof') ? textField(body, 'contentProof', 64) : '',
         );
         log('info', 'approved on the pages', { approver, approval: id });
         return ok<VoteTaken>({ state });
       }
       case 'reject': {
-        const reason = textIn(body, 'reason', MAX_REASON_CHARACTERS).trim();
-        if (reason === '') throw new Malformed('say why: the requester and the log are told');
+        const reason = textField(body, 'reason', MAX_REASON_CHARACTERS).trim();
+        if (reason === '')
+          throw new Malformed('enter a reason: it is shown to the requester and recorded in the audit log');
         const state = await desk.reject(person, id, reason);
         log('info', 'rejected on the pages', { approver, approval: id });
         return ok<VoteTaken>({ state });
@@ -205,7 +206,7 @@ function ok<T extends object>(body: T): PageAnswer {
 }
 
 function notFound(): PageAnswer {
-  return { ok: false, reason: 'not-found', message: 'there is no such approval for you' };
+  return { ok: false, reason: 'not-found', message: 'the approval does not exist or you may not see it' };
 }
 
 function refusalOf({ reason, message }: Failure): PageAnswer {
@@ -241,16 +242,16 @@ function readBody(text: string): Readonly<Record<string, unknown>> {
   return parsed as Readonly<Record<string, unknown>>;
 }
 
-function textIn(body: Readonly<Record<string, unknown>>, name: string, maxCharacters: number): string {
+function textField(body: Readonly<Record<string, unknown>>, name: string, maxCharacters: number): string {
   const value = Object.hasOwn(body, name) ? body[name] : undefined;
   if (typeof value !== 'string' || value.length > maxCharacters || !value.isWellFormed())
     throw new Malformed(`\`${name}\` must be text of at most ${maxCharacters} characters`);
   return value;
 }
 
-function assertionIn(body: Readonly<Record<string, unknown>>): PasskeyAssertion {
+function parseAssertion(body: Readonly<Record<string, unknown>>): PasskeyAssertion {
   const bytes = (name: string, maxBytes: number): string => {
-    const value = textIn(body, name, Math.ceil((maxBytes * 4) / 3));
+    const value = textField(body, name, Math.ceil((maxBytes * 4) / 3));
     if (!/^[A-Za-z0-9_-]+$/.test(value)) throw new Malformed(`\`${name}\` must be base64url`);
     return value;
   };

@@ -80,7 +80,7 @@ describe('signing in', () => {
     }
     frozen.add('ann');
     await signIn().catch((error: Error) => words.add(error.message));
-    expect([...words]).toEqual(['this passkey is not enrolled here, or its answer came too late']);
+    expect([...words]).toEqual(['this passkey is not enrolled here, or the challenge has expired']);
   });
 
   test('takes only challenges of this broker, for three minutes, and each once', async () => {
@@ -109,7 +109,7 @@ describe('signing in', () => {
     const [a, b] = [make(true), make(true)];
     for (const passkey of [ann, makePasskey()]) {
       const answer = assertion(passkey, { challenge: a.challenge(), origin: ORIGIN });
-      await expect(b.signIn(answer, PEER)).rejects.toThrow('the challenge is of another broker');
+      await expect(b.signIn(answer, PEER)).rejects.toThrow('the challenge was issued by another broker');
     }
     const { secret } = await a.signIn(assertion(ann, { challenge: a.challenge(), origin: ORIGIN }), PEER);
     expect([a, b].map((one) => one.find(secret, PEER)?.approver.id)).toEqual(['ann', undefined]);

@@ -49,7 +49,7 @@ export class SignInRefused extends Error {
 }
 
 const CHALLENGE_MS = 3 * 60_000;
-const LONGEST_MS = 15 * 60_000;
+const MAX_LIFETIME_MS = 15 * 60_000;
 const IDLE_MS = 5 * 60_000;
 const MAX_PER_PERSON = 4;
 const WINDOW_MS = 60_000;
@@ -65,14 +65,14 @@ const MAX_FAILED_PER_PASSKEY = 60;
 /** Calls per sign-in per minute. */
 const MAX_CALLS = 120;
 
-const OF_ANOTHER_BROKER =
-  'the challenge is of another broker, or from before a restart: try again, and have the balancer keep a browser at one broker';
+const FOREIGN_CHALLENGE =
+  'the challenge was issued by another broker or before a restart: try again, and enable sticky sessions on the load balancer';
 
 const NONCE_BYTES = 16;
 const TIME_BYTES = 8;
 const MAC_BYTES = 32;
 
-interface Kept {
+interface StoredSignIn {
   readonly approver: string;
   readonly credentialId: string;
   readonly publicKey: string;
@@ -99,9 +99,9 @@ export class SignIns {
   readonly #now: () => number;
   readonly #macKey = randomBytes(32);
   /** Keyed by the secret's SHA-256, so the map holds no usable secret. */
-  readonly #kept = new Map<string, Kept>();
+  readonly #signIns = new Map<string, StoredSignIn>();
   /** Used challenges, kept until they expire to prevent replay. */
-  readonly #answered = new Map<string, number>();
+  readonly #usedChallenges = new Map<string, number>();
   /** Failed attempts by network. */
   readonly #refused = new Map<string, number>();
   /**
@@ -132,28 +132,28 @@ export class SignIns {
     assertion: PasskeyAssertion,
     peer: string,
   ): Promise<{ readonly secret: string; readonly signIn: SignIn }> {
-    this.#turnWindow();
-    const challenge = challengeIn(assertion.clientDataJson);
+    this.#advanceWindow();
+    const challenge = parseChallenge(assertion.clientDataJson);
     // Checked before the passkey lookup, so that this error does not reveal who is enrolled.
-    if (this.#options.isOneOfSeveral === true && challenge !== undefined && !this.#isMadeHere(challenge))
-      throw this.#refuse(peer, OF_ANOTHER_BROKER);
+    if (this.#options.isOneOfSeveral === true && challenge !== undefined && !this.#isIssuedHere(challenge))
+      throw this.#refuse(peer, FOREIGN_CHALLENGE);
     const passkey = this.#find(assertion.credentialId);
-    if (challenge === undefined || passkey === undefined || !this.#isOurs(challenge))
+    if (challenge === undefined || passkey === undefined || !this.#isValidChallenge(challenge))
       throw this.#refuse(peer);
     const { credentialId } = passkey;
     const network = peerNetwork(peer);
     const counted = this.#lastNetwork.get(credentialId) === network ? `${credentialId} known` : credentialId;
     const name = challenge.toString('base64url');
     const failed = this.#failed.get(counted) ?? 0;
-    if (this.#answered.has(name) || failed >= MAX_FAILED_PER_PASSKEY) throw this.#refuse(peer);
+    if (this.#usedChallenges.has(name) || failed >= MAX_FAILED_PER_PASSKEY) throw this.#refuse(peer);
     // Update both before the asynchronous check, so concurrent attempts cannot reuse a challenge or exceed the limit.
-    this.#answered.set(name, this.#now() + CHALLENGE_MS);
+    this.#usedChallenges.set(name, this.#now() + CHALLENGE_MS);
     this.#failed.set(counted, failed + 1);
-    if (!(await isAnswer(assertion, passkey.publicKey, challenge, this.#options.party())))
+    if (!(await isValidAssertion(assertion, passkey.publicKey, challenge, this.#options.party())))
       throw this.#refuse(peer);
     this.#failed.set(counted, Math.max(0, (this.#failed.get(counted) ?? 0) - 1));
     this.#lastNetwork.set(credentialId, network);
-    return this.#keep(passkey, peer);
+    return this.#createSignIn(passkey, peer);
   }
 
   /**
@@ -164,19 +164,19 @@ export class SignIns {
   find(secret: string | undefined, peer: string): SignIn | undefined {
     if (secret === undefined) return undefined;
     const digest = digestOf(secret);
-    const kept = this.#kept.get(digest);
+    const kept = this.#signIns.get(digest);
     if (kept === undefined) return undefined;
     const now = this.#now();
     const passkey = this.#find(kept.credentialId);
     if (
-      now - kept.startedAt >= LONGEST_MS ||
+      now - kept.startedAt >= MAX_LIFETIME_MS ||
       now - kept.usedAt >= IDLE_MS ||
       kept.peer !== peer ||
       passkey === undefined ||
       passkey.approver.id !== kept.approver ||
       passkey.publicKey !== kept.publicKey
     ) {
-      this.#kept.delete(digest);
+      this.#signIns.delete(digest);
       return undefined;
     }
     if (now - kept.windowStart >= WINDOW_MS) {
@@ -190,28 +190,31 @@ export class SignIns {
     return {
       approver: passkey.approver,
       credentialId: kept.credentialId,
-      leftMs: LONGEST_MS - (now - kept.startedAt),
+      leftMs: MAX_LIFETIME_MS - (now - kept.startedAt),
     };
   }
 
   end(secret: string | undefined): void {
-    if (secret !== undefined) this.#kept.delete(digestOf(secret));
+    if (secret !== undefined) this.#signIns.delete(digestOf(secret));
   }
 
   /** Called when the gateway exits. It saw every secret and may have been compromised. */
   endAll(): void {
-    this.#kept.clear();
+    this.#signIns.clear();
   }
 
-  #keep(passkey: EnrolledPasskey, peer: string): { readonly secret: string; readonly signIn: SignIn } {
-    const own = [...this.#kept].filter(([, kept]) => kept.approver === passkey.approver.id);
+  #createSignIn(
+    passkey: EnrolledPasskey,
+    peer: string,
+  ): { readonly secret: string; readonly signIn: SignIn } {
+    const own = [...this.#signIns].filter(([, kept]) => kept.approver === passkey.approver.id);
     // Evict the oldest sign-ins first.
     for (const [digest] of own.slice(0, Math.max(0, own.length - MAX_PER_PERSON + 1)))
-      this.#kept.delete(digest);
+      this.#signIns.delete(digest);
     const secret = randomBytes(32).toString('base64url');
     const now = this.#now();
     const { approver, credentialId, publicKey } = passkey;
-    this.#kept.set(digestOf(secret), {
+    this.#signIns.set(digestOf(secret), {
       approver: approver.id,
       credentialId,
       publicKey,
@@ -221,7 +224,7 @@ export class SignIns {
       windowStart: now,
       calls: 0,
     });
-    return { secret, signIn: { approver, credentialId, leftMs: LONGEST_MS } };
+    return { secret, signIn: { approver, credentialId, leftMs: MAX_LIFETIME_MS } };
   }
 
   #find(credentialId: string): EnrolledPasskey | undefined {
@@ -236,11 +239,11 @@ export class SignIns {
     return undefined;
   }
 
-  #isOurs(challenge: Buffer): boolean {
-    return this.#isMadeHere(challenge) && this.#now() < challenge.readDoubleBE(NONCE_BYTES);
+  #isValidChallenge(challenge: Buffer): boolean {
+    return this.#isIssuedHere(challenge) && this.#now() < challenge.readDoubleBE(NONCE_BYTES);
   }
 
-  #isMadeHere(challenge: Buffer): boolean {
+  #isIssuedHere(challenge: Buffer): boolean {
     if (challenge.length !== NONCE_BYTES + TIME_BYTES + MAC_BYTES) return false;
     const body = challenge.subarray(0, NONCE_BYTES + TIME_BYTES);
     return timingSafeEqual(challenge.subarray(body.length), this.#mac(body));
@@ -250,19 +253,19 @@ export class SignIns {
     return createHmac('sha256', this.#macKey).update('lastmile-sign-in-v1\0').update(body).digest();
   }
 
-  #turnWindow(): void {
+  #advanceWindow(): void {
     const now = this.#now();
     if (now - this.#windowStart < WINDOW_MS) return;
     this.#windowStart = now;
     this.#refused.clear();
     this.#failed.clear();
-    for (const [name, endsAt] of this.#answered) if (now >= endsAt) this.#answered.delete(name);
+    for (const [name, endsAt] of this.#usedChallenges) if (now >= endsAt) this.#usedChallenges.delete(name);
   }
 
   /** Counts a failed attempt. The default message is the same for every problem with the passkey or assertion. */
   #refuse(
     peer: string,
-    why = 'this passkey is not enrolled here, or its answer came too late',
+    why = 'this passkey is not enrolled here, or the challenge has expired',
   ): SignInRefused {
     const network = peerNetwork(peer);
     const own = this.#refused.get(network) ?? 0;
@@ -278,7 +281,7 @@ export class SignIns {
  * Verifies the assertion. Requires user presence and user verification, because a sign-in can reject approvals without
  * another prompt.
  */
-async function isAnswer(
+async function isValidAssertion(
   assertion: PasskeyAssertion,
   publicKey: string,
   challenge: Uint8Array,
@@ -297,7 +300,7 @@ async function isAnswer(
  * Extracts the challenge from CollectedClientData (WebAuthn level 3, section 5.8.1). The result is only a lookup key:
  * `verifyAssertion` does the comparison.
  */
-function challengeIn(clientDataJson: string): Buffer | undefined {
+function parseChallenge(clientDataJson: string): Buffer | undefined {
   try {
     const data: unknown = JSON.parse(Buffer.from(clientDataJson, 'base64url').toString('utf8'));
     const { challenge } = (data ?? {}) as { readonly challenge?: unknown };

@@ -29,19 +29,20 @@ interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'pol
   readonly policies: () => Pick<PolicyVersions, 'read'>;
 }
 
-export function serveExport({ serve, look }: OperatorMethods, services: ExportServices): void {
+export function serveExport({ serve, auditRead }: OperatorMethods, services: ExportServices): void {
   serve<ExportRequest__Output>('Audit', 'Export', async (request, permission, call) => {
     const { workload } = request;
-    if (!/^[!-~]{1,2048}$/.test(workload)) throw new Failure('REQUEST_INVALID', 'workload is one SPIFFE ID');
+    if (!/^[!-~]{1,2048}$/.test(workload))
+      throw new Failure('REQUEST_INVALID', 'workload must be a single SPIFFE ID');
     requireExactNames({ workload, credential: '', key: '' });
     const question = trailQuestion(workload, request);
     // Always false if the scope names keys, because even the chain's length reveals uses of other keys.
     const inScope = compileScope(permission.decision.scope)({ subject: workload });
-    await look(permission, { ...lookAt(question), ...(inScope ? {} : { outOfScope: true }) });
+    await auditRead(permission, { ...lookAt(question), ...(inScope ? {} : { outOfScope: true }) });
     if (!inScope)
       throw new Failure(
         'POLICY_DENIED',
-        'a bundle has all entries of a workload, and the scope of your role does not',
+        "a bundle contains all of a workload's entries, and your role's scope does not cover them",
       );
     const page = await trailPage(services, question, disclosureTo(permission, services), call);
     return { ...page, start: await startOfLog(services.reader) };

@@ -45,7 +45,7 @@ it.each([
 it.each([
   [{ filter: where('colour', 'red') }, 'no dimension'],
   [{ by: ['__proto__'] }, 'no dimension'],
-  [{ by: ['key', 'key'] }, 'each once'],
+  [{ by: ['key', 'key'] }, 'without duplicates'],
   [{ filter: { noneOf: [where('key', 'ou*')] } }, 'a pattern such as'],
   [{ filter: where('peer', '10.0.0.1:443') }, 'without a port'],
   [{ filter: { anyOf: Array(600).fill({}) } }, 'at most 512'],

@@ -31,12 +31,16 @@ const TAIL_POLL_MS = 100;
 
 /** @param otherOrigins returns the log origins of the cluster's other brokers */
 export function serveQuestions(
-  { serve, look, change }: OperatorMethods,
+  { serve, auditRead, change }: OperatorMethods,
   log: AskedLog,
   origin: string,
   otherOrigins: () => readonly string[] = () => [],
 ): void {
-  function ask<T>(permission: Permission, call: Call, question: (log: Questions) => Promise<T>): Promise<T> {
+  function runQuery<T>(
+    permission: Permission,
+    call: Call,
+    question: (log: Questions) => Promise<T>,
+  ): Promise<T> {
     return whileWanted(call, (signal) =>
       question(log.questions({ inScope: scopeOf(permission), signal, stopAt: halfTime(call) })),
     );
@@ -45,13 +49,13 @@ export function serveQuestions(
   serve<QueryRequest__Output>('Audit', 'Query', async (request, permission, call) => {
     const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
     const filter = queryFilter(request);
-    await look(permission, {
+    await auditRead(permission, {
       ...recordedNames(filter),
       ...recordedFilter(filter),
       ...recordedRange(request),
       limit,
     });
-    const { entries, rest, isTotalExact, ...answer } = await ask(permission, call, (questions) =>
+    const { entries, rest, isTotalExact, ...answer } = await runQuery(permission, call, (questions) =>
       questions.page(filter, {
         from,
         before: before || undefined,
@@ -78,14 +82,17 @@ export function serveQuestions(
       request.by.filter((name) => name !== 'decision').length > MAX_GROUPINGS ||
       new Set(request.by).size < request.by.length
     )
-      throw new Failure('REQUEST_INVALID', `by names at most ${MAX_GROUPINGS} dimensions, each once`);
+      throw new Failure(
+        'REQUEST_INVALID',
+        `by accepts at most ${MAX_GROUPINGS} dimensions, without duplicates`,
+      );
     const by = request.by.map(requestedDimension);
-    await look(permission, {
+    await auditRead(permission, {
       ...recordedFilter(filter),
       ...recordedRange(request),
       by: by.join().slice(0, 1024).toWellFormed(),
     });
-    const { rest, ...answer } = await ask(permission, call, (questions) =>
+    const { rest, ...answer } = await runQuery(permission, call, (questions) =>
       questions.count(filter, by, { from: request.fromLeaf, before: request.before || undefined }),
     );
     return {
@@ -103,7 +110,7 @@ export function serveQuestions(
         'REQUEST_INVALID',
         `the log has only ${log.size} entries: it is another log, or an older copy`,
       );
-    await look(permission, { ...recordedFilter(wanted), from: request.fromLeaf });
+    await auditRead(permission, { ...recordedFilter(wanted), from: request.fromLeaf });
     const filter = { allOf: [wanted], not: TAIL_LOOKS };
     const pageFrom = (from: number, limit: number) =>
       log
@@ -180,7 +187,7 @@ function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
 /** @throws Failure if an index is too large for a log or an audit entry */
 function recordedRange({ fromLeaf, before }: { readonly fromLeaf: number; readonly before: number }) {
   if (!Number.isSafeInteger(fromLeaf) || !Number.isSafeInteger(before))
-    throw new Failure('REQUEST_INVALID', 'leaf indexes are below 2^53');
+    throw new Failure('REQUEST_INVALID', 'leaf indexes must be below 2^53');
   return { from: fromLeaf || undefined, before: before || undefined };
 }
 

@@ -8,12 +8,12 @@ import type { AcknowledgeFindingsRequest__Output } from '../../../proto/gen/last
 import { bounded, type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
 
 export function serveReconciliation(
-  { serve, look, change, position }: OperatorMethods,
+  { serve, auditRead, change, position }: OperatorMethods,
   reconciler: Reconciler,
 ): void {
   serve('Audit', 'Reconcile', async (_request, permission) => {
     requireNoScope(permission);
-    await look(permission, {});
+    await auditRead(permission, {});
     await reconciler.reconcile();
     const { accounts } = reconciler;
     return {
@@ -50,7 +50,7 @@ function requireNoScope({ decision, method }: Permission): void {
   if (decision.scope !== undefined)
     throw new Failure(
       'POLICY_DENIED',
-      `${method} tells of all keys and workloads: it needs a role without a scope`,
+      `${method} covers all keys and workloads: it needs a role without a scope`,
     );
 }
 

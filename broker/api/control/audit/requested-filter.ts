@@ -25,7 +25,7 @@ export function requestedDimension(name: string): Dimension {
   if (isDimension(name)) return name;
   throw new Failure(
     'REQUEST_INVALID',
-    `${bounded(name)} is no dimension: there are ${DIMENSIONS.join(', ')} and claim:ISSUER:NAME`,
+    `${bounded(name)} is not a dimension: use one of ${DIMENSIONS.join(', ')} or claim:ISSUER:NAME`,
   );
 }
 
@@ -47,7 +47,7 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
     if (named.size < conditions.length)
       throw new Failure(
         'REQUEST_INVALID',
-        'a filter names each dimension once: use all_of or any_of for more',
+        'a filter may name each dimension only once: use all_of or any_of to combine conditions',
       );
     for (const [dimension, values] of named) {
       const objection = values.map((value) => valueObjection(dimension, value)).find(Boolean);
@@ -55,7 +55,7 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
     }
     const [since, until] = [times.since, times.until].map((text) => (text ? instant(text) : undefined));
     if (since !== undefined && until !== undefined && since >= until)
-      throw new Failure('REQUEST_INVALID', 'since is not before until: nothing lies between them');
+      throw new Failure('REQUEST_INVALID', 'since must be before until');
     return {
       ...Object.fromEntries(named),
       since,

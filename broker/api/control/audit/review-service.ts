@@ -27,19 +27,19 @@ export interface ReviewServices {
 
 const MAX_SUMMARY_BYTES = 16_384;
 
-export function serveReviews({ serve, look }: OperatorMethods, services: ReviewServices): void {
+export function serveReviews({ serve, auditRead }: OperatorMethods, services: ReviewServices): void {
   serve('Audit', 'GetAccess', async (_request, permission) => {
     if (permission.decision.scope !== undefined)
       throw new Failure(
         'POLICY_DENIED',
-        'your role sees part of the log: the whole policy and all keys are not for it',
+        'your role has a scope: reading the whole policy and all keys needs an unscoped role',
       );
-    await look(permission, {});
+    await auditRead(permission, {});
     const policy = await services.policies().read('');
     if (policy === undefined)
       throw new Failure(
         'CONFLICT',
-        'the policy in force is no longer among the kept policies: bring their directory back from a copy',
+        'the active policy is missing from the stored policies: restore their directory from a backup',
       );
     return {
       policy,
@@ -54,7 +54,7 @@ export function serveReviews({ serve, look }: OperatorMethods, services: ReviewS
   });
   serve<RecordRelintRequest__Output>('Audit', 'RecordRelint', async ({ summary }, permission) => ({
     // Nest the caller's data under its own key, because recovery trusts the top-level fields of `detail`.
-    leafIndex: await look(permission, { relint: parseSummary(summary) }),
+    leafIndex: await auditRead(permission, { relint: parseSummary(summary) }),
   }));
 }
 
@@ -71,7 +71,8 @@ function abilitiesIn(catalog: KeyCatalog): object[] {
 }
 
 function parseSummary(text: string): EntryValue {
-  const refusal = 'summary is a JSON object of at most 16 KiB and 32 brackets, without nulls and fractions';
+  const refusal =
+    'summary must be a JSON object of at most 16 KiB and 32 objects or arrays, without nulls or fractions';
   if (Buffer.byteLength(text) > MAX_SUMMARY_BYTES || !text.startsWith('{'))
     throw new Failure('REQUEST_INVALID', refusal);
   let brackets = 0;
@@ -83,7 +84,7 @@ function parseSummary(text: string): EntryValue {
         (typeof value === 'number' && !Number.isSafeInteger(value)) ||
         (typeof value === 'object' && ++brackets > 32)
       )
-        throw new RangeError('not a value of an entry');
+        throw new RangeError('not a valid audit entry value');
       return value;
     }) as EntryValue;
     canonicalize(summary);

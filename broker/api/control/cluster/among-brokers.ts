@@ -16,7 +16,7 @@ import { type Freshness, staleView } from '../../../state/cluster/freshness.ts';
 import type { Handler } from '../../wire/handler.ts';
 import { effectOf } from './method-effects.ts';
 
-interface AmongBrokersOptions {
+interface ClusterMiddlewareOptions {
   readonly cluster: Pick<Cluster, 'origin' | 'obstacle' | 'unsentCount' | 'confirmed'>;
   readonly freshness: Freshness;
   /** Returns another broker's grace period in milliseconds. */
@@ -34,14 +34,16 @@ const CONFIRM_MS = 3000;
 
 const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
 
-export function amongBrokers(options: AmongBrokersOptions): (method: Method, handler: Handler) => Handler {
+export function amongBrokers(
+  options: ClusterMiddlewareOptions,
+): (method: Method, handler: Handler) => Handler {
   const { cluster, freshness, standing } = options;
 
   async function confirmation(call: Call, takesAway: boolean, isOperator: boolean): Promise<Uint8Array> {
     const withinMs = Math.max(0, Math.min(CONFIRM_MS, call.answerBy - performance.now()));
     const { confirmed, unconfirmed } = await cluster.confirmed(withinMs);
     const isUnsent = unconfirmed.length > 0 && cluster.unsentCount > 0 && cluster.obstacle !== undefined;
-    const why = isOperator ? cluster.obstacle : 'this broker is out of touch';
+    const why = isOperator ? cluster.obstacle : 'this broker cannot synchronise with the cluster';
     return confirmedCodec.encode({
       confirmation: {
         confirmed: [cluster.origin, ...confirmed.map(({ origin }) => origin)],

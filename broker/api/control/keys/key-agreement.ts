@@ -42,15 +42,15 @@ export function agreementsNeeded(
   method: string,
   key: string,
 ): readonly NonNullable<ReturnType<PolicySet['lifecycleQuorum']>>[] {
-  const isOfPlatform = ({ rule }: { readonly rule: string }) =>
+  const isPlatformRule = ({ rule }: { readonly rule: string }) =>
     !policy.ownership.tenants.some((tenant) => isIdOf(tenant, rule));
   const named = policy.lifecycleQuorum(method, key);
-  if (named !== undefined && isOfPlatform(named)) return [named];
+  if (named !== undefined && isPlatformRule(named)) return [named];
   const all = (INHERITS_FROM[method] ?? []).flatMap((parent) => agreementsNeeded(policy, parent, key));
   const inherited = [...new Map(all.map((one) => [one.rule, one])).values()];
   if (named === undefined) return inherited;
   // A tenant cannot replace the platform's approvers by naming a method that inherits the platform's rule.
-  return inherited.some(isOfPlatform) ? inherited.filter(isOfPlatform) : [named];
+  return inherited.some(isPlatformRule) ? inherited.filter(isPlatformRule) : [named];
 }
 
 /**
@@ -60,7 +60,7 @@ export function agreementsNeeded(
  * @throws Failure APPROVAL_REQUIRED with `approval`; BUSY if approvals are unavailable; POLICY_DENIED if several rules
  * apply
  */
-async function agreementToKey(
+async function reserveApproval(
   { method, requester, key, wanted }: KeyRequest,
   policy: PolicySet,
   approvals: Pick<Approvals, 'take'> | undefined,
@@ -71,13 +71,13 @@ async function agreementToKey(
   if (other !== undefined)
     throw new Failure(
       'POLICY_DENIED',
-      `its steps are for different people: name ${method} in a lifecycle rule`,
+      `the steps of this operation need different approvers: add a lifecycle rule for ${method}`,
     );
   if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
   const text = canonicalize({ key, ...wanted });
   const content: ActContent = { kind: 'shown', type: 'key', text, sha256: sha256(text) };
   if (Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES)
-    throw new Failure('REQUEST_INVALID', 'the request is larger than what approvers can be shown');
+    throw new Failure('REQUEST_INVALID', 'the request is too large to show to approvers');
   return approvals.take({
     requester,
     operation: method,
@@ -99,7 +99,7 @@ export async function withAgreement<T>(
   change: () => Promise<T>,
 ): Promise<T> {
   const requester = caller.identity.spiffeId.id;
-  const approval = await agreementToKey({ ...asked, requester }, policy(), approvals?.());
+  const approval = await reserveApproval({ ...asked, requester }, policy(), approvals?.());
   if (approval === undefined) return change();
   note({ approval: approval.record });
   try {

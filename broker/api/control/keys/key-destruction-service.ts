@@ -21,7 +21,7 @@ export interface DestructionServices extends AgreementServices, DescribingServic
 }
 
 export function serveKeyDestruction(
-  { serve, look, change, position }: OperatorMethods,
+  { serve, auditRead, change, position }: OperatorMethods,
   services: DestructionServices,
 ): void {
   const { destructions } = services;
@@ -30,8 +30,8 @@ export function serveKeyDestruction(
     const { key, version: number } = request;
     const version = number === 0 ? undefined : services.catalog.find(key, number);
     if (version === undefined)
-      throw new Failure('REQUEST_INVALID', `there is no version ${number} of such a key`);
-    await look(permission, { key: bounded(key), version: number });
+      throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${number}`);
+    await auditRead(permission, { key: bounded(key), version: number });
     const { total, byWorkload } = await whileWanted(
       call,
       (signal) =>

@@ -63,7 +63,7 @@ export function serveKeyLifecycle(
         const { key, version, reason, stillDecrypt } = request;
         const way = stillDecrypt === true ? (`${transition} --still-decrypt` as Transition) : transition;
         requireReason(reason);
-        if (version === 0) throw new Failure('REQUEST_INVALID', 'which version: it has to be named');
+        if (version === 0) throw new Failure('REQUEST_INVALID', 'a version number is required');
         const lost = { key, version, by: operatorOf(permission), reason: bounded(reason) };
         // A compromised key is replaced immediately, unless its rotation needs approval.
         const isReplaced =

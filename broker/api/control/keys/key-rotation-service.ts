@@ -114,7 +114,7 @@ export function timesOf(
 }
 
 function milliseconds(seconds = 0): number {
-  if (seconds > MAX_SECONDS) throw new Failure('REQUEST_INVALID', 'a rotation takes ten years at the most');
+  if (seconds > MAX_SECONDS) throw new Failure('REQUEST_INVALID', 'a rotation may last at most ten years');
   return seconds * 1000;
 }
 

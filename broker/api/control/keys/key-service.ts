@@ -54,8 +54,8 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
       consumers: consumers.map(({ usedAt, lookedAt, ...consumer }) => ({
         ...consumer,
         hasStated: consumer.accepts !== undefined,
-        lastUsedAt: moment(usedAt),
-        lastLookedAt: moment(lookedAt),
+        lastUsedAt: formatTime(usedAt),
+        lastLookedAt: formatTime(lookedAt),
       })),
       nextVersion: next?.version ?? 0,
       hasOthers,
@@ -131,7 +131,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
       permission,
       {
         token: bounded(tokenSerial),
-        ...(keys.length === 0 ? {} : { keys: keys.slice(0, NAMED).map(bounded) }),
+        ...(keys.length === 0 ? {} : { keys: keys.slice(0, MAX_AUDITED_NAMES).map(bounded) }),
         why: bounded(reason),
       },
       async (note) => {
@@ -139,9 +139,9 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         const taken = outcome.taken.map(({ id }) => id);
         const kept = outcome.kept.map(({ id }) => id);
         note({
-          takenOff: taken.slice(0, NAMED),
+          takenOff: taken.slice(0, MAX_AUDITED_NAMES),
           count: taken.length,
-          kept: kept.slice(0, NAMED),
+          kept: kept.slice(0, MAX_AUDITED_NAMES),
           keptCount: kept.length,
         });
         return { takenOff: taken, kept };
@@ -152,12 +152,12 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
 }
 
 /** Formats a time as RFC 3339. Zero means never and becomes an empty string. */
-function moment(at: number): string {
+function formatTime(at: number): string {
   return at === 0 ? '' : new Date(at).toISOString();
 }
 
 /** The number of key names that fit in an audit entry. */
-const NAMED = 64;
+const MAX_AUDITED_NAMES = 64;
 
 function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['source'] {
   const { publicKeyPem } = request;
@@ -165,9 +165,9 @@ function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['sour
   if (request.source === 'label') return { label: request.label ?? '', publicKeyPem };
   const { wrapped } = request;
   if (wrapped === null || wrapped === undefined)
-    throw new Failure('REQUEST_INVALID', 'name cka_id, label or wrapped');
+    throw new Failure('REQUEST_INVALID', 'one of cka_id, label or wrapped is required');
   if (publicKeyPem !== '')
-    throw new Failure('REQUEST_INVALID', 'the public key of a wrapped key belongs into `wrapped`');
+    throw new Failure('REQUEST_INVALID', 'the public key of a wrapped key must be set inside `wrapped`');
   return {
     blob: wrapped.blob,
     unwrappingKeyId: wrapped.unwrappingKey,

@@ -10,7 +10,7 @@ import { audienceAgainst, some, workloadsAgainst } from '../../../keys/rotation/
 import { LOOKBACK_MS } from '../../../keys/rotation/awareness.ts';
 import { bounded } from '../operator-methods.ts';
 
-interface Asked {
+interface AlgorithmChange {
   readonly key: string;
   /** Empty keeps the current algorithm. */
   readonly algorithm: string;
@@ -39,7 +39,7 @@ interface Services {
  */
 export function nextAlgorithm(
   { catalog, consumers, policy }: Services,
-  { key, algorithm, verifiersChecked, overruleWorkloads = false }: Asked,
+  { key, algorithm, verifiersChecked, overruleWorkloads = false }: AlgorithmChange,
 ): { readonly algorithm?: string; readonly verifiersChecked?: string; readonly overruleWorkloads?: true } {
   const model = modelOf(catalog.versions(key));
   if (algorithm === '' || model === undefined) return {};
@@ -47,7 +47,7 @@ export function nextAlgorithm(
   const { algorithms, id, state } = model;
   if (next === undefined || algorithms.includes(next)) return {};
   if (state === 'pre-activation')
-    throw new Failure('CONFLICT', `${id} is prepared already, for ${algorithms.join(', ')}`);
+    throw new Failure('CONFLICT', `${id} is already prepared for ${algorithms.join(', ')}`);
   const terms = policy().keyTerms(key);
   const { publication, rotation } = terms ?? {};
   const audience = audienceAgainst(next, terms);
@@ -69,11 +69,11 @@ export function nextAlgorithm(
     ...(publication === undefined && verifiers.length === 0 ? ['its verifiers'] : []),
     ...(publication !== undefined && !publication.verifiers?.length ? ['readers of its published keys'] : []),
     ...verifiers.filter((one) => one.accepts === undefined || one.hasSilent).map(({ workload }) => workload),
-    ...(hasOthers ? ['more workloads than are remembered'] : []),
+    ...(hasOthers ? ['more workloads than the broker tracks'] : []),
   ];
   if (silent.length === 0) return { algorithm: next };
   throw new Failure(
     'REQUEST_INVALID',
-    `whoever verifies with ${key} has to know ${next} before it is used, and no algorithms are stated for ${some(silent)}: look, and say how you know, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
+    `verifiers of ${key} must support ${next} before it is used, and no algorithms are stated for ${some(silent)}: check them and record how, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
   );
 }

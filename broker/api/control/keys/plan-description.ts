@@ -36,7 +36,7 @@ export function describeForecast(
     ),
     makingMillis: Math.round(taken.reduce((sum, { makingMs }) => sum + makingMs, 0)),
     unmeasured: taken.filter(({ measured }) => measured === undefined).length,
-    endsAt: moment(endOf(taken, [], atMost, services.clock.now())),
+    endsAt: formatTime(endOf(taken, [], atMost, services.clock.now())),
     outages: [...lossesOf(services)].map(([{ name }, { capacity, soleKeys }]) => ({
       token: name,
       capacityLeftPercent: Math.round(100 * (1 - capacity)),
@@ -53,9 +53,9 @@ export function describePlan(plan: Progress, detail: 'with its keys' | 'in short
     reason,
     open,
     selectors: [...plan.selectors],
-    startedAt: moment(plan.startedAt),
-    deadline: moment(plan.deadline),
-    endsAt: open === 0 ? '' : moment(plan.endsAt),
+    startedAt: formatTime(plan.startedAt),
+    deadline: formatTime(plan.deadline),
+    endsAt: open === 0 ? '' : formatTime(plan.endsAt),
     late: isLate(plan),
     paused: plan.isPaused,
     keys: keys.length,
@@ -74,6 +74,6 @@ function grouped(
   }));
 }
 
-function moment(ms: number): string {
+function formatTime(ms: number): string {
   return ms === 0 ? '' : new Date(ms).toISOString();
 }

@@ -40,7 +40,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
     'Admin',
     'PlanRotations',
     async (request, permission, call) => {
-      const { question, settings } = read(
+      const { question, settings } = parseSettings(
         request.settings,
         { by: operatorOf(permission), reason: '' },
         services,
@@ -53,7 +53,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   serve<StartRotationPlanRequest__Output>('Admin', 'StartRotationPlan', async (request, permission, call) => {
     requireReason(request.reason);
     const who = { by: operatorOf(permission), reason: bounded(request.reason) };
-    const { question, settings, deadline, wanted } = read(request.settings, who, services);
+    const { question, settings, deadline, wanted } = parseSettings(request.settings, who, services);
     const found = await whileWanted(call, (signal) => plans().forecast(question, signal));
     const { atMost } = settings;
     const { texts: selectors } = question.selection;
@@ -77,9 +77,12 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
         // The first key's lifecycle rule authorised the whole batch. After a policy change the other keys may fall
         // under different rules.
         if (services.policy() !== policy)
-          throw new Failure('CONFLICT', 'the policy has changed meanwhile: start the plan again');
+          throw new Failure(
+            'CONFLICT',
+            'the policy changed while the plan was starting: start the plan again',
+          );
         const taken = await plans().add(plan, batch);
-        if (taken.length === 0) throw takenMeanwhile();
+        if (taken.length === 0) throw concurrentRotation();
         return taken;
       };
       try {
@@ -90,7 +93,8 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
           { key },
         );
         leafIndex = done.leafIndex;
-        for (const one of batch) if (!done.value.includes(one.key)) notBegun.set(one.key, takenMeanwhile());
+        for (const one of batch)
+          if (!done.value.includes(one.key)) notBegun.set(one.key, concurrentRotation());
       } catch (error) {
         // A refused batch does not stop the others.
         if (!(error instanceof Failure) || error.performed !== 'no') throw error;
@@ -102,7 +106,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       const failure = one.rotation && notBegun.get(one.version.name);
       return failure === undefined
         ? one
-        : { version: one.version, outlook: 'left-out', why: whyNotBegun(failure) };
+        : { version: one.version, outlook: 'left-out', why: notStartedReason(failure) };
     });
     const forecast = describeForecast({ ...found, keys }, atMost, services);
     return { plan: plan.id, forecast, notBegun: notBegun.size, log: position(leafIndex) };
@@ -133,7 +137,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
 }
 
 /** @throws Failure REQUEST_INVALID */
-function read(
+function parseSettings(
   settings: RotationPlanSettings__Output | null,
   who: { readonly by: string; readonly reason: string },
   services: PlanServices,
@@ -142,7 +146,7 @@ function read(
   const { selectors, algorithm, verifiersChecked, overruleWorkloads, noWait, withUnknown, again } = settings;
   const now = services.clock.now();
   const deadline = settings.deadline === '' ? 0 : parseInstant(settings.deadline);
-  if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is no time of RFC 3339');
+  if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is not an RFC 3339 time');
   const times = timesOf(settings);
   const question: Question = {
     selection: new Selection(
@@ -157,10 +161,9 @@ function read(
       if (rules.length > 1)
         throw new Failure(
           'POLICY_DENIED',
-          'its steps are for different people: name Admin.RotateKey in a lifecycle rule',
+          'the steps of this operation need different approvers: add a lifecycle rule for Admin.RotateKey',
         );
-      const agreement =
-        rules.length === 0 ? undefined : `people have to agree, by the lifecycle rule ${rules[0]}`;
+      const agreement = rules.length === 0 ? undefined : `needs approval under lifecycle rule ${rules[0]}`;
       return {
         ...who,
         ...times,
@@ -204,20 +207,20 @@ function* batches(keys: readonly Foreseen[], policy: PolicySet): Generator<reado
   }
 }
 
-function takenMeanwhile(): Failure {
-  return new Failure('CONFLICT', 'another rotation has begun meanwhile');
+function concurrentRotation(): Failure {
+  return new Failure('CONFLICT', 'another rotation started concurrently');
 }
 
-function whyNotBegun({ reason, metadata, message }: Failure): string {
+function notStartedReason({ reason, metadata, message }: Failure): string {
   return reason === 'APPROVAL_REQUIRED'
-    ? `approval ${metadata['approval']} is asked for: once it is given, the same command starts these`
+    ? `approval ${metadata['approval']} is pending: once it is approved, run the same command to start these`
     : message;
 }
 
 function nothingSelected(leftOut: readonly Foreseen[]): Failure {
   const [first] = leftOut;
   if (first === undefined)
-    return new Failure('CONFLICT', 'no key is selected: no version in use is as the selectors say');
+    return new Failure('CONFLICT', 'no key is selected: no version in use matches the selectors');
   return new Failure(
     'CONFLICT',
     `no key is selected: ${commandName('rotate plan')} lists the ${leftOut.length} that are left out, such as ${first.version.name}: ${first.why}`,

@@ -83,7 +83,7 @@ export function serveReadmission(
       async (note) => {
         const known = version === 0 ? undefined : catalog.find(key, version);
         if (known === undefined)
-          throw new Failure('REQUEST_INVALID', `there is no version ${version} of such a key`);
+          throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${version}`);
         // Find the copy first, so that approvers are not asked to approve a missing key.
         const copy = await findCopy(keys, unfrozen(token), known);
         const { serial, original } = copy;

@@ -1,7 +1,7 @@
 /**
  * Confines a tenant's owners to the tenant's own names.
  *
- * Every call by an owner passes through here, and a method without an entry in `CONFINED` is denied. Requests are
+ * Every call by an owner passes through here, and a method without an entry in `BY_METHOD` is denied. Requests are
  * checked by name before any lookup, so another tenant's resource and a nonexistent one produce the same error.
  */
 
@@ -22,13 +22,13 @@ export interface ConfinementServices {
 }
 
 /** Uses method syntax, whose parameters are bivariant, so that each entry can declare its own request type. */
-interface Confined {
+interface MethodConfinement {
   /** Returns the reason to deny the request for this tenant, or undefined to allow it. */
-  objection(request: object, tenant: Tenant, services: ConfinementServices): string | undefined;
+  check(request: object, tenant: Tenant, services: ConfinementServices): string | undefined;
   /** Filters the response for this tenant. Omit it if the response covers only the names in the request. */
-  shown?(answer: object, tenant: Tenant): object;
+  filterResponse?(answer: object, tenant: Tenant): object;
   /** Allows one concurrent call of this method per tenant. */
-  readonly isAlone?: true;
+  readonly isExclusive?: true;
 }
 
 /** Concurrent calls per tenant. A waiting `Audit.Tail` counts as one. */
@@ -63,7 +63,7 @@ function foreignFreeze(request: FreezeRequest__Output, tenant: Tenant, { freezes
   const isOwn =
     by !== undefined &&
     tenant.owners.some((owner) => matchesPattern(parseSpiffeIdPattern(owner), spiffeIdSegments(by)));
-  return isOwn ? undefined : `it is frozen by ${held.by}, and stays so until an operator lifts that`;
+  return isOwn ? undefined : `it is frozen by ${held.by}: only an operator can lift that freeze`;
 }
 
 function foreignIssuer({ selection }: Pick<RevokeCertificatesRequest__Output, 'selection'>, tenant: Tenant) {
@@ -85,61 +85,62 @@ function only<Name extends string, Item>(name: Name, isOwn: (item: Item, tenant:
 const hasOwnKey = ({ key }: { readonly key: string }, tenant: Tenant): boolean => isOwnKey(tenant, key);
 const none = (): undefined => undefined;
 
-const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, Confined>> = {
+const CUSTOM: Readonly<Record<ControlMethod<{ tenant: 'custom' }>, MethodConfinement>> = {
   'Admin.ListOwners': {
-    objection: none,
-    shown: (answer: Readonly<Record<'tenants' | 'keys' | 'rules', { name: string }[]>>, tenant) => ({
+    check: none,
+    filterResponse: (answer: Readonly<Record<'tenants' | 'keys' | 'rules', { name: string }[]>>, tenant) => ({
       tenants: answer.tenants.filter(({ name }) => name === tenant.id),
       keys: answer.keys.filter(({ name }) => isOwnKey(tenant, name)),
       rules: answer.rules.filter(({ name }) => isIdOf(tenant, name)),
     }),
   },
-  'Admin.GetTenantPolicy': { objection: foreignTenant },
+  'Admin.GetTenantPolicy': { check: foreignTenant },
   // Policy changes are serialised, so this limits the platform's wait to one call per tenant.
-  'Admin.SetTenantPolicy': { objection: foreignTenant, isAlone: true },
+  'Admin.SetTenantPolicy': { check: foreignTenant, isExclusive: true },
   'Admin.ExplainPolicy': {
-    objection: foreignKey,
+    check: foreignKey,
     // A matching rule that the tenant does not own is a platform rule that governs the tenant's key.
-    shown: only(
+    filterResponse: only(
       'considered',
       (one: { rule: string; matched: boolean }, tenant) => one.matched || isIdOf(tenant, one.rule),
     ),
   },
-  'Admin.ListKeyVersions': { objection: none, shown: only('keys', hasOwnKey) },
+  'Admin.ListKeyVersions': { check: none, filterResponse: only('keys', hasOwnKey) },
   'Admin.CreateKey': {
-    objection(request: { readonly key: string }, tenant, { catalog }) {
+    check(request: { readonly key: string }, tenant, { catalog }) {
       const isFull = catalog.names().filter((key) => isOwnKey(tenant, key)).length >= tenant.limits.keys;
       return (
-        foreignKey(request, tenant) ?? (isFull ? `your tenant has its ${tenant.limits.keys} keys` : undefined)
+        foreignKey(request, tenant) ??
+        (isFull ? `your tenant has reached its limit of ${tenant.limits.keys} keys` : undefined)
       );
     },
-    isAlone: true,
+    isExclusive: true,
   },
-  'Admin.ListRotations': { objection: none, shown: only('rotations', hasOwnKey) },
-  'Admin.ListCertificates': { objection: foreignIssuer },
+  'Admin.ListRotations': { check: none, filterResponse: only('rotations', hasOwnKey) },
+  'Admin.ListCertificates': { check: foreignIssuer },
   'Admin.RevokeCertificates': {
-    objection: (request: RevokeCertificatesRequest__Output, tenant) =>
+    check: (request: RevokeCertificatesRequest__Output, tenant) =>
       request.serials.length + request.certificates.length > 0
-        ? 'select certificates by their issuer: a serial may be of anybody'
+        ? 'select certificates by issuer: a serial number could belong to another tenant'
         : foreignIssuer(request, tenant),
-    shown: only('crls', hasOwnKey),
+    filterResponse: only('crls', hasOwnKey),
   },
-  'Admin.Freeze': { objection: foreignFreeze },
-  'Admin.Unfreeze': { objection: foreignFreeze },
-  'Admin.ListFreezes': { objection: none, shown: only('freezes', isOwnFreeze) },
+  'Admin.Freeze': { check: foreignFreeze },
+  'Admin.Unfreeze': { check: foreignFreeze },
+  'Admin.ListFreezes': { check: none, filterResponse: only('freezes', isOwnFreeze) },
   'Audit.GetCheckpoint': {
-    objection: ({ commitHeads }: { readonly commitHeads: boolean }) =>
-      commitHeads ? 'the heads of all subjects are committed by operators' : undefined,
+    check: ({ commitHeads }: { readonly commitHeads: boolean }) =>
+      commitHeads ? 'only operators may commit the per-subject chain heads' : undefined,
   },
 };
 
-const BY_METHOD = new Map<string, Confined>(Object.entries(CUSTOM));
+const BY_METHOD = new Map<string, MethodConfinement>(Object.entries(CUSTOM));
 for (const [method, { tenant }] of CONTROL_TRAITS) {
-  if (tenant === 'key') BY_METHOD.set(method, { objection: foreignKey });
-  if (tenant === 'open') BY_METHOD.set(method, { objection: none });
+  if (tenant === 'key') BY_METHOD.set(method, { check: foreignKey });
+  if (tenant === 'open') BY_METHOD.set(method, { check: none });
 }
 
-interface OwnersCall {
+interface OwnerCall {
   readonly tenant: Tenant;
   /** For example `Admin.CreateKey`. */
   readonly method: string;
@@ -152,28 +153,31 @@ interface OwnersCall {
 
 export class Confinement {
   readonly #services: ConfinementServices;
-  readonly #underWay = new Set<OwnersCall>();
+  readonly #inFlight = new Set<OwnerCall>();
 
   constructor(services: ConfinementServices) {
     this.#services = services;
   }
 
   /** @throws Failure POLICY_DENIED; BUSY if the tenant has too many calls in flight; any error from `run` */
-  async serve(call: OwnersCall): Promise<object> {
+  async serve(call: OwnerCall): Promise<object> {
     const { tenant, method, request } = call;
     const confined = BY_METHOD.get(method);
-    if (confined === undefined) return call.refuse(`${method} is not for the owners of a tenant`);
-    const objection = confined.objection(request, tenant, this.#services);
+    if (confined === undefined) return call.refuse(`${method} is not available to tenant owners`);
+    const objection = confined.check(request, tenant, this.#services);
     if (objection !== undefined) return call.refuse(objection);
-    const own = [...this.#underWay].filter((other) => other.tenant.id === tenant.id);
-    if (own.length >= MAX_CALLS || (confined.isAlone && own.some((other) => other.method === method)))
-      throw new Failure('BUSY', 'other calls of your tenant are under way: try again when they have ended');
-    this.#underWay.add(call);
+    const own = [...this.#inFlight].filter((other) => other.tenant.id === tenant.id);
+    if (own.length >= MAX_CALLS || (confined.isExclusive && own.some((other) => other.method === method)))
+      throw new Failure(
+        'BUSY',
+        'other calls of your tenant are in progress: try again when they have finished',
+      );
+    this.#inFlight.add(call);
     try {
       const answer = await call.run();
-      return confined.shown?.(answer, tenant) ?? answer;
+      return confined.filterResponse?.(answer, tenant) ?? answer;
     } finally {
-      this.#underWay.delete(call);
+      this.#inFlight.delete(call);
     }
   }
 }

@@ -36,7 +36,7 @@ let dispatcher: Dispatcher | undefined;
 let queue: Queue | undefined;
 let services: readonly CourierService[] = [];
 
-const SERVICES: readonly ((configuration: CourierConfiguration, isTrial: boolean) => CourierService)[] = [
+const SERVICES: readonly ((configuration: CourierConfiguration, isDryRun: boolean) => CourierService)[] = [
   sinkService,
   openWitnesses,
   otlpService,
@@ -72,16 +72,16 @@ interface Credentials {
   readonly ca: string | undefined;
 }
 
-function configure(configuration: CourierConfiguration, isTrial: boolean): void {
+function configure(configuration: CourierConfiguration, isDryRun: boolean): void {
   const credentials = new Map<string, Credentials>();
   try {
     for (const destination of configuration.destinations) {
       if (destination.kind === 'webhook') credentials.set(destination.name, readCredentials(destination));
     }
-    services = SERVICES.map((open) => open(configuration, isTrial));
+    services = SERVICES.map((open) => open(configuration, isDryRun));
     for (const [name, { ca }] of credentials)
-      if (isTrial && ca !== undefined) checkRoots(ca, `destination ${name}: its`);
-    const checkPeers = isTrial ? peerCheck(configuration) : undefined;
+      if (isDryRun && ca !== undefined) checkRoots(ca, `destination ${name}: its`);
+    const checkPeers = isDryRun ? peerCheck(configuration) : undefined;
     dropPrivileges(user);
     if (checkPeers === undefined) start(configuration, credentials);
     else
@@ -137,7 +137,8 @@ function start(configuration: CourierConfiguration, credentials: ReadonlyMap<str
 }
 
 function tell(id: number, notice: Notice): void {
-  if (dispatcher === undefined || queue === undefined) throw new Error('told before it was configured');
+  if (dispatcher === undefined || queue === undefined)
+    throw new Error('received a notification before the configuration');
   let full: readonly string[];
   try {
     full = dispatcher.tell(notice);

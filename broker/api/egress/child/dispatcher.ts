@@ -6,7 +6,7 @@ import { DeliveryError } from './outbound/delivery-error.ts';
 import { type Delivery, type Queue, QueueFullError } from './queue.ts';
 
 /** Concurrent deliveries per destination. */
-const MAX_UNDER_WAY = 4;
+const MAX_IN_FLIGHT = 4;
 const JITTER = 0.2;
 
 interface DispatcherOptions {
@@ -23,26 +23,26 @@ interface DispatcherOptions {
   readonly random: () => number;
 }
 
-interface Lane {
+interface DestinationQueue {
   readonly destination: Destination;
   /** In arrival order, with urgent deliveries first. */
   readonly waiting: Delivery[];
-  underWay: number;
+  inFlight: number;
 }
 
 /** Destinations are independent of each other, and a failing delivery does not block later ones. */
 export class Dispatcher {
   readonly #options: DispatcherOptions;
-  readonly #lanes: ReadonlyMap<string, Lane>;
+  readonly #destinations: ReadonlyMap<string, DestinationQueue>;
   readonly #attempts = new Map<string, number>();
   #finished: (() => void) | undefined;
 
   constructor(options: DispatcherOptions) {
     this.#options = options;
-    this.#lanes = new Map(
+    this.#destinations = new Map(
       options.configuration.destinations.map((destination) => [
         destination.name,
-        { destination, waiting: [], underWay: 0 },
+        { destination, waiting: [], inFlight: 0 },
       ]),
     );
   }
@@ -50,9 +50,9 @@ export class Dispatcher {
   /** Resumes the deliveries that a previous process left. Drops those whose destination is no longer configured. */
   resume(deliveries: readonly Delivery[]): void {
     for (const delivery of deliveries) {
-      const lane = this.#lanes.get(delivery.destination);
-      if (lane !== undefined) this.#enqueue(lane, delivery);
-      else this.#end(delivery, 'given-up', 'the destination is configured no more');
+      const target = this.#destinations.get(delivery.destination);
+      if (target !== undefined) this.#enqueue(target, delivery);
+      else this.#end(delivery, 'given-up', 'the destination is no longer configured');
     }
   }
 
@@ -64,11 +64,11 @@ export class Dispatcher {
    */
   tell(notice: Notice): readonly string[] {
     const full: string[] = [];
-    for (const lane of this.#lanes.values()) {
-      const { name, events } = lane.destination;
+    for (const target of this.#destinations.values()) {
+      const { name, events } = target.destination;
       if (!events.includes(notice.type)) continue;
       try {
-        this.#enqueue(lane, this.#options.queue.add(name, notice));
+        this.#enqueue(target, this.#options.queue.add(name, notice));
       } catch (error) {
         if (!(error instanceof QueueFullError)) throw error;
         full.push(`${name} (${error.message})`);
@@ -81,43 +81,43 @@ export class Dispatcher {
   finish(): Promise<void> {
     return new Promise((resolve) => {
       this.#finished = () => {
-        if ([...this.#lanes.values()].every(({ underWay }) => underWay === 0)) resolve();
+        if ([...this.#destinations.values()].every(({ inFlight }) => inFlight === 0)) resolve();
       };
       this.#finished();
     });
   }
 
-  #enqueue(lane: Lane, delivery: Delivery): void {
-    if (isUrgent(delivery.notice)) lane.waiting.unshift(delivery);
-    else lane.waiting.push(delivery);
-    this.#pump(lane);
+  #enqueue(target: DestinationQueue, delivery: Delivery): void {
+    if (isUrgent(delivery.notice)) target.waiting.unshift(delivery);
+    else target.waiting.push(delivery);
+    this.#pump(target);
   }
 
-  #pump(lane: Lane): void {
+  #pump(target: DestinationQueue): void {
     this.#finished?.();
-    while (this.#finished === undefined && lane.underWay < MAX_UNDER_WAY) {
-      const delivery = lane.waiting.shift();
+    while (this.#finished === undefined && target.inFlight < MAX_IN_FLIGHT) {
+      const delivery = target.waiting.shift();
       if (delivery === undefined) return;
-      lane.underWay += 1;
-      void this.#attempt(lane, delivery);
+      target.inFlight += 1;
+      void this.#attempt(target, delivery);
     }
   }
 
-  async #attempt(lane: Lane, delivery: Delivery): Promise<void> {
+  async #attempt(target: DestinationQueue, delivery: Delivery): Promise<void> {
     const attempts = (this.#attempts.get(delivery.file) ?? 0) + 1;
     this.#attempts.set(delivery.file, attempts);
     try {
-      await this.#options.deliver(lane.destination, delivery.notice);
+      await this.#options.deliver(target.destination, delivery.notice);
       this.#end(delivery, 'delivered');
     } catch (error) {
-      this.#failed(lane, delivery, attempts, error);
+      this.#failed(target, delivery, attempts, error);
     } finally {
-      lane.underWay -= 1;
-      this.#pump(lane);
+      target.inFlight -= 1;
+      this.#pump(target);
     }
   }
 
-  #failed(lane: Lane, delivery: Delivery, attempts: number, error: unknown): void {
+  #failed(target: DestinationQueue, delivery: Delivery, attempts: number, error: unknown): void {
     const { configuration, now, after, outcome, random } = this.#options;
     const why = error instanceof DeliveryError ? error.message : 'internal error';
     if (now() - delivery.queuedAt >= configuration.giveUpAfterMs) {
@@ -134,7 +134,7 @@ export class Dispatcher {
     const doubled = configuration.firstRetryMs * 2 ** Math.min(attempts - 1, 30);
     const pause = Math.min(doubled, configuration.longestRetryMs) * (1 - JITTER * random());
     const asked = error instanceof DeliveryError ? (error.retryAfterMs ?? 0) : 0;
-    after(Math.max(pause, asked), () => this.#enqueue(lane, delivery));
+    after(Math.max(pause, asked), () => this.#enqueue(target, delivery));
   }
 
   #end(delivery: Delivery, what: 'delivered' | 'given-up', why?: string): void {

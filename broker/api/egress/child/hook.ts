@@ -28,7 +28,7 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
     let isLate = false;
     const timer = setTimeout(() => {
       isLate = true;
-      endGroup(child.pid);
+      killGroup(child.pid);
     }, timeoutMs);
     child.once('error', (error: NodeJS.ErrnoException) => {
       clearTimeout(timer);
@@ -36,9 +36,9 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
     });
     child.once('close', (code, signal) => {
       clearTimeout(timer);
-      if (isLate) reject(new DeliveryError('did not end in time'));
+      if (isLate) reject(new DeliveryError('timed out'));
       else if (code === 0) resolve();
-      else reject(new DeliveryError(howItEnded(code, signal)));
+      else reject(new DeliveryError(describeExit(code, signal)));
     });
     // A hook may succeed without reading its input. Only the exit code matters.
     child.stdin.on('error', () => child.stdin.destroy());
@@ -46,13 +46,13 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
   });
 }
 
-function howItEnded(code: number | null, signal: NodeJS.Signals | null): string {
-  if (signal !== null) return `ended by ${signal}`;
+function describeExit(code: number | null, signal: NodeJS.Signals | null): string {
+  if (signal !== null) return `killed by ${signal}`;
   // POSIX `env` exits with 126 if the program is not executable and 127 if it is not found.
   return code === 126 || code === 127 ? `cannot be started (exit code ${code})` : `exit code ${code}`;
 }
 
-function endGroup(pid: number | undefined): void {
+function killGroup(pid: number | undefined): void {
   if (pid === undefined) return;
   try {
     process.kill(-pid, 'SIGKILL');

@@ -18,26 +18,26 @@ type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
  * @throws Error in a dry run if the collector's files are unusable. Outside a dry run, each attempt reports the error
  * instead.
  */
-export function otlpService({ collector, egress }: CourierConfiguration, isTrial: boolean): CourierService {
+export function otlpService({ collector, egress }: CourierConfiguration, isDryRun: boolean): CourierService {
   if (collector === undefined) return { methods: {} };
   try {
-    const poster = posterOf(collector, egress);
-    const underWay = new Set<Promise<OtlpOutcome>>();
+    const poster = createPoster(collector, egress);
+    const inFlight = new Set<Promise<OtlpOutcome>>();
     const counted: Poster = (request, body) => {
-      const attempt = poster(request, body).finally(() => underWay.delete(attempt));
-      underWay.add(attempt);
+      const attempt = poster(request, body).finally(() => inFlight.delete(attempt));
+      inFlight.add(attempt);
       return attempt;
     };
     // Wait for in-flight posts. An interrupted one is resent by the next egress process and may arrive twice.
-    return { methods: { 'otlp.post': counted }, finish: async () => void (await Promise.all(underWay)) };
+    return { methods: { 'otlp.post': counted }, finish: async () => void (await Promise.all(inFlight)) };
   } catch (cause) {
     const { message } = cause as Error;
-    if (isTrial) throw new Error(`telemetry.otlp: ${message}`, { cause });
+    if (isDryRun) throw new Error(`telemetry.otlp: ${message}`, { cause });
     return { methods: { 'otlp.post': (): OtlpOutcome => ({ failure: message }) } };
   }
 }
 
-function posterOf(collector: CollectorConfig, egress: Egress | undefined): Poster {
+function createPoster(collector: CollectorConfig, egress: Egress | undefined): Poster {
   const options = {
     egress,
     tls: { secureContext: secureContextOf(collector) },

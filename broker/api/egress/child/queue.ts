@@ -69,9 +69,10 @@ export class Queue {
    */
   add(destination: string, notice: Notice): Delivery {
     const room = isUrgent(notice) ? this.#maxQueued : Math.floor(this.#maxQueued * (1 - RESERVE));
-    if (this.#deliveries.size >= room) throw new QueueFullError(`${this.#deliveries.size} deliveries wait`);
+    if (this.#deliveries.size >= room)
+      throw new QueueFullError(`${this.#deliveries.size} deliveries are queued`);
     const bytes = Buffer.from(JSON.stringify(notice));
-    if (bytes.length > MAX_NOTICE_BYTES) throw new TypeError('the notice is too long');
+    if (bytes.length > MAX_NOTICE_BYTES) throw new TypeError('the notification is too long');
     const queuedAt = this.#now();
     this.#lastNumber += 1;
     const file = `${String(queuedAt).padStart(13, '0')}-${String(this.#lastNumber).padStart(10, '0')}-${destination}.json`;

@@ -26,7 +26,7 @@ export async function answerCall(
     const end = payload.indexOf('\n');
     const [name, request] = JSON.parse(payload.toString('utf8', 0, end)) as [string, never];
     const method = services.find(({ methods }) => Object.hasOwn(methods, name))?.methods[name];
-    if (method === undefined) throw new Error(`the courier is not configured for ${name}`);
+    if (method === undefined) throw new Error(`the egress process is not configured for ${name}`);
     const answer = await method(request, payload.subarray(end + 1));
     channel.send(CourierFrame.Answer, id, Buffer.from(JSON.stringify(answer ?? null)));
   } catch (error) {

@@ -15,18 +15,18 @@ import { Sender } from './sinks/sender.ts';
 const QUEUES = 'sinks';
 
 /** @throws Error in a dry run if a sink's files are unusable. Outside a dry run, only that sink fails. */
-export function sinkService({ sinks, egress }: CourierConfiguration, isTrial: boolean): CourierService {
+export function sinkService({ sinks, egress }: CourierConfiguration, isDryRun: boolean): CourierService {
   const senders = new Map(
     sinks?.all.map((sink) => {
       const queue = new BatchQueue(join(QUEUES, sink.name), sink.queueBytes);
-      return [sink.name, new Sender(sink, queue, exporterOf(sink, sinks.source, egress, isTrial))];
+      return [sink.name, new Sender(sink, queue, exporterOf(sink, sinks.source, egress, isDryRun))];
     }),
   );
   return {
     methods: {
       'sink.put': ({ sink, after }: SinkPut, body) => {
         const sender = senders.get(sink);
-        if (sender === undefined) throw new Error('the courier does not know this sink');
+        if (sender === undefined) throw new Error('the egress process does not know this sink');
         return sender.put(after, body);
       },
     },
@@ -39,13 +39,13 @@ function exporterOf(
   sink: SinkConfig,
   source: SinkSource,
   egress: Egress | undefined,
-  isTrial: boolean,
+  isDryRun: boolean,
 ): Exporter {
   try {
     return openExporter(sink, source, egress);
   } catch (cause) {
     const { message } = cause as Error;
-    if (isTrial) throw new Error(`sink ${sink.name}: ${message}`, { cause });
+    if (isDryRun) throw new Error(`sink ${sink.name}: ${message}`, { cause });
     return () => Promise.reject(new DeliveryError(message));
   }
 }
@@ -57,6 +57,6 @@ async function clearRemoved(configured: ReadonlyMap<string, Sender>): Promise<vo
       if (!configured.has(name)) await new BatchQueue(join(QUEUES, name), 0).clear();
   } catch (error) {
     const { code } = error as NodeJS.ErrnoException;
-    if (code !== 'ENOENT') process.stderr.write(`the queue of a removed sink stays: ${code}\n`);
+    if (code !== 'ENOENT') process.stderr.write(`cannot clear the queue of a removed sink: ${code}\n`);
   }
 }

@@ -13,14 +13,14 @@ const MAX_ANSWER_BYTES = 32 << 10;
 /** Requests are not queued, because the next checkpoint supersedes a lost one. */
 export function openWitnesses(
   { witnesses, egress }: Pick<CourierConfiguration, 'witnesses' | 'egress'>,
-  isTrial = false,
+  isDryRun = false,
 ): CourierService {
   if (witnesses === undefined) return { methods: {} };
   const { urls, caFile, timeoutMs } = witnesses;
   const ca = caFile === undefined ? undefined : readTextSync(caFile);
-  if (isTrial && ca !== undefined) checkRoots(ca, "the witnesses'");
+  if (isDryRun && ca !== undefined) checkRoots(ca, "the witnesses'");
   const addCheckpoint = async ({ url }: { readonly url: string }, body: Buffer) => {
-    if (!urls.includes(url)) throw new Error('the courier knows no such witness');
+    if (!urls.includes(url)) throw new Error('the egress process does not know this witness');
     const answer = await request(
       new URL(`${url.replace(/\/$/, '')}/add-checkpoint`),
       { egress, tls: { ca }, headers: { 'user-agent': 'lastmile-courier' }, body, timeoutMs },
@@ -28,7 +28,7 @@ export function openWitnesses(
     ).catch((cause: Error) => {
       throw new Error(reasonOf(cause), { cause });
     });
-    if (answer.body.length > MAX_ANSWER_BYTES) throw new Error('its answer is too long');
+    if (answer.body.length > MAX_ANSWER_BYTES) throw new Error('its response is too long');
     return { status: answer.status, body: answer.body.toString('utf8') };
   };
   return { methods: { 'witness.add-checkpoint': addCheckpoint } };

@@ -33,7 +33,7 @@ export class Calls {
     this.#lastId = id;
     const unsent = [Buffer.from(`${JSON.stringify([method, request])}\n`), body];
     const call = { ...Promise.withResolvers<unknown>(), unsent };
-    const limit = setTimeout(() => this.fail(id, 'the courier did not answer in time'), timeoutMs);
+    const limit = setTimeout(() => this.fail(id, 'the egress process did not respond in time'), timeoutMs);
     this.#open.set(id, call);
     try {
       if (channel !== undefined) this.sendWaiting(channel);

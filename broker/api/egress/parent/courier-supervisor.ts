@@ -56,7 +56,7 @@ class CourierError extends Error {
   override readonly name = 'CourierError';
 }
 
-interface Untaken {
+interface PendingNotification {
   readonly notice: Notice;
   readonly resolve: () => void;
   readonly reject: (error: CourierError) => void;
@@ -88,10 +88,10 @@ export interface Courier {
 }
 
 /** Notifications held in memory while the egress process is unavailable. */
-const MAX_UNTAKEN = 4_096;
+const MAX_PENDING_NOTIFICATIONS = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
-const TRIAL_LIMIT_MS = 20_000;
+const DRY_RUN_TIMEOUT_MS = 20_000;
 const MAX_UNREACHABLE = 128;
 
 /**
@@ -117,10 +117,11 @@ export async function tryCourier(options: CourierOptions): Promise<readonly stri
       channel.send(CourierFrame.Try, 0, Buffer.from(JSON.stringify(options.configuration))),
     frame: (type, _id, payload) =>
       type === CourierFrame.Ready ? resolve(Buffer.from(payload)) : reject(new Error(printable(payload))),
-    exited: ({ error }) => reject(new Error(`a new courier did not start: ${error?.message ?? 'it exited'}`)),
+    exited: ({ error }) =>
+      reject(new Error(`a new egress process did not start: ${error?.message ?? 'it exited'}`)),
     log: (line) => options.log('warn', line, { process: 'courier' }),
   });
-  const limit = setTimeout(() => child.kill(new Error('no answer in time')), TRIAL_LIMIT_MS);
+  const limit = setTimeout(() => child.kill(new Error('no answer in time')), DRY_RUN_TIMEOUT_MS);
   child.start();
   try {
     return (await promise).toString().split('\n', MAX_UNREACHABLE).filter(Boolean).map(printable);
@@ -163,7 +164,7 @@ function specOf({ root, user, queueDirectory, configuration }: CourierOptions): 
 class SupervisedCourier implements Courier {
   #options: CourierOptions;
   #child: SupervisedChild;
-  readonly #untaken = new Map<number, Untaken>();
+  readonly #pending = new Map<number, PendingNotification>();
   readonly #calls = new Calls();
   /** Started when the current process has exited. */
   #successor: SupervisedChild | undefined;
@@ -195,27 +196,29 @@ class SupervisedCourier implements Courier {
   }
 
   async tell(notice: Notice): Promise<void> {
-    const room = isUrgent(notice) ? MAX_UNTAKEN : MAX_UNTAKEN - RESERVED_FOR_URGENT;
-    if (this.#isStopping || this.#untaken.size >= room)
-      throw new CourierError('the courier takes nothing now');
+    const room = isUrgent(notice)
+      ? MAX_PENDING_NOTIFICATIONS
+      : MAX_PENDING_NOTIFICATIONS - RESERVED_FOR_URGENT;
+    if (this.#isStopping || this.#pending.size >= room)
+      throw new CourierError('the egress process is not accepting notifications');
     try {
       readNotice(bodyOf(notice));
     } catch (error) {
       // An invalid notification would crash the egress process on every resend.
-      this.#lose('a notice cannot be told', notice.id, {
+      this.#reportLost('invalid notification dropped', notice.id, {
         why: error instanceof Error ? error.message : String(error),
       });
       return;
     }
     await new Promise<void>((resolve, reject) => {
       this.#lastId = (this.#lastId + 1) >>> 0;
-      this.#untaken.set(this.#lastId, { notice, resolve, reject });
+      this.#pending.set(this.#lastId, { notice, resolve, reject });
       if (this.#isReady) this.#send(this.#lastId, notice);
     });
   }
 
   async call(method: string, request: object, options: CallOptions): Promise<unknown> {
-    if (this.#isStopping) throw new CourierError('the courier is stopped');
+    if (this.#isStopping) throw new CourierError('the egress process is stopped');
     return await this.#calls.call(this.#isReady ? this.#channel() : undefined, method, request, options);
   }
 
@@ -241,7 +244,7 @@ class SupervisedCourier implements Courier {
       isReady: this.#isReady,
       restarts: this.#child.restarts,
       queued: this.#queued,
-      untaken: this.#untaken.size,
+      untaken: this.#pending.size,
       lost: this.#lost,
       failing: [...this.#failing.values()],
     };
@@ -249,9 +252,10 @@ class SupervisedCourier implements Courier {
 
   stop(): Promise<void> {
     this.#isStopping = true;
-    for (const { reject } of this.#untaken.values()) reject(new CourierError('the courier is stopped'));
-    this.#untaken.clear();
-    this.#calls.failAll('the courier is stopped');
+    for (const { reject } of this.#pending.values())
+      reject(new CourierError('the egress process is stopped'));
+    this.#pending.clear();
+    this.#calls.failAll('the egress process is stopped');
     return this.#child.stop();
   }
 
@@ -264,12 +268,12 @@ class SupervisedCourier implements Courier {
     switch (type) {
       case CourierFrame.Ready: {
         const { queued } = JSON.parse(payload.toString('utf8')) as { queued: number };
-        if (!Number.isSafeInteger(queued)) throw new Error('does not say what is queued');
+        if (!Number.isSafeInteger(queued)) throw new Error('reported an invalid queue length');
         if (this.#successor !== undefined) return;
         this.#isReady = true;
         this.#queued = queued;
         this.#options.log('info', 'courier ready', { queued });
-        for (const [number, { notice }] of this.#untaken) this.#send(number, notice);
+        for (const [number, { notice }] of this.#pending) this.#send(number, notice);
         if (this.#child.channel !== undefined) this.#calls.sendWaiting(this.#child.channel);
         return;
       }
@@ -280,7 +284,7 @@ class SupervisedCourier implements Courier {
         this.#calls.fail(id, printable(payload));
         return;
       case CourierFrame.Failed:
-        this.#options.log('error', 'the courier cannot work', { why: printable(payload) });
+        this.#options.log('error', 'the egress process cannot start', { why: printable(payload) });
         return;
       case CourierFrame.Taken:
         this.#settle(id)?.resolve();
@@ -289,12 +293,14 @@ class SupervisedCourier implements Courier {
         const untaken = this.#settle(id);
         if (untaken === undefined) return;
         const destinations = printable(payload);
-        this.#lose('a notice has no room in the queue', untaken.notice.id, { destinations });
+        this.#reportLost('notification dropped: the queue is full', untaken.notice.id, { destinations });
         untaken.resolve();
         return;
       }
       case CourierFrame.NotWritten:
-        this.#settle(id)?.reject(new CourierError(`the notice cannot be written: ${printable(payload)}`));
+        this.#settle(id)?.reject(
+          new CourierError(`the notification cannot be written: ${printable(payload)}`),
+        );
         return;
       case CourierFrame.Outcome:
         this.#queued = id;
@@ -305,9 +311,9 @@ class SupervisedCourier implements Courier {
     }
   }
 
-  #settle(id: number): Untaken | undefined {
-    const untaken = this.#untaken.get(id);
-    this.#untaken.delete(id);
+  #settle(id: number): PendingNotification | undefined {
+    const untaken = this.#pending.get(id);
+    this.#pending.delete(id);
     return untaken;
   }
 
@@ -321,11 +327,12 @@ class SupervisedCourier implements Courier {
       this.#failing.set(destination, { destination, since, why });
     }
     const fields = { destination, notice, attempts, why };
-    if (what === 'given-up') this.#lose('a notice is given up', notice, fields);
-    else if (what === 'unreadable') this.#options.log('warn', 'a file of the queue holds no notice', fields);
+    if (what === 'given-up') this.#reportLost('notification delivery abandoned', notice, fields);
+    else if (what === 'unreadable')
+      this.#options.log('warn', 'a queue file contains no valid notification', fields);
     // Log only at powers of two, so that a long outage does not flood the operational log.
     else if (what === 'failed' && (attempts & (attempts - 1)) === 0)
-      this.#options.log('warn', 'a notice is not delivered yet', fields);
+      this.#options.log('warn', 'notification delivery failed and will be retried', fields);
     this.#options.onOutcome?.(outcome);
   }
 
@@ -337,18 +344,18 @@ class SupervisedCourier implements Courier {
   #channel(): FrameChannel | undefined {
     const channel = this.#child.channel;
     if (channel === undefined || channel.pendingBytes <= MAX_PENDING_BYTES) return channel;
-    this.#child.kill(new Error('does not take what it is told'));
+    this.#child.kill(new Error('is not reading its pipe'));
     return undefined;
   }
 
-  #lose(message: string, notice: string, fields: Record<string, string | number> = {}): void {
+  #reportLost(message: string, notice: string, fields: Record<string, string | number> = {}): void {
     this.#lost += 1;
     this.#options.log('error', message, { ...fields, notice });
   }
 
   #exited({ code, signal, error }: ChildExit): void {
     this.#isReady = false;
-    this.#calls.failSent('the courier ended');
+    this.#calls.failSent('the egress process exited');
     if (this.#isStopping || this.#successor !== undefined) return;
     this.#options.log('error', 'courier ended', {
       how: error?.message ?? (signal === null ? `exit code ${code}` : signal),
@@ -359,7 +366,7 @@ class SupervisedCourier implements Courier {
 function readOutcome(payload: Buffer): Outcome {
   const { destination, notice, what, attempts, why } = JSON.parse(payload.toString('utf8')) as Outcome;
   const isKnown = what === 'delivered' || what === 'failed' || what === 'given-up' || what === 'unreadable';
-  if (!isKnown || !Number.isSafeInteger(attempts)) throw new Error('told of an outcome that there is not');
+  if (!isKnown || !Number.isSafeInteger(attempts)) throw new Error('reported an invalid outcome');
   return {
     destination: printable(destination),
     notice: printable(notice),

@@ -43,13 +43,13 @@ it('one that is away for an hour is tried at a slow pace, costs two lines of the
   }
   expect(posts.length).toBeLessThan(3600 / 4);
   expect(queue.warnings()).toEqual([
-    expect.stringMatching(/does not take traces: ECONNREFUSED; .*; start it/),
+    expect.stringMatching(/does not accept traces: ECONNREFUSED; .*; start it/),
   ]);
   await answer({ failure: 'ECONNREFUSED' });
   await vi.advanceTimersToNextTimerAsync();
   for (let i = 0; i < 3; i++) await answer({ rejected: 0 });
   expect(queue.counts).toEqual({ exported: 30, dropped: { 'queue-full': 35_970, rejected: 0 } });
-  expect(lines).toEqual(['the collector does not take telemetry', 'the collector takes telemetry again']);
+  expect(lines).toEqual(['the collector does not accept telemetry', 'the collector accepts telemetry again']);
 });
 
 it.each([400, 401, 404, 413, 500])('status %i is not tried again', async (status) => {
@@ -74,7 +74,7 @@ it.each([429, 502, 503, 504])(
 it('a courier that ends, or answers nonsense, changes no count beyond the batch', async () => {
   const { queue, posts, answer, add } = open();
   add(1);
-  posts[0]!.reject(new Error('the courier ended'));
+  posts[0]!.reject(new Error('the egress process exited'));
   await vi.advanceTimersByTimeAsync(10_000);
   for (const nonsense of [null, 7, { rejected: '1' }, { failure: '\x1b[2J', status: {}, retryAfterMs: 'x' }])
     await answer(nonsense, 10_000);

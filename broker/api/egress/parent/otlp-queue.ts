@@ -38,9 +38,9 @@ export class OtlpQueue {
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
   /** The last attempt's problem, unless the collector accepted everything. */
-  #trouble: { readonly why: string; readonly advice: string } | undefined;
+  #problem: { readonly why: string; readonly advice: string } | undefined;
   /** `performance.now()`. */
-  #troubledAt = Number.NEGATIVE_INFINITY;
+  #problemAt = Number.NEGATIVE_INFINITY;
   #fullAt = Number.NEGATIVE_INFINITY;
   #isClosed = false;
 
@@ -67,7 +67,7 @@ export class OtlpQueue {
   /** Discards queued batches and errors when the operator disables export. The counters are kept. */
   clear(): void {
     clearTimeout(this.#pause);
-    [this.#waiting, this.#bytes, this.#pause, this.#trouble, this.#failures] = [
+    [this.#waiting, this.#bytes, this.#pause, this.#problem, this.#failures] = [
       [],
       0,
       undefined,
@@ -87,13 +87,15 @@ export class OtlpQueue {
     const { dropped } = this.counts;
     const lost = `${dropped['queue-full'] + dropped.rejected} ${ITEMS[signal]} were dropped since the start`;
     const recently = performance.now() - RECENT_MS;
-    if (this.#trouble !== undefined && this.#troubledAt > recently) {
-      const { why, advice } = this.#trouble;
-      return [`telemetry: the collector does not take ${signal}: ${why}; ${lost}; ${advice}`];
+    if (this.#problem !== undefined && this.#problemAt > recently) {
+      const { why, advice } = this.#problem;
+      return [`telemetry: the collector does not accept ${signal}: ${why}; ${lost}; ${advice}`];
     }
     if (this.#fullAt <= recently) return [];
     const less = signal === 'traces' ? 'lower telemetry.traces.ratio' : 'raise telemetry.interval';
-    return [`telemetry: the collector was behind with ${signal}: ${lost}; if that goes on, ${less}, ${THEN}`];
+    return [
+      `telemetry: the collector fell behind on ${signal}: ${lost}; if this continues, ${less}, ${THEN}`,
+    ];
   }
 
   #trim(): void {
@@ -132,15 +134,16 @@ export class OtlpQueue {
     this.counts.exported += items - rejected;
     this.counts.dropped.rejected += rejected;
     this.#failures = 0;
-    if (rejected > 0) this.#troubled(failure ?? `it rejects some${quotedReason}`, adviceOn(status ?? 200));
-    else if (this.#trouble !== undefined) {
-      this.#options.log('info', 'the collector takes telemetry again', { signal: this.#options.signal });
-      this.#trouble = undefined;
+    if (rejected > 0)
+      this.#recordProblem(failure ?? `it rejects some${quotedReason}`, hintFor(status ?? 200));
+    else if (this.#problem !== undefined) {
+      this.#options.log('info', 'the collector accepts telemetry again', { signal: this.#options.signal });
+      this.#problem = undefined;
     }
   }
 
   #retry(batch: Batch, failure: string, { status, retryAfterMs = 0 }: OtlpOutcome): void {
-    this.#troubled(failure, adviceOn(status));
+    this.#recordProblem(failure, hintFor(status));
     this.#waiting.unshift(batch);
     this.#bytes += batch.body.length;
     this.#trim();
@@ -151,25 +154,25 @@ export class OtlpQueue {
     this.#pause = setTimeout(() => void this.flush(), pauseMs).unref();
   }
 
-  #troubled(why: string, advice: string): void {
+  #recordProblem(why: string, advice: string): void {
     const { signal, log } = this.#options;
-    if (this.#trouble === undefined) log('warn', 'the collector does not take telemetry', { signal, why });
-    this.#trouble = { why, advice };
-    this.#troubledAt = performance.now();
+    if (this.#problem === undefined) log('warn', 'the collector does not accept telemetry', { signal, why });
+    this.#problem = { why, advice };
+    this.#problemAt = performance.now();
   }
 }
 
 const THEN = `then ${lastmile`config reload`}`;
 
 /** @param status undefined if there was no response */
-function adviceOn(status: number | undefined): string {
+function hintFor(status: number | undefined): string {
   if (status === undefined)
     return `start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp, ${THEN}`;
   if (status === 401 || status === 403)
     return `correct headers_file or certificate in telemetry.otlp, ${THEN}`;
   if (status === 404 || (status >= 300 && status < 400))
     return `give it a pipeline for them, or correct telemetry.otlp.url, ${THEN}`;
-  return status === 413 ? 'let it take requests of 2 MiB' : 'its own log says why';
+  return status === 413 ? 'configure it to accept requests of 2 MiB' : "see the collector's log";
 }
 
 function readOutcome(answer: unknown): OtlpOutcome {
@@ -185,6 +188,6 @@ function readOutcome(answer: unknown): OtlpOutcome {
     return { failure: printable(failure), status: count(status), retryAfterMs: count(retryAfterMs) };
   const some = count(rejected);
   if (some === undefined || typeof quotedReason !== 'string')
-    return { failure: 'the courier’s answer is malformed' };
+    return { failure: 'the egress process sent a malformed response' };
   return { rejected: some, quotedReason: printable(quotedReason) };
 }

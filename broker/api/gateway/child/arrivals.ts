@@ -33,7 +33,7 @@ export interface Arrival {
  */
 export class Arrivals {
   maxDeadlineMs: number;
-  readonly #followed = new WeakSet<ServerHttp2Session>();
+  readonly #hookedSessions = new WeakSet<ServerHttp2Session>();
   /** Streams that have a response but are still open on the client side, with the time of the response. */
   readonly #lingering = new Map<ServerHttp2Stream, number>();
   #current: Arrival | undefined;
@@ -50,13 +50,13 @@ export class Arrivals {
   follow(onLogFile?: (arrival: Arrival, path: string) => void): void {
     subscribe('http2.server.stream.created', (message) => {
       const { session } = (message as { readonly stream: ServerHttp2Stream }).stream;
-      if (session === undefined || this.#followed.has(session as ServerHttp2Session)) return;
-      this.#followed.add(session as ServerHttp2Session);
+      if (session === undefined || this.#hookedSessions.has(session as ServerHttp2Session)) return;
+      this.#hookedSessions.add(session as ServerHttp2Session);
       // One listener runs before grpc-js's and one after it.
       session.prependListener('stream', (stream: ServerHttp2Stream, headers: IncomingHttpHeaders) => {
         if (isBeyond(headers['grpc-timeout'], this.maxDeadlineMs)) delete headers['grpc-timeout'];
-        stream.push = pushWithoutNeighbours;
-        stream.on('close', forgetCall);
+        stream.push = pushUnshared;
+        stream.on('close', detachCall);
         this.#current = {
           stream,
           headerBytes: sizeOf(headers),
@@ -120,7 +120,7 @@ function divertLogFiles(session: ServerHttp2Session, take: (arrival: Arrival, pa
  * Copies small chunks out of their shared buffer. Node delivers stream data as slices of a whole socket read, so one
  * buffered byte could otherwise retain 16 KiB.
  */
-function pushWithoutNeighbours(this: ServerHttp2Stream, piece: unknown, encoding?: BufferEncoding): boolean {
+function pushUnshared(this: ServerHttp2Stream, piece: unknown, encoding?: BufferEncoding): boolean {
   if (!(piece instanceof Uint8Array) || piece.length * 2 > piece.buffer.byteLength)
     return Duplex.prototype.push.call(this, piece, encoding);
   // Avoid the buffer pool, which is also shared.
@@ -133,7 +133,7 @@ function pushWithoutNeighbours(this: ServerHttp2Stream, piece: unknown, encoding
  * Removes grpc-js's listeners from a closed stream. Node's stream objects survive into the old generation, and the
  * listeners would take the call's metadata, buffers and state with them.
  */
-function forgetCall(this: ServerHttp2Stream): void {
+function detachCall(this: ServerHttp2Stream): void {
   this.removeAllListeners('data').removeAllListeners('end');
 }
 
@@ -168,9 +168,9 @@ const SMALL_PIECES = 64;
 /** Parses gRPC's length prefixes (a flag byte and a four-byte length) without buffering the messages. */
 export class Lengths {
   /** Called before a message's first byte is consumed. Returns false to stop parsing. */
-  readonly #announced: (bytes: number, isCompressed: boolean) => boolean;
+  readonly #onLength: (bytes: number, isCompressed: boolean) => boolean;
   /** Called when a message arrives in too many fragments. */
-  readonly #scattered: () => void;
+  readonly #onFragmented: () => void;
   #pieces = 0;
   #prefixLength = 0;
   #isCompressed = false;
@@ -180,8 +180,8 @@ export class Lengths {
   #begunAt = 0;
 
   constructor(announced: (bytes: number, isCompressed: boolean) => boolean, scattered: () => void) {
-    this.#announced = announced;
-    this.#scattered = scattered;
+    this.#onLength = announced;
+    this.#onFragmented = scattered;
   }
 
   /** True if a message started before `time` (`performance.now()`) and is still incomplete. */
@@ -209,10 +209,10 @@ export class Lengths {
       this.#prefixLength = 0;
       this.#missing = this.#bytes;
       this.#pieces = 0;
-      if (!this.#announced(this.#bytes, this.#isCompressed)) return;
+      if (!this.#onLength(this.#bytes, this.#isCompressed)) return;
     }
     if (this.#missing === 0) return;
     this.#pieces += 1;
-    if (this.#pieces > SMALL_PIECES + this.#bytes / MIN_PIECE_BYTES) this.#scattered();
+    if (this.#pieces > SMALL_PIECES + this.#bytes / MIN_PIECE_BYTES) this.#onFragmented();
   }
 }

@@ -50,9 +50,9 @@ const BACKLOG_MS = 1;
  * Requests that each workload may always have in flight, regardless of load. They fit because the broker accepts twice
  * `MAX_IN_FLIGHT` and 4,096 connections.
  */
-const ALWAYS_LET_IN = 3;
+const GUARANTEED_REQUESTS = 3;
 
-interface Waiting {
+interface PendingRequest {
   readonly call: OpenCall;
   readonly context: CallContext;
   /** `performance.now()`, milliseconds. */
@@ -66,9 +66,9 @@ interface Waiting {
   payload: Buffer | undefined;
 }
 
-interface Unsent {
+interface QueuedRequest {
   readonly id: number;
-  readonly waiting: Waiting;
+  readonly waiting: PendingRequest;
 }
 
 /**
@@ -88,10 +88,10 @@ export class Calls implements Desk {
   readonly #listener: Pick<Listener, 'find'>;
   readonly #arrivals: Pick<Arrivals, 'take' | 'leave'>;
   readonly #shed: ShedCalls;
-  readonly #waiting = new UnderWay<Waiting>();
+  readonly #waiting = new UnderWay<PendingRequest>();
   readonly #open = new UnderWay<OpenCall>();
   readonly #header = Buffer.alloc(REQUEST_HEADER_BYTES);
-  readonly #backlog = new FairQueue<Unsent>(() => 1);
+  readonly #backlog = new FairQueue<QueuedRequest>(() => 1);
   readonly #timing: Timing;
   #timer: NodeJS.Timeout | undefined;
   /** The number of watch calls in `#waiting`. */
@@ -127,7 +127,7 @@ export class Calls implements Desk {
     if (this.#channel.pendingBytes > MAX_PENDING_BYTES) return true;
     if (method.isWatch)
       return this.#watches >= (workload.watches > FEW_WATCHES ? MAX_WATCHES / 2 : MAX_WATCHES);
-    return this.#waiting.size - this.#watches >= MAX_IN_FLIGHT && workload.requests > ALWAYS_LET_IN;
+    return this.#waiting.size - this.#watches >= MAX_IN_FLIGHT && workload.requests > GUARANTEED_REQUESTS;
   }
 
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure {
@@ -136,7 +136,7 @@ export class Calls implements Desk {
     if (deadline <= now) return DEADLINE;
     const since = context.method.streaming ? now : (context.arrival.at ?? now);
     const arrivedAt = this.configuration.isTracing === true ? since : undefined;
-    const waiting: Waiting = { call, context, deadline, arrivedAt, payload };
+    const waiting: PendingRequest = { call, context, deadline, arrivedAt, payload };
     const id = this.#waiting.add(waiting);
     if (context.method.isWatch) this.#watches += 1;
     if (this.#backlog.size === 0 && this.#channel.pendingBytes < PIPE_BYTES) this.#send({ id, waiting });
@@ -147,7 +147,7 @@ export class Calls implements Desk {
     return id;
   }
 
-  #send({ id, waiting }: Unsent): void {
+  #send({ id, waiting }: QueuedRequest): void {
     const { context, deadline, arrivedAt, payload } = waiting;
     // The request was cancelled while queued.
     if (payload === undefined) return;
@@ -172,7 +172,7 @@ export class Calls implements Desk {
     if (this.#backlog.size > 0) this.#timer = setTimeout(this.#sendBacklog, BACKLOG_MS);
   };
 
-  readonly #sendIfWanted = (unsent: Unsent): boolean => {
+  readonly #sendIfWanted = (unsent: QueuedRequest): boolean => {
     this.#send(unsent);
     return true;
   };
@@ -183,7 +183,7 @@ export class Calls implements Desk {
   }
 
   /** Removes and returns a pending request. */
-  #take(id: number): Waiting | undefined {
+  #take(id: number): PendingRequest | undefined {
     const waiting = this.#waiting.take(id);
     if (waiting?.context.method.isWatch) this.#watches -= 1;
     return waiting;

@@ -165,7 +165,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     interceptors: [calls.interceptor(new Map(methods.map((method) => [method.path, method])))],
   });
   for (const { path, streaming } of methods) {
-    server.register(path, unreachable, asIs, asIs, streaming ? 'bidi' : 'unary');
+    server.register(path, unreachable, identity, identity, streaming ? 'bidi' : 'unary');
   }
   const connections = server.createConnectionInjector(ServerCredentials.createInsecure());
 
@@ -249,10 +249,10 @@ function json(value: unknown): Buffer {
   return Buffer.from(JSON.stringify(value));
 }
 
-function asIs(bytes: Buffer): Buffer {
+function identity(bytes: Buffer): Buffer {
   return bytes;
 }
 
 function unreachable(): never {
-  throw new Error('the interceptor passes no call on');
+  throw new Error('unreachable: the interceptor handles every call');
 }

@@ -56,7 +56,7 @@ export class HttpListener {
   /** Connections with a response in progress. */
   readonly #answering = new Set<Socket>();
   /** Set while draining, and called when no response is in progress. */
-  #answered: (() => void) | undefined;
+  #onDrained: (() => void) | undefined;
   readonly #unanswered = new WeakMap<Socket, number>();
   /** The chunk being parsed. Set only for plain HTTP. */
   #reading: Buffer | undefined;
@@ -68,8 +68,8 @@ export class HttpListener {
     this.#connections = new Strangers(handlers.maxConnections);
     this.#server = server;
     server.timeout = SILENCE_MS;
-    server.on('request', (request, response) => this.#asked(request, response));
-    server.on('connection', (socket: Socket) => this.#accepted(socket));
+    server.on('request', (request, response) => this.#onRequest(request, response));
+    server.on('connection', (socket: Socket) => this.#onConnection(socket));
     server.on('clientError', (_error, socket) => socket.destroy());
   }
 
@@ -110,13 +110,13 @@ export class HttpListener {
     });
     if (this.#answering.size > 0)
       await new Promise<void>((resolve) => {
-        this.#answered = resolve;
+        this.#onDrained = resolve;
       });
     // Do this last, because it also closes connections whose response is still in the socket buffer.
     this.#server.closeIdleConnections();
   }
 
-  #asked(request: IncomingMessage, response: ServerResponse): void {
+  #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
     const unanswered = this.#unanswered.get(socket) ?? 0;
     if (socket.destroyed || unanswered >= MAX_PIPELINED) {
@@ -131,14 +131,14 @@ export class HttpListener {
     response.once('close', () => {
       this.#unanswered.set(socket, this.#unanswered.get(socket)! - 1);
       this.#answering.delete(socket);
-      if (this.#answering.size === 0) this.#answered?.();
+      if (this.#answering.size === 0) this.#onDrained?.();
     });
     // Under a burst, as after a rotation, close after the response to free the slot for the next client.
     if (!this.#isOpen || this.#connections.isCrowded) response.setHeader('connection', 'close');
     this.#handlers.request(request, response);
   }
 
-  #accepted(socket: Socket): void {
+  #onConnection(socket: Socket): void {
     const address = socket.remoteAddress;
     if (!this.#isOpen || address === undefined) {
       socket.destroy();

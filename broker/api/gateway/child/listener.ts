@@ -35,7 +35,7 @@ const HANDSHAKE_TIMEOUT_MS = 5_000;
 const FIRST_REQUEST_MS = 15_000;
 
 /** Unauthenticated connections, counted separately from admitted ones. */
-const MAX_STRANGERS = 1_024;
+const MAX_UNAUTHENTICATED = 1_024;
 
 /** The kernel's accept backlog. It is large because all clients reconnect at once after a GOAWAY. */
 const BACKLOG = 4_096;
@@ -44,7 +44,7 @@ const BACKLOG = 4_096;
  * One sixteenth of the slots is reserved for SPIFFE IDs that hold less than that, so a few workloads cannot take them
  * all.
  */
-const LEFT_TO_OTHERS = 16;
+const RESERVED_SHARE_DIVISOR = 16;
 
 /** A connection that has completed its handshake. */
 export interface Connection {
@@ -91,14 +91,14 @@ export class Listener {
   readonly #byAddresses = new Map<string, Connection>();
   readonly #byNumber = new Map<number, Connection>();
   readonly #perAddress = new Map<string, number>();
-  readonly #strangers: Strangers;
+  readonly #unauthenticated: Strangers;
   /** Evicted connections whose handshake failure has not been reported yet. */
-  #crowdedOut = 0;
+  #evicted = 0;
   readonly #workloads = new Map<string, Workload>();
   readonly #held = HeldBytes.ofAll();
-  readonly #heldByStrangers = HeldBytes.ofStrangers();
+  readonly #heldByUnauthenticated = HeldBytes.ofStrangers();
   readonly #unattested = new Set<Connection>();
-  readonly #greetings = new WeakMap<TLSSocket, Greeting>();
+  readonly #handshakeInfo = new WeakMap<TLSSocket, Greeting>();
   /**
    * The client of each connection handed to TLS, keyed by `keyOf`. Behind a load balancer it differs from the TCP peer.
    */
@@ -110,9 +110,10 @@ export class Listener {
   constructor(configuration: GatewayConfiguration, handlers: ListenerHandlers) {
     this.#configuration = configuration;
     this.#handlers = handlers;
-    this.#strangers = new Strangers(placesOfStrangers(configuration));
+    this.#unauthenticated = new Strangers(unauthenticatedLimit(configuration));
     this.#isBalancer = balancersIn(configuration);
-    const greet = (socket: TLSSocket) => this.#greetings.set(socket, greeting(socket, this.#peerOf(socket)));
+    const greet = (socket: TLSSocket) =>
+      this.#handshakeInfo.set(socket, greeting(socket, this.#peerOf(socket)));
     this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
     this.#tls = createTlsServer({
       ...secureContext(configuration.tls, this.#trust),
@@ -131,13 +132,13 @@ export class Listener {
     });
     this.#tls.on('secureConnection', (socket) => this.#secured(socket));
     this.#tls.on('tlsClientError', (error: NodeJS.ErrnoException, socket) => {
-      if (this.#crowdedOut > 0 && error.code === 'ECONNRESET') {
-        this.#crowdedOut -= 1;
+      if (this.#evicted > 0 && error.code === 'ECONNRESET') {
+        this.#evicted -= 1;
         this.#refuse({ reason: 'too-many-connections' }, socket);
         return;
       }
-      const leaf = this.#greetings.get(socket)?.leaf;
-      const shown = leaf && this.#judge(chainOf(leaf));
+      const leaf = this.#handshakeInfo.get(socket)?.leaf;
+      const shown = leaf && this.#verifyChain(chainOf(leaf));
       const ours = shown && ('fault' in shown ? shown.fault : 'accepted');
       this.#refuse(verdictOfTls(error, socket, ours), socket);
     });
@@ -163,7 +164,7 @@ export class Listener {
 
   /** Connections that were accepted and have not finished their handshake. */
   get handshakes(): number {
-    return this.#strangers.size;
+    return this.#unauthenticated.size;
   }
 
   /** Closes a connection immediately, if it is still open. */
@@ -184,13 +185,13 @@ export class Listener {
     this.resize();
     for (const { isSelfSigned, workload, chain, socket } of this.#byNumber.values()) {
       if (isSelfSigned || !shrunk.some((prefix) => workload.spiffeId.startsWith(prefix))) continue;
-      if ('fault' in this.#judge(chain)) socket.destroy();
+      if ('fault' in this.#verifyChain(chain)) socket.destroy();
     }
   }
 
   /** Applies changed limits from the configuration. */
   resize(): void {
-    this.#strangers.most = placesOfStrangers(this.#configuration);
+    this.#unauthenticated.most = unauthenticatedLimit(this.#configuration);
     this.#isBalancer = balancersIn(this.#configuration);
     // Node reads this for each connection. `#secured` makes the final decision either way.
     Object.assign(this.#tls, { rejectUnauthorized: this.#mayOpenSslRefuse });
@@ -212,7 +213,7 @@ export class Listener {
   attested(number: number, spiffeId: string): void {
     const connection = this.#byNumber.get(number);
     if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) return;
-    const workload = this.#letIn(connection.socket, spiffeId);
+    const workload = this.#admit(connection.socket, spiffeId);
     if (workload === undefined) return;
     this.#unattested.delete(connection);
     const stranger = connection.workload;
@@ -241,20 +242,20 @@ export class Listener {
     const key = keyOf(socket);
     const sender = senderOf(socket);
     if (key === UNKNOWN) socket.destroy();
-    if (key === UNKNOWN || !this.#place(socket, sender)) return;
-    socket.once('close', () => this.#strangers.leave(key, socket));
+    if (key === UNKNOWN || !this.#reserveSlot(socket, sender)) return;
+    socket.once('close', () => this.#unauthenticated.leave(key, socket));
     const isBalancer = this.#isBalancer(sender.address);
     readOpening(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
       if (opening === 'gone') {
         // Load balancers connect and close as a health check, so do not count that.
-        if (!isBalancer && this.#strangers.has(key, socket)) this.#handlers.refused('other');
-      } else if (opening === 'late') this.#turnAway(socket, 'handshake-timeout');
+        if (!isBalancer && this.#unauthenticated.has(key, socket)) this.#handlers.refused('other');
+      } else if (opening === 'late') this.#rejectBeforeTls(socket, 'handshake-timeout');
       else if ('reason' in opening)
-        this.#turnAway(socket, opening.reason, {
+        this.#rejectBeforeTls(socket, opening.reason, {
           ...opening,
           peer: joinHostPort(sender.address, sender.port),
         });
-      else if (opening.peer === undefined || this.#place(socket, opening.peer)) {
+      else if (opening.peer === undefined || this.#reserveSlot(socket, opening.peer)) {
         const peer = opening.peer ?? sender;
         this.#peers.set(key, peer);
         socket.once('close', () => this.#peers.get(key) === peer && this.#peers.delete(key));
@@ -264,20 +265,20 @@ export class Listener {
   }
 
   /** Gives the socket an unauthenticated slot. Returns false and rejects the socket if none is available. */
-  #place(socket: Socket, { address }: Peer): boolean {
+  #reserveSlot(socket: Socket, { address }: Peer): boolean {
     const leaving = this.#hasRoomFor(address)
-      ? this.#strangers.come(keyOf(socket), socket, address, performance.now())
+      ? this.#unauthenticated.come(keyOf(socket), socket, address, performance.now())
       : socket;
     if (leaving === undefined) return true;
     const key = keyOf(leaving);
     // Eviction fails a handshake in progress, and the `tlsClientError` handler counts it.
-    if (leaving !== socket && this.#peers.has(key) && !this.#byAddresses.has(key)) this.#crowdedOut += 1;
+    if (leaving !== socket && this.#peers.has(key) && !this.#byAddresses.has(key)) this.#evicted += 1;
     else this.#handlers.refused('too-many-connections');
     leaving.destroy();
     return leaving !== socket;
   }
 
-  #turnAway(socket: Socket, reason: Refusal, peer?: RefusedPeer): void {
+  #rejectBeforeTls(socket: Socket, reason: Refusal, peer?: RefusedPeer): void {
     this.#handlers.refused(reason, peer && (() => peer));
     socket.destroy();
   }
@@ -293,7 +294,7 @@ export class Listener {
   #hasRoomFor(address: string, own = 0): boolean {
     const { maxConnections, maxConnectionsPerAddress } = this.#configuration;
     const isBelow = (taken: number, most: number): boolean => {
-      const rest = Math.floor(most / LEFT_TO_OTHERS);
+      const rest = Math.floor(most / RESERVED_SHARE_DIVISOR);
       return taken < (own < rest ? most : most - rest);
     };
     return (
@@ -305,8 +306,8 @@ export class Listener {
   #secured(socket: TLSSocket): void {
     // A client reset needs no handling here. Users of the connection see 'close'.
     socket.on('error', () => socket.destroy());
-    const chain = chainOf(this.#greetings.get(socket)?.leaf ?? socket.getPeerX509Certificate());
-    const verdict = this.#judge(chain);
+    const chain = chainOf(this.#handshakeInfo.get(socket)?.leaf ?? socket.getPeerX509Certificate());
+    const verdict = this.#verifyChain(chain);
     const key = keyOf(socket);
     const isTrusted = !('fault' in verdict) && (socket.authorized || !this.#trust.needsOpenSsl(verdict));
     // This is OpenSSL's last error for the chain. A self-signed certificate outside its validity period gets a
@@ -330,8 +331,8 @@ export class Listener {
     }
     const { address, port } = this.#peerOf(socket);
     const workload = isTrusted
-      ? this.#letIn(socket, verdict.spiffeId.id)
-      : Workload.ofStranger(this.#heldByStrangers, this.#configuration);
+      ? this.#admit(socket, verdict.spiffeId.id)
+      : Workload.ofStranger(this.#heldByUnauthenticated, this.#configuration);
     if (workload === undefined) return;
     const connection: Connection = {
       number: ++this.#lastNumber,
@@ -360,8 +361,8 @@ export class Listener {
    * Counts the connection against its address and SPIFFE ID until it closes. Returns undefined and rejects it if a
    * limit is reached.
    */
-  #letIn(socket: TLSSocket, spiffeId: string): Workload | undefined {
-    this.#strangers.leave(keyOf(socket));
+  #admit(socket: TLSSocket, spiffeId: string): Workload | undefined {
+    this.#unauthenticated.leave(keyOf(socket));
     const { address } = this.#peerOf(socket);
     // Check again, because other connections may have been admitted during the handshake.
     if (!this.#hasRoomFor(address, this.#workloads.get(spiffeId)?.connections)) {
@@ -383,7 +384,7 @@ export class Listener {
     return workload;
   }
 
-  #judge(chain: readonly Buffer[]): WorkloadIdentity | { readonly fault: IdentityError } {
+  #verifyChain(chain: readonly Buffer[]): WorkloadIdentity | { readonly fault: IdentityError } {
     try {
       return verifyX509Svid(chain, this.#trust.bundles, Date.now());
     } catch (error) {
@@ -393,7 +394,7 @@ export class Listener {
   }
 
   #refuse(verdict: Verdict, socket: TLSSocket): void {
-    const { peer = '', leaf } = this.#greetings.get(socket) ?? {};
+    const { peer = '', leaf } = this.#handshakeInfo.get(socket) ?? {};
     this.#handlers.refused(
       verdict.reason,
       verdict.why === undefined ? undefined : () => refusedPeer(verdict, peer, leaf),
@@ -407,6 +408,6 @@ function balancersIn({ role, balancers = [] }: GatewayConfiguration): (address: 
   return balancersOf(role === 'workload' ? balancers : []);
 }
 
-function placesOfStrangers({ maxConnections }: GatewayConfiguration): number {
-  return Math.min(MAX_STRANGERS, Math.ceil(maxConnections / 2));
+function unauthenticatedLimit({ maxConnections }: GatewayConfiguration): number {
+  return Math.min(MAX_UNAUTHENTICATED, Math.ceil(maxConnections / 2));
 }

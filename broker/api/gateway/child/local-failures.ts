@@ -63,19 +63,19 @@ export const MALFORMED: CallFailure = local(
 export const MISNAMED: CallFailure = local(
   status.INVALID_ARGUMENT,
   'REQUEST_INVALID',
-  'the client calls the server by a name that is no host, such as its SPIFFE ID, and gRPC sends that as :authority: name its ' +
-    'DNS name for the connection, and compare the SPIFFE ID of its certificate in the verification callback',
+  "the client's server name is not a host name (for example, it is a SPIFFE ID), and gRPC sends it as :authority: " +
+    "connect with the server's DNS name, and check the SPIFFE ID of its certificate in the verification callback",
 );
 export const SCATTERED: CallFailure = local(
   status.INVALID_ARGUMENT,
   'REQUEST_INVALID',
-  'the request arrives a few bytes at a time: have the client write its message whole',
+  'the request arrives a few bytes at a time: make the client write each message in one piece',
 );
 export const BUSY: CallFailure = local(status.RESOURCE_EXHAUSTED, 'BUSY', 'too many requests in flight');
 export const DRAINING: CallFailure = local(
   status.RESOURCE_EXHAUSTED,
   'BUSY',
-  'this gateway is being replaced: what was not answered was not performed, send it again',
+  'this gateway is being replaced: requests without a response were not performed, send them again',
 );
 export const DEADLINE: CallFailure = local(
   status.DEADLINE_EXCEEDED,
@@ -86,7 +86,7 @@ export const DEADLINE: CallFailure = local(
 export const INCOMPLETE: CallFailure = local(
   status.DEADLINE_EXCEEDED,
   'DEADLINE_EXCEEDED',
-  'the request has not arrived whole before its deadline',
+  'the request was not fully received before its deadline',
 );
 
 /**

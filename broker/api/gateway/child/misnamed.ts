@@ -88,13 +88,13 @@ function trailersOnly(): Buffer {
   return Buffer.concat([
     status200,
     ...Object.entries(fields).map(([name, value]) =>
-      Buffer.concat([Buffer.from([0]), text(name), text(value)]),
+      Buffer.concat([Buffer.from([0]), hpackString(name), hpackString(value)]),
     ),
   ]);
 }
 
 /** Encodes an HPACK string: the length with a 7-bit prefix, then the raw bytes. */
-function text(value: string): Buffer {
+function hpackString(value: string): Buffer {
   const bytes: number[] = [];
   let left = value.length;
   if (left >= 0x7f) {

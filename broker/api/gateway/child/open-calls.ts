@@ -62,7 +62,7 @@ export interface OpenCall {
  * Accounts for a call's memory before it is allocated. A message is rejected at its length prefix if it does not fit.
  * Accounting runs from `begin` to `end`, which is safe because grpc-js reports the end of every call that it starts.
  */
-class Holding {
+class CallMemory {
   readonly #context: CallContext;
   readonly #lengths: Lengths;
   #bytes = 0;
@@ -125,10 +125,10 @@ export class UnaryCall implements OpenCall {
   readonly #desk: Desk;
   readonly #call: UnaryTransport;
   readonly #context: CallContext;
-  readonly #holding: Holding;
+  readonly #memory: CallMemory;
   /** Measured from the arrival of the headers. */
   readonly #deadline: number;
-  #place = -1;
+  #slot = -1;
   #isAnnounced = false;
   /** True once the call is rejected or ended. grpc-js still delivers events after that. */
   #isOver = false;
@@ -141,9 +141,9 @@ export class UnaryCall implements OpenCall {
     this.#call = call;
     this.#context = context;
     this.#deadline = deadlineOf(context, desk.configuration.maxDeadlineMs);
-    this.#holding = new Holding(
+    this.#memory = new CallMemory(
       context,
-      (bytes, isCompressed) => this.#announced(bytes, isCompressed),
+      (bytes, isCompressed) => this.#onLength(bytes, isCompressed),
       () => {
         if (!this.#isOver) this.#refuse(SCATTERED);
       },
@@ -151,12 +151,12 @@ export class UnaryCall implements OpenCall {
   }
 
   onReceiveMetadata(): void {
-    this.#place = this.#desk.opened(this);
+    this.#slot = this.#desk.opened(this);
     const { connection, arrival, method } = this.#context;
     const { workload } = connection;
     const isOneTooMany = !(method.isWatch ? workload.beginWatch() : workload.begin());
     workload.tell(arrival.stream.session, performance.now());
-    if (this.#holding.begin() && !isOneTooMany) this.#call.startRead();
+    if (this.#memory.begin() && !isOneTooMany) this.#call.startRead();
     else this.#refuse(BUSY);
   }
 
@@ -166,11 +166,11 @@ export class UnaryCall implements OpenCall {
     this.#call.sendStatus(why);
   }
 
-  #announced(bytes: number, isCompressed: boolean): boolean {
+  #onLength(bytes: number, isCompressed: boolean): boolean {
     let why: CallFailure | undefined;
     if (this.#isAnnounced) why = MALFORMED;
     else if (bytes > MAX_PAYLOAD_BYTES) why = TOO_LARGE;
-    else if (!this.#holding.take(sizeInMemory(bytes, isCompressed))) why = BUSY;
+    else if (!this.#memory.take(sizeInMemory(bytes, isCompressed))) why = BUSY;
     this.#isAnnounced = true;
     if (why !== undefined) this.#refuse(why);
     return why === undefined;
@@ -202,17 +202,17 @@ export class UnaryCall implements OpenCall {
     this.#isOver = true;
     this.#request = undefined;
     if (this.#id !== undefined) this.#desk.cancel(this.#id);
-    this.#holding.end();
+    this.#memory.end();
     const { workload } = this.#context.connection;
     if (this.#context.method.isWatch) workload.endWatch();
     else workload.end();
-    this.#desk.ended(this.#place, this.#context);
+    this.#desk.ended(this.#slot, this.#context);
   }
 
   answered(_id: number, payload: Buffer): void {
     this.#answeredAt = performance.now();
-    this.#holding.add(payload.length);
-    this.#call.sendMessage(payload, nothing);
+    this.#memory.add(payload.length);
+    this.#call.sendMessage(payload, noop);
     this.#call.sendStatus(OK);
   }
 
@@ -242,16 +242,16 @@ export class StreamCall implements OpenCall {
   readonly #desk: Desk;
   readonly #call: Transport;
   readonly #context: CallContext;
-  readonly #holding: Holding;
+  readonly #memory: CallMemory;
   readonly #inFlight = new Set<number>();
   /** The sizes of messages whose length prefix has arrived but which grpc-js has not delivered. */
   readonly #arriving: number[] = [];
   /** The bytes buffered in the paused stream at the last sweep. */
   #unread = 0;
   /** Responses that HTTP/2 flow control is holding because the client has not read them. */
-  #untaken = 0;
-  #takenAt = 0;
-  #place = -1;
+  #unreadResponses = 0;
+  #lastWriteAt = 0;
+  #slot = -1;
   #isReading = false;
   #halfClosed = false;
   #draining = false;
@@ -261,16 +261,16 @@ export class StreamCall implements OpenCall {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;
-    this.#holding = new Holding(
+    this.#memory = new CallMemory(
       context,
-      (bytes, isCompressed) => this.#announced(bytes, isCompressed),
+      (bytes, isCompressed) => this.#onLength(bytes, isCompressed),
       () => this.#end(SCATTERED),
     );
   }
 
   onReceiveMetadata(_metadata: Metadata): void {
-    this.#place = this.#desk.opened(this);
-    if (!this.#holding.begin()) {
+    this.#slot = this.#desk.opened(this);
+    if (!this.#memory.begin()) {
       this.#end(BUSY);
       return;
     }
@@ -279,10 +279,10 @@ export class StreamCall implements OpenCall {
     this.#read();
   }
 
-  #announced(bytes: number, isCompressed: boolean): boolean {
+  #onLength(bytes: number, isCompressed: boolean): boolean {
     const size = sizeInMemory(bytes, isCompressed);
     if (bytes > MAX_PAYLOAD_BYTES) this.#end(TOO_LARGE);
-    else if (!this.#holding.take(MESSAGE_BYTES + size)) this.#end(BUSY);
+    else if (!this.#memory.take(MESSAGE_BYTES + size)) this.#end(BUSY);
     this.#arriving.push(size);
     return !this.#ended;
   }
@@ -292,7 +292,7 @@ export class StreamCall implements OpenCall {
     if (this.#ended) return;
     const deadline = deadlineOf(this.#context, this.#desk.configuration.maxDeadlineMs);
     const outcome = this.#desk.submit(this, this.#context, message, deadline);
-    this.#holding.add(-(this.#arriving.shift() ?? 0));
+    this.#memory.add(-(this.#arriving.shift() ?? 0));
     if (typeof outcome !== 'number') {
       this.#end(outcome);
       return;
@@ -310,15 +310,15 @@ export class StreamCall implements OpenCall {
   /** grpc-js also calls this when the call ends normally. */
   onCancel(): void {
     this.#stop();
-    this.#holding.end();
-    this.#desk.ended(this.#place, this.#context);
+    this.#memory.end();
+    this.#desk.ended(this.#slot, this.#context);
   }
 
   answered(id: number, payload: Buffer): void {
     this.#leave(id);
-    if (this.#untaken === 0) this.#takenAt = performance.now();
-    this.#untaken += 1;
-    this.#call.sendMessage(payload, this.#taken);
+    if (this.#unreadResponses === 0) this.#lastWriteAt = performance.now();
+    this.#unreadResponses += 1;
+    this.#call.sendMessage(payload, this.#onWritten);
     this.#endIfDone();
     this.#read();
   }
@@ -341,19 +341,20 @@ export class StreamCall implements OpenCall {
   sweep(now: number): void {
     if (this.#ended) return;
     const { readableLength } = this.#context.arrival.stream;
-    this.#holding.add(readableLength - this.#unread);
+    this.#memory.add(readableLength - this.#unread);
     this.#unread = readableLength;
     const latest = now - this.#desk.configuration.maxDeadlineMs;
-    if (this.#untaken > 0 && now - this.#takenAt > STALLED_MS) this.#context.connection.socket.destroy();
-    else if (this.#isReading && this.#holding.isWithinMessageSince(latest)) this.#end(INCOMPLETE);
+    if (this.#unreadResponses > 0 && now - this.#lastWriteAt > STALLED_MS)
+      this.#context.connection.socket.destroy();
+    else if (this.#isReading && this.#memory.isWithinMessageSince(latest)) this.#end(INCOMPLETE);
     // Resume reading, which other calls may have paused.
     else this.#read();
   }
 
-  readonly #taken = (): void => {
-    this.#untaken -= 1;
-    this.#takenAt = performance.now();
-    if (!this.#ended) this.#holding.add(-MESSAGE_BYTES);
+  readonly #onWritten = (): void => {
+    this.#unreadResponses -= 1;
+    this.#lastWriteAt = performance.now();
+    if (!this.#ended) this.#memory.add(-MESSAGE_BYTES);
     this.#read();
   };
 
@@ -361,7 +362,7 @@ export class StreamCall implements OpenCall {
     if (this.#isReading || this.#halfClosed || this.#draining || this.#ended) return;
     const { workload } = this.#context.connection;
     if (
-      this.#inFlight.size + this.#untaken >= this.#desk.configuration.maxStreamInFlight ||
+      this.#inFlight.size + this.#unreadResponses >= this.#desk.configuration.maxStreamInFlight ||
       this.#desk.isCongested(this.#context)
     )
       return;
@@ -397,6 +398,6 @@ export class StreamCall implements OpenCall {
 
 const OK = { code: status.OK, details: '' } as const;
 
-function nothing(): void {
+function noop(): void {
   // grpc-js requires a write callback, but a unary call does not need one.
 }

@@ -67,7 +67,7 @@ interface PagesHandlers extends Omit<HttpsHandlers, 'request'> {
   idle(): void;
 }
 
-interface Waiting {
+interface PendingCall {
   readonly address: string;
   readonly response: ServerResponse;
   readonly timer: NodeJS.Timeout;
@@ -84,7 +84,7 @@ export class Pages {
   readonly #handlers: PagesHandlers;
   readonly #files: ReadonlyMap<string, PageFile>;
   readonly #listener: HttpsListener;
-  readonly #waiting = new Map<number, Waiting>();
+  readonly #waiting = new Map<number, PendingCall>();
   readonly #calls = new Map<string, number>();
   #lastId = 0;
 
@@ -163,22 +163,26 @@ export class Pages {
       headers.origin !== `https://${this.#listener.authority}` ||
       (site !== undefined && site !== 'same-origin')
     )
-      plain(response, 403, 'only the pages themselves may ask');
+      plain(response, 403, 'cross-origin requests are not allowed');
     else if (headers['content-type'] !== 'application/json') plain(response, 415, 'application/json');
     else {
       readBody(request, (body) => {
         if (body === undefined) plain(response, 413, 'the request is too large');
         else if (body === null) plain(response, 400, 'the request is not UTF-8');
-        else this.#pass({ name, peer: '', signIn: signInOf(headers.cookie), body }, request, response);
+        else this.#forward({ name, peer: '', signIn: signInOf(headers.cookie), body }, request, response);
       });
     }
   }
 
-  #pass(call: PageCall, request: IncomingMessage, response: ServerResponse): void {
+  #forward(call: PageCall, request: IncomingMessage, response: ServerResponse): void {
     const peer = request.socket.remoteAddress ?? '';
     const own = this.#calls.get(peer) ?? 0;
     if (this.#waiting.size >= MAX_IN_FLIGHT || own >= MAX_IN_FLIGHT_PER_ADDRESS) {
-      answer(response, { ok: false, reason: 'too-many-requests', message: 'too much at once: try again' });
+      answer(response, {
+        ok: false,
+        reason: 'too-many-requests',
+        message: 'too many concurrent requests: try again',
+      });
       return;
     }
     do {
@@ -194,7 +198,7 @@ export class Pages {
     this.#handlers.call(id, Buffer.from(JSON.stringify({ ...call, peer })));
   }
 
-  #take(id: number): Waiting | undefined {
+  #take(id: number): PendingCall | undefined {
     const waiting = this.#waiting.get(id);
     if (waiting === undefined) return undefined;
     clearTimeout(waiting.timer);

@@ -4,12 +4,12 @@ import type { Socket } from 'node:net';
 import { peerNetwork } from '../../../../policy/names/peer-address.ts';
 
 /** A connection that is still unauthenticated after this long may be evicted to admit a new one. */
-const PATIENCE_MS = 1_000;
+const EVICTABLE_AFTER_MS = 1_000;
 /**
  * A network with at most this many connections is exempt from early eviction, because an attacker may control many
  * networks.
  */
-const FEW = 8;
+const PROTECTED_PER_NETWORK = 8;
 
 /** The two ends of a TCP connection, as Node names them. */
 export interface SocketAddresses {
@@ -19,7 +19,7 @@ export interface SocketAddresses {
   readonly localPort?: number | undefined;
 }
 
-interface Stranger {
+interface Slot {
   readonly socket: Socket;
   readonly network: string;
   readonly since: number;
@@ -37,7 +37,7 @@ export class Strangers {
   /** The number of slots. */
   most: number;
   /** Keyed by `keyOf`, in arrival order. */
-  readonly #all = new Map<string, Stranger>();
+  readonly #all = new Map<string, Slot>();
   readonly #perNetwork = new Map<string, number>();
 
   constructor(most: number) {
@@ -66,7 +66,7 @@ export class Strangers {
     let leaving: Socket | undefined;
     this.leave(key);
     if (this.#all.size >= this.most) {
-      const oldest = this.#whoLeaves(network, now);
+      const oldest = this.#pickEviction(network, now);
       if (oldest === undefined) return socket;
       leaving = this.#all.get(oldest)?.socket;
       this.leave(oldest);
@@ -82,25 +82,27 @@ export class Strangers {
    * @param socket the closed socket. A new connection with the same key may arrive before the close is reported.
    */
   leave(key: string, socket?: Socket): void {
-    const stranger = this.#all.get(key);
-    if (stranger === undefined || (socket !== undefined && stranger.socket !== socket)) return;
+    const slot = this.#all.get(key);
+    if (slot === undefined || (socket !== undefined && slot.socket !== socket)) return;
     this.#all.delete(key);
-    const left = (this.#perNetwork.get(stranger.network) ?? 1) - 1;
-    if (left === 0) this.#perNetwork.delete(stranger.network);
-    else this.#perNetwork.set(stranger.network, left);
+    const left = (this.#perNetwork.get(slot.network) ?? 1) - 1;
+    if (left === 0) this.#perNetwork.delete(slot.network);
+    else this.#perNetwork.set(slot.network, left);
   }
 
-  #whoLeaves(comer: string, now: number): string | undefined {
+  #pickEviction(newcomerNetwork: string, now: number): string | undefined {
     let busiest = '';
     let most = 0;
     for (const [network, count] of this.#perNetwork) if (count > most) [busiest, most] = [network, count];
     let oldest: string | undefined;
     for (const [key, { socket, network, since }] of this.#all) {
       if (network !== busiest) continue;
-      if (socket.bytesRead === 0 || now - since > PATIENCE_MS) return key;
+      if (socket.bytesRead === 0 || now - since > EVICTABLE_AFTER_MS) return key;
       oldest ??= key;
     }
-    return most > FEW && (this.#perNetwork.get(comer) ?? 0) + 1 < most ? oldest : undefined;
+    return most > PROTECTED_PER_NETWORK && (this.#perNetwork.get(newcomerNetwork) ?? 0) + 1 < most
+      ? oldest
+      : undefined;
   }
 }
 

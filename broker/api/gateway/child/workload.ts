@@ -1,54 +1,55 @@
-/** Counts the bytes that callers have a gateway hold: by connection, by workload and in all. */
+/**
+ * Limits the memory and concurrent requests that callers use in a gateway, per connection, per workload and in total.
+ */
 
 import type { Http2Session } from 'node:http2';
 
-/** What one connection may have this process hold … */
 const MAX_PER_CONNECTION = 16 << 20;
-/** … all connections of one SPIFFE ID, as much as the broker takes from it … */
+/** Covers all connections of one SPIFFE ID, and equals the broker's own limit. */
 const MAX_PER_WORKLOAD = 32 << 20;
-/** … and everybody together. */
-const MAX_IN_ALL = 128 << 20;
-/** Of that, for workloads that hold little: a few that hold all they may do not keep out the others. */
+const MAX_TOTAL = 128 << 20;
+/** Part of the total is reserved for small users, so a few workloads at their limit cannot lock out the others. */
 const RESERVE: Reserve = { bytes: 16 << 20, little: 1 << 20 };
-/** Connections that have not attested hold theirs apart, … */
-const MAX_OF_STRANGERS = 48 << 20;
-/** … and each of the 1,024 that there can be has room for an ordinary Attest, whatever the others hold. */
-const RESERVE_OF_STRANGERS: Reserve = { bytes: 32 << 20, little: 32 << 10 };
+/** Connections that have not attested use a separate pool. */
+const MAX_UNATTESTED = 48 << 20;
+/** Guarantees each of the 1,024 possible unattested connections enough memory for a typical Attest request. */
+const UNATTESTED_RESERVE: Reserve = { bytes: 32 << 20, little: 32 << 10 };
 
-/** The last `bytes` of a limit are for those who hold no more than `little`. */
+/** The last `bytes` of a limit are available only to children that hold at most `little`. */
 interface Reserve {
   readonly bytes: number;
   readonly little: number;
 }
 
 /**
- * Bytes that callers have this process hold, counted before they are held: requests while they arrive and wait, answers
- * until they are taken. What a connection holds counts for its workload, and that for all.
+ * A hierarchical memory quota: a connection's bytes count against its workload, and a workload's against the total.
+ * Bytes are reserved before they are buffered. Requests count while they arrive and wait, and responses until the
+ * client reads them.
  */
 export class HeldBytes {
   readonly #limit: number;
-  #above: HeldBytes | undefined;
+  #parent: HeldBytes | undefined;
   readonly #reserve: Reserve | undefined;
   #bytes = 0;
 
   private constructor(limit: number, above?: HeldBytes, reserve?: Reserve) {
     this.#reserve = reserve;
     this.#limit = limit;
-    this.#above = above;
+    this.#parent = above;
   }
 
   static ofAll(): HeldBytes {
-    return new HeldBytes(MAX_IN_ALL, undefined, RESERVE);
+    return new HeldBytes(MAX_TOTAL, undefined, RESERVE);
   }
 
   static ofStrangers(): HeldBytes {
-    return new HeldBytes(MAX_OF_STRANGERS, undefined, RESERVE_OF_STRANGERS);
+    return new HeldBytes(MAX_UNATTESTED, undefined, UNATTESTED_RESERVE);
   }
 
-  /** Of a connection that has attested: what it holds counts for its workload from now on. */
+  /** Moves this connection's bytes to its workload's quota once it has attested. */
   moveTo(workload: HeldBytes): void {
-    this.#above?.give(this.#bytes);
-    this.#above = workload;
+    this.#parent?.give(this.#bytes);
+    this.#parent = workload;
     workload.add(this.#bytes);
   }
 
@@ -64,10 +65,10 @@ export class HeldBytes {
     return this.#bytes;
   }
 
-  /** False, and nothing is counted, when a bound would be passed. */
+  /** Reserves `bytes`. Returns false and reserves nothing if any limit would be exceeded. */
   take(bytes: number): boolean {
     let below = 0;
-    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#above) {
+    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#parent) {
       const held = at.#bytes + bytes;
       const reserve = at.#reserve;
       if (held > at.#limit - (reserve !== undefined && below > reserve.little ? reserve.bytes : 0))
@@ -78,9 +79,12 @@ export class HeldBytes {
     return true;
   }
 
-  /** Counts what cannot be refused any more, such as an answer: then nothing new is taken until there is room. */
+  /**
+   * Counts bytes that cannot be rejected, such as a response. This may exceed the limit, and `take` then fails until
+   * usage drops.
+   */
   add(bytes: number): void {
-    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#above) at.#bytes += bytes;
+    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#parent) at.#bytes += bytes;
   }
 
   give(bytes: number): void {
@@ -88,17 +92,20 @@ export class HeldBytes {
   }
 }
 
-/** A connection is not narrowed below this: calls that wait for people must not stand in the way of all others. */
+/** The lowest stream limit for a connection, so that calls waiting for approval cannot block all others. */
 const MIN_STREAMS = 4;
-/** Calls that wait for news: they take no place of a request, and have a few of their own on each connection. */
+/** Watch calls have their own per-connection limit and do not count as requests. */
 const WATCHES_PER_CONNECTION = 4;
-/** Open at once on a connection that has not attested. */
-const REQUESTS_PER_STRANGER = 8;
-/** After so long without too many calls, connections are as wide as before. */
-const CALM_MS = 10_000;
+/** Concurrent requests on a connection that has not attested. */
+const MAX_UNATTESTED_REQUESTS = 8;
+/** The full stream limit is restored after this long without overload. */
+const RECOVERY_MS = 10_000;
 
-/** How many streams each connection has been told it may have; that outlasts its change of workload when it attests. */
-const told = new WeakMap<Http2Session, number>();
+/**
+ * The stream limit last advertised to each connection. Kept outside `Workload`, which a connection changes when it
+ * attests.
+ */
+const advertisedStreams = new WeakMap<Http2Session, number>();
 
 interface WorkloadLimits {
   readonly maxRequestsPerWorkload: number;
@@ -106,17 +113,17 @@ interface WorkloadLimits {
 }
 
 /**
- * One SPIFFE ID at this gateway, over all of its connections: what it may have open at once.
+ * Limits one SPIFFE ID's concurrent requests across all its connections to this gateway.
  *
- * Who is refused for having too much open asks again at once, which costs this process as much as it saves. So a workload
- * beyond its bound is also told, by HTTP/2's own setting, to open fewer streams on each connection: stock clients then wait
- * by themselves, and what others send in spite of it is refused by HTTP/2 before anybody looks at it.
+ * A rejected client retries immediately, so rejection alone saves no work. A workload over its limit therefore also
+ * gets a lower SETTINGS_MAX_CONCURRENT_STREAMS on each connection. Standard clients then queue calls themselves, and
+ * HTTP/2 refuses excess streams from others before any handler runs.
  */
 export class Workload {
   readonly spiffeId: string;
   readonly held: HeldBytes;
   readonly #limits: WorkloadLimits;
-  /** Streams that read no further because of what their workload has open. */
+  /** Resume callbacks of streams that are paused because the workload is at its limit. */
   readonly #stalled = new Set<() => void>();
   connections = 0;
   #requests = 0;
@@ -131,22 +138,24 @@ export class Workload {
     this.#streams = limits.maxStreamsPerConnection;
   }
 
-  /** Of one connection that has not attested. All of these have the empty SPIFFE ID, and so share one turn at the pipe. */
+  /**
+   * Creates the limits for one unattested connection. All such connections have the empty SPIFFE ID, so they share one
+   * position in the fair queue.
+   */
   static ofStranger(held: HeldBytes, { maxStreamsPerConnection }: WorkloadLimits): Workload {
-    const stranger = new Workload('', held, {
+    const unattested = new Workload('', held, {
       maxStreamsPerConnection,
-      maxRequestsPerWorkload: REQUESTS_PER_STRANGER,
+      maxRequestsPerWorkload: MAX_UNATTESTED_REQUESTS,
     });
-    stranger.connections = 1;
-    return stranger;
+    unattested.connections = 1;
+    return unattested;
   }
 
-  /** Unary calls from their headers on, and messages of streams that the broker has. */
+  /** Unary calls whose headers have arrived, plus stream messages that the broker is processing. */
   get requests(): number {
     return this.#requests;
   }
 
-  /** Calls that wait for news. */
   get watches(): number {
     return this.#watches;
   }
@@ -155,7 +164,7 @@ export class Workload {
     return this.#requests >= this.#limits.maxRequestsPerWorkload;
   }
 
-  /** False: that is one too many. It counts until `end` all the same. */
+  /** Returns false if the limit is exceeded. The request counts until `end` either way. */
   begin(): boolean {
     this.#requests += 1;
     return this.#requests <= this.#limits.maxRequestsPerWorkload;
@@ -166,12 +175,12 @@ export class Workload {
     for (const resume of this.#stalled) {
       this.#stalled.delete(resume);
       resume();
-      // One for one.
+      // Resume one stream for each finished request.
       return;
     }
   }
 
-  /** False: that is one too many. It counts until `endWatch` all the same. */
+  /** Returns false if the limit is exceeded. The watch counts until `endWatch` either way. */
   beginWatch(): boolean {
     this.#watches += 1;
     return this.#watches <= WATCHES_PER_CONNECTION * this.connections;
@@ -181,14 +190,14 @@ export class Workload {
     this.#watches -= 1;
   }
 
-  /** Takes over the calls that a connection opened before it had attested. */
-  takeOver(stranger: Workload): void {
-    this.#requests += stranger.#requests;
-    this.#watches += stranger.#watches;
-    for (const resume of stranger.#stalled) resume();
+  /** Takes over the calls that a connection opened before it attested. */
+  takeOver(unattested: Workload): void {
+    this.#requests += unattested.#requests;
+    this.#watches += unattested.#watches;
+    for (const resume of unattested.#stalled) resume();
   }
 
-  /** Called once when there is room again. */
+  /** Calls `resume` once when the workload is below its limit again. */
   whenNotFull(resume: () => void): void {
     this.#stalled.add(resume);
   }
@@ -197,20 +206,20 @@ export class Workload {
     this.#stalled.delete(resume);
   }
 
-  /** To be called for each unary call: tells its connection how many streams it may have, when that has changed. */
+  /** Call for each unary call. Advertises the stream limit to the call's connection if it has changed. */
   tell(session: Http2Session | undefined, now: number): void {
     const { maxRequestsPerWorkload: most, maxStreamsPerConnection: widest } = this.#limits;
     if (this.#requests > most) {
       this.#lastExcess = now;
       const share = Math.max(MIN_STREAMS, Math.floor(most / Math.max(1, this.connections)));
       this.#streams = Math.min(this.#streams, share);
-    } else if (this.#streams < widest && this.#requests < most / 4 && now - this.#lastExcess > CALM_MS) {
+    } else if (this.#streams < widest && this.#requests < most / 4 && now - this.#lastExcess > RECOVERY_MS) {
       this.#streams = widest;
     }
-    if (session === undefined || (told.get(session) ?? widest) === this.#streams) return;
-    // The next call tells it, once the last word has been heard.
+    if (session === undefined || (advertisedStreams.get(session) ?? widest) === this.#streams) return;
+    // If an earlier SETTINGS frame is unacknowledged, a later call sends the update.
     if (session.closed || session.destroyed || session.pendingSettingsAck) return;
-    told.set(session, this.#streams);
+    advertisedStreams.set(session, this.#streams);
     session.settings({ maxConcurrentStreams: this.#streams });
   }
 }

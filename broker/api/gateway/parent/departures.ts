@@ -1,18 +1,18 @@
-/** The traces of requests that the broker has answered, until their gateway says when the answers left it. */
+/** Holds the traces of completed requests until the gateway reports when it sent each response. */
 
 import { readMoment } from '../../../../hsm-adapters/processes/shared-clock.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
 import { DEPARTURE_BYTES } from '../protocol.ts';
 import { ProtocolError } from './listener-process.ts';
 
-/** Beyond, traces end without the gateway's word: an honest one that is so far behind has other troubles. */
+/** Above this, traces end without the gateway's timestamp. A healthy gateway is never this far behind. */
 const MAX_AWAITED = 4_096;
 
-/** Every trace that is handed in ends once, whatever the gateway says or leaves unsaid. */
+/** Every trace ends exactly once, regardless of the gateway's reports. */
 export class Departures {
   readonly #awaited = new Map<number, RequestTrace>();
 
-  /** The answer to request `id` is on its way to the gateway. */
+  /** Records that the response to request `id` is being sent to the gateway. */
   await(id: number, trace: RequestTrace): void {
     if (!trace.answered()) return;
     this.end(id);
@@ -20,7 +20,7 @@ export class Departures {
     else trace.departed();
   }
 
-  /** A Departed frame. It also names requests that are not traced. @throws ProtocolError */
+  /** Handles a Departed frame, which may include untraced requests. @throws ProtocolError */
   told(payload: Buffer): void {
     if (payload.length % DEPARTURE_BYTES !== 0) throw new ProtocolError('departures are malformed');
     for (let at = 0; at < payload.length; at += DEPARTURE_BYTES)

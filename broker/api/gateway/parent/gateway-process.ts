@@ -1,6 +1,6 @@
 /**
- * One process after another of a gateway for workloads or for operators, and what the broker holds for the one that
- * runs: its open connections, the requests that wait, its pages.
+ * The broker side of one workload or control gateway across its restarts. It tracks the running process's connections,
+ * pending requests and page calls.
  */
 
 import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
@@ -36,14 +36,14 @@ const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>
   workload: ['KeyUse', 'Attestation', 'Health'],
   control: ['Admin', 'Audit', 'Approvals', 'Health'],
 };
-/** Twice what an honest gateway keeps in flight. */
+/** Twice a correct gateway's limit on requests in flight. */
 const MAX_WAITING = 32_768;
 
-/** Over all gateways of this broker, living and dead. */
+/** Counts every gateway process that this broker has started. */
 let instances = 0;
 const CONNECTIONS_PER_INSTANCE = 2 ** 32;
 
-/** What the processes of one listener have in common. */
+/** State shared by all processes of one listener. */
 export interface Shared {
   readonly options: GatewayOptions;
   tls: TlsMaterial;
@@ -56,15 +56,15 @@ export class GatewayProcess {
   readonly #options: GatewayOptions;
   readonly #process: ListenerProcess;
   readonly #open = new Set<number>();
-  /** Of those, the ones that an Attested frame was sent for. */
+  /** The open connections for which an Attested frame was sent. */
   readonly #attested = new Set<number>();
   readonly #waiting = new TransientMap<number, Reply>();
   readonly #departures = new Departures();
   readonly #pages: PageInlet | undefined;
   #instance = 0;
   #maxDeadlineMs: number;
-  /** The highest `maxConnections` so far: connections outlast a lower one. */
-  #mostConnections: number;
+  /** The highest `maxConnections` so far, because lowering the limit closes no connection. */
+  #peakMaxConnections: number;
   #onDraining: (() => void) | undefined;
 
   constructor(shared: Shared, index: number) {
@@ -73,7 +73,7 @@ export class GatewayProcess {
     const { root, user, restartPolicy, onPage, onRefused, log, configuration } = this.#options;
     const { role, pages, maxDeadlineMs } = configuration;
     this.#maxDeadlineMs = maxDeadlineMs;
-    this.#mostConnections = configuration.maxConnections;
+    this.#peakMaxConnections = configuration.maxConnections;
     this.#pages =
       onPage === undefined || pages === undefined
         ? undefined
@@ -96,7 +96,7 @@ export class GatewayProcess {
       onFrame: (type, id, payload) => this.#frame(type, id, payload),
       onListening: ({ pagesPort }) => {
         if (Number.isInteger(pagesPort) !== (this.#pages !== undefined))
-          throw new ProtocolError('does not say where the pages are');
+          throw new ProtocolError('reported an invalid port for the pages');
       },
       onExit: () => this.#exited(),
     });
@@ -124,7 +124,7 @@ export class GatewayProcess {
 
   setLimits(limits: GatewayLimits): Promise<void> {
     this.#maxDeadlineMs = limits.maxDeadlineMs;
-    this.#mostConnections = Math.max(this.#mostConnections, limits.maxConnections);
+    this.#peakMaxConnections = Math.max(this.#peakMaxConnections, limits.maxConnections);
     return this.#process.setLimits(limits);
   }
 
@@ -136,7 +136,7 @@ export class GatewayProcess {
     this.#process.accept();
   }
 
-  /** Begins to drain. Resolves when the process has sent GOAWAY, or is gone. */
+  /** Starts draining. Resolves when the process has sent GOAWAY or exited. */
   goAway(options: DrainOptions): Promise<void> {
     return new Promise((resolve) => {
       this.#onDraining = resolve;
@@ -185,7 +185,8 @@ export class GatewayProcess {
         this.#opened(id, payload);
         return;
       case EdgeFrame.Client:
-        if (!this.#open.has(id)) throw new ProtocolError('client of a connection that is not open');
+        if (!this.#open.has(id))
+          throw new ProtocolError('reported the client of a connection that is not open');
         this.#options.onClient?.(this.#global(id), clientOf(payload.toString('latin1', 0, 64)));
         return;
       case EdgeFrame.Closed:
@@ -200,11 +201,11 @@ export class GatewayProcess {
         this.#shed(id, payload);
         return;
       case EdgeFrame.Draining:
-        if (this.#onDraining === undefined) throw new ProtocolError('drains without having been told to');
+        if (this.#onDraining === undefined) throw new ProtocolError('started draining without a Drain frame');
         this.#onDraining();
         return;
       case EdgeFrame.PageCall:
-        if (this.#pages === undefined) throw new ProtocolError('page call where there are no pages');
+        if (this.#pages === undefined) throw new ProtocolError('page call on a listener without pages');
         this.#pages.call(id, payload);
         return;
       default:
@@ -216,21 +217,21 @@ export class GatewayProcess {
     const method = methodByNumber(payload.readUInt8(0));
     const reason = SHED_REASONS.find((known) => known === payload.toString('latin1', 1));
     if (method === undefined || !this.#admits(method) || reason === undefined)
-      throw new ProtocolError('counts refusals of a method or for a reason that there is not');
+      throw new ProtocolError('reported shed calls with an invalid method or reason');
     this.#options.onShed?.(method, reason, count);
   }
 
   #cancelled(id: number): void {
     const reply = this.#waiting.take(id);
-    // The answer may be on its way already.
+    // The response may already have been sent.
     if (reply === undefined) {
       this.#departures.end(id);
       return;
     }
-    this.#giveUp(reply);
+    this.#abandon(reply);
   }
 
-  #giveUp(reply: Reply): void {
+  #abandon(reply: Reply): void {
     const { trace } = reply;
     if (trace !== undefined) trace.reason ??= 'CANCELLED';
     if (trace?.answered()) trace.departed();
@@ -239,9 +240,9 @@ export class GatewayProcess {
 
   #opened(id: number, payload: Buffer): void {
     if (this.#open.has(id)) throw new ProtocolError('opened a connection twice');
-    // Twice: a closed connection's frame may come after the next one's.
-    if (this.#open.size >= 2 * this.#mostConnections)
-      throw new ProtocolError('opened more connections than it may');
+    // Allow twice the limit, because a Closed frame may arrive after the next Open.
+    if (this.#open.size >= 2 * this.#peakMaxConnections)
+      throw new ProtocolError('exceeded the connection limit');
     const peer = readPeer(payload);
     this.#open.add(id);
     this.#options.onOpen(this.#global(id), peer);
@@ -252,11 +253,10 @@ export class GatewayProcess {
     const connection = payload.readUInt32BE(0);
     const method = methodByNumber(payload.readUInt8(4));
     if (method === undefined || !this.#admits(method))
-      throw new ProtocolError('request for a method it may not pass on');
-    if (!this.#open.has(connection)) throw new ProtocolError('request of a connection that is not open');
-    if (this.#waiting.has(id)) throw new ProtocolError('request under a number that is in use');
-    if (this.#waiting.size >= MAX_WAITING)
-      throw new ProtocolError('more requests than it may have in flight');
+      throw new ProtocolError('request for a method that this listener does not serve');
+    if (!this.#open.has(connection)) throw new ProtocolError('request on a connection that is not open');
+    if (this.#waiting.has(id)) throw new ProtocolError('request id is already in use');
+    if (this.#waiting.size >= MAX_WAITING) throw new ProtocolError('too many requests in flight');
     const left = Math.min(payload.readUInt32BE(5), this.#maxDeadlineMs);
     if (hasMetadata && this.#options.configuration.role === 'control')
       throw new ProtocolError('credential or proof on the control listener');
@@ -286,7 +286,7 @@ export class GatewayProcess {
       this.#options.onPagesGone?.();
     }
     this.#departures.endAll();
-    for (const reply of waiting) this.#giveUp(reply);
+    for (const reply of waiting) this.#abandon(reply);
     for (const id of open) this.#options.onClosed(this.#global(id));
   }
 
@@ -317,11 +317,11 @@ class Reply implements Responder {
   }
 
   ok(bytes: Uint8Array): void {
-    if (this.#isFirst()) this.#process.send(EdgeFrame.Reply, this.#id, bytes);
+    if (this.#claim()) this.#process.send(EdgeFrame.Reply, this.#id, bytes);
   }
 
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs = -1): void {
-    if (!this.#isFirst()) return;
+    if (!this.#claim()) return;
     const text = Buffer.from(message);
     const header = Buffer.alloc(FAILURE_HEADER_BYTES);
     header.writeUInt8(code, 0);
@@ -330,8 +330,8 @@ class Reply implements Responder {
     this.#process.send(EdgeFrame.Failure, this.#id, header, text, statusBytes);
   }
 
-  /** Answered, cancelled, or of a process that is no more: the number may be another request's by now. */
-  #isFirst(): boolean {
+  /** False if the request is already complete or cancelled, or its process has exited. Its id may have been reused. */
+  #claim(): boolean {
     if (this.#waiting.get(this.#id) !== this) return false;
     if (this.trace !== undefined) this.#departures.await(this.#id, this.trace);
     this.#waiting.take(this.#id);

@@ -1,4 +1,4 @@
-/** Starts the gateway processes of one listener, and makes one group of them: listening, renewing, draining. */
+/** Starts the gateway processes of one listener and manages them as a group. */
 
 import type { ChildUser, RestartPolicy } from '../../../../hsm-adapters/processes/child-process.ts';
 import type { ListenAddress } from '../../../common/config/values.ts';
@@ -19,16 +19,18 @@ import { GatewayProcess, type Shared } from './gateway-process.ts';
 import type { DrainOptions, ListenerProcessStatus } from './listener-process.ts';
 import { bindSocket, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
-/** A caller that waits. Exactly one of the two is called; what comes after that, or after a cancel, has no effect. */
+/**
+ * Responds to one request. Only the first call of `ok` or `fail` has an effect, and neither does after cancellation.
+ */
 export interface Responder {
-  /** While requests are traced; whether this one is, is not decided yet. */
+  /** Present if tracing is on. The sampling decision for this request is made later. */
   readonly trace?: RequestTrace | undefined;
-  /** @param bytes the response message, protobuf */
+  /** @param bytes the encoded response message */
   ok(bytes: Uint8Array): void;
   /**
-   * @param code gRPC's
-   * @param statusBytes google.rpc.Status, protobuf, for `grpc-status-details-bin`
-   * @param retryAfterMs the same call may be made again then; absent: it may not
+   * @param code the gRPC status code
+   * @param statusBytes an encoded google.rpc.Status for `grpc-status-details-bin`
+   * @param retryAfterMs the delay after which the call may be retried. Omit it if the call must not be retried.
    */
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
@@ -36,42 +38,45 @@ export interface Responder {
 export interface Peer {
   /** `address:port`. */
   readonly peer: string;
-  /** DER, leaf first, as the gateway saw it: still to be verified. */
+  /** DER, leaf first, as the gateway reported it. The broker must still verify it. */
   readonly chain: readonly Buffer[];
 }
 
-/** Called in the order in which the gateway saw it happen: a connection's `onOpen` comes before its requests. */
+/** Events arrive in the order in which the gateway saw them, so a connection's `onOpen` precedes its requests. */
 export interface GatewayEvents {
   onOpen(connection: number, peer: Peer): void;
-  /** Which client software the connection says it is: see `clientOf`. */
+  /** Reports the connection's self-declared client software. See `clientOf`. */
   onClient?(connection: number, client: string): void;
   onClosed(connection: number): void;
-  /** `request.payload` is a view into a larger buffer: copy what is kept. */
+  /** `request.payload` is a view into a larger buffer. Copy any part that you keep. */
   onRequest(request: EdgeRequest, reply: Responder): void;
-  /** The caller of `reply` has gone: its work need not be done. */
+  /** The caller has gone, so the request's work can stop. */
   onCancel(reply: Responder): void;
-  /** So many connections were refused for this reason since the last call. */
+  /** Reports the connections refused for `reason` since the last report. */
   onRefused(reason: Refusal, count: number): void;
-  /** One of those, while there are few. Text of strangers, bounded. */
+  /** Reports one refused connection in detail, at a limited rate. The text is untrusted and length-limited. */
   onRefusedPeer(peer: RefusedPeer): void;
-  /** So many calls were refused by the gateway itself since the last call. */
+  /** Reports the calls that the gateway itself rejected since the last report. */
   onShed?: ((method: Method, reason: ShedReason, count: number) => void) | undefined;
-  /** Something that the approvers' pages ask for. Absent where there are no pages. */
+  /** Handles a call from the approvers' pages. Absent if there are no pages. */
   onPage?: ((call: PageCall) => Promise<PageAnswer>) | undefined;
-  /** The process that served the pages is gone: what it knew of sign-ins may be known to others. */
+  /** The process that served the pages has exited, and the sign-in secrets that it saw may have leaked. */
   onPagesGone?: (() => void) | undefined;
 }
 
 export interface GatewayOptions extends GatewayEvents {
   readonly configuration: GatewayConfiguration;
-  /** Of the addresses in `configuration`, kept and closed by the caller. Without them they are bound here, until the gateways end. */
+  /**
+   * Sockets for the addresses in `configuration`, owned by the caller. If they are omitted, `startGateway` binds its
+   * own and closes them on stop.
+   */
   readonly socket?: ListeningSocket | undefined;
   readonly pagesSocket?: ListeningSocket | undefined;
   /** The processes accept no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
-  /** Processes that share the port. */
+  /** The number of processes that share the port. */
   readonly count: number;
-  /** What they become; undefined: user ids are shared. */
+  /** The user that the processes switch to. Undefined keeps the broker's user. */
   readonly user: ChildUser | undefined;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
@@ -83,36 +88,37 @@ export interface Gateway {
   readonly address: string;
   /** Stays the same when a process is replaced. */
   readonly port: number;
-  /** Of the approvers' pages. */
+  /** The port of the approvers' pages. */
   readonly pagesPort: number | undefined;
-  /** The gateway closes that connection, and `onClosed` follows. Does nothing when it is gone. */
+  /** Makes the gateway close the connection, if it is still open. `onClosed` follows. */
   reject(connection: number, reason: string): void;
   /**
-   * A connection with a self-signed certificate has been issued a credential, or has shown a valid one: from now on it counts
-   * under `spiffeId`, and is not closed as a stranger's. The first call for a connection decides; further ones cost nothing.
+   * Reports that a self-signed connection has obtained or presented a valid credential. It then counts against
+   * `spiffeId` and is no longer closed as unauthenticated. Only the first call for a connection has an effect, and
+   * repeats are cheap.
    */
   attested(connection: number, spiffeId: string): void;
   /**
-   * For new connections; open ones that the new trust bundle does not accept are ended. Resolves when no process is left
-   * that shows the old ones.
+   * Applies new certificates to new connections and closes open ones that the new trust bundle rejects. Resolves when
+   * no process presents the old certificates.
    */
   renewCertificates(tls: TlsMaterial): Promise<void>;
-  /** Resolves when every process goes by them. */
+  /** Resolves when every process enforces the new limits. */
   setLimits(limits: GatewayLimits): Promise<unknown>;
   processes(): readonly ListenerProcessStatus[];
   accept(): void;
-  /** Begins to drain. Resolves when no process accepts any more, and each has sent GOAWAY to its clients. */
+  /** Starts draining. Resolves when every process has stopped accepting and has sent GOAWAY. */
   goAway(options: DrainOptions): Promise<void>;
-  /** Stops accepting, lets calls finish within `maxDeadlineMs`, and ends the processes. */
+  /** Stops accepting, lets calls finish within `maxDeadlineMs`, and stops the processes. */
   drain(): Promise<void>;
-  /** Ends the processes now; after `goAway`, waits for their end. */
+  /** Stops the processes immediately. After `goAway`, waits for them to exit instead. */
   stop(): Promise<void>;
 }
 
 /**
- * Starts the gateways of one listener and keeps them running. Resolves once all of them listen.
+ * Starts the gateways of one listener and restarts them when they exit. Resolves once all are listening.
  *
- * @throws GatewayError when the port cannot be had, or a process dies before it listens
+ * @throws GatewayError if the port cannot be bound or a process exits before listening
  */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   if (options.count < 1) throw new GatewayError('a listener needs at least one gateway');

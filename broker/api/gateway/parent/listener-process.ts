@@ -1,6 +1,6 @@
 /**
- * One process after another that listens for the broker: given its place and its certificates, told when those change,
- * and drained. What else it may say is its owner's; any other frame ends it.
+ * Supervises one gateway process of any kind. It passes sockets and certificates, sends updates and drains the process.
+ * Other frames go to the owner, and an unexpected frame kills the process.
  */
 
 import {
@@ -23,37 +23,40 @@ import {
 } from '../protocol.ts';
 import { cannotListen, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
-/** A frame that an honest gateway does not send: it ends that process, and nothing else. */
+/** A frame that a correct gateway never sends. It kills that process and affects nothing else. */
 export class ProtocolError extends Error {
   override readonly name = 'ProtocolError';
 }
 
 /**
- * Under load a gateway makes much garbage that dies young. With these it keeps 150 MiB instead of 230 resident, and
- * is no slower: one arena, because one thread does the work, and a young generation that fits the caches. Connections that
- * have ended are garbage of the old generation, which V8 by itself first looks for when it has grown far beyond 32 MiB,
- * and then not before it has grown to as much as four times what was alive.
+ * These settings cut a loaded gateway's resident memory from 230 to 150 MiB without slowing it. One thread does the
+ * work, so one malloc arena is enough. Most garbage is short-lived, so the young generation is sized to fit the CPU
+ * caches. Closed connections are old-generation garbage, which V8 by default collects only far above 32 MiB and then at
+ * up to four times the live size.
  */
-const MODEST_MEMORY = {
+const LOW_MEMORY = {
   flags: ['--max-semi-space-size=4', '--initial-old-space-size=32', '--heap-growing-percent=60'],
   env: { MALLOC_ARENA_MAX: '1', ...MALLOC_THRESHOLDS, UV_THREADPOOL_SIZE: '1' },
 } as const;
 
-/** A gateway that is away is an outage of everything behind it: it may not back off for as long as other processes. */
+/** A stopped gateway is a full outage, so it restarts with a shorter backoff than other processes. */
 const RESTARTS: RestartPolicy = { firstDelayMs: 50, maxDelayMs: 1_000, healthyAfterMs: 30_000 };
 
-/** Answers that a gateway does not take. */
+/** A gateway that leaves more than this unread in its pipe is killed. */
 const MAX_PENDING_BYTES = 128 << 20;
 const DRAIN_MARGIN_MS = 2_000;
-/** Then it is replaced: a gateway that hangs, or was taken over, must not hold up the next change of lastmile.yaml. */
+/**
+ * A gateway that does not acknowledge in time is replaced, so that a hung or compromised one cannot block the next
+ * reload of lastmile.yaml.
+ */
 const RENEW_LIMIT_MS = 20_000;
-/** Behind the standard streams, the pipe and the lifeline. */
+/** The first descriptor after the standard streams, the pipe and the lifeline. */
 const FIRST_SOCKET = 5;
 
 export interface DrainOptions {
-  /** Then the process is killed; by default its longest deadline and a margin. */
+  /** The process is killed after this long. Defaults to its maximum deadline plus a margin. */
   readonly limitMs?: number | undefined;
-  /** How long it waits for connections that are in their handshake, or idle between HTTP/1.1 requests; by default not at all. */
+  /** How long to wait for connections that are mid-handshake or idle between HTTP/1.1 requests. Defaults to 0. */
   readonly lingerMs?: number | undefined;
 }
 
@@ -72,33 +75,35 @@ export interface ListenerProcessStatus {
 }
 
 interface ListenerProcessOptions {
-  /** What it is, in its arguments and to operators. */
+  /** The role shown in the process's arguments and to operators. */
   readonly role: string;
   readonly name: string;
-  /** Its program, from the root, without the extension. */
+  /** The entry file, relative to `root` and without its extension. */
   readonly program: string;
   readonly flags: readonly string[];
-  /** What it becomes; undefined: user ids are shared. */
+  /** The user that the process switches to. Undefined keeps the broker's user. */
   readonly user: ChildUser | undefined;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly restartPolicy?: RestartPolicy | undefined;
   readonly log: Log;
-  /** How long it may take to finish what it has. */
+  /** How long pending requests may take to finish. */
   readonly maxDeadlineMs: number;
-  /** In force now. Absent for plain HTTP. */
+  /** Returns the current certificates. Absent for plain HTTP. */
   readonly tls?: () => TlsMaterial;
-  /** For a process that has just been started, with the certificates that `tls` has at that moment. */
+  /** Returns the configuration for a newly started process, including the current result of `tls`. */
   readonly configure: () => object;
-  /** Its own, then that of the pages. They stay open for as long as a process may be started. */
+  /** The main socket, then the pages' socket. They must stay open while the process can be restarted. */
   readonly sockets: readonly ListeningSocket[];
-  /** It accepts no connection until `accept` is called. */
+  /** The process accepts no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
-  /** So many connections were refused for this reason since the last call. Absent where the process may not say so. */
+  /**
+   * Reports the connections refused for `reason` since the last report. If absent, a Refused frame is a protocol error.
+   */
   readonly onRefused?: (reason: Refusal, count: number) => void;
-  /** Any other frame of a process that listens. @throws ProtocolError, which ends the process */
+  /** Handles all other frames once the process is listening. @throws ProtocolError, which kills the process */
   readonly onFrame: (type: number, id: number, payload: Buffer) => void;
-  /** @throws ProtocolError when it does not say all that it should */
+  /** @throws ProtocolError if `bound` is incomplete */
   readonly onListening?: ((bound: Bound) => void) | undefined;
   readonly onExit: () => void;
 }
@@ -107,10 +112,10 @@ export class ListenerProcess {
   readonly #options: ListenerProcessOptions;
   readonly #child: SupervisedChild;
   #configuredTls: TlsMaterial | undefined;
-  /** Undefined: those of its configuration. */
+  /** Undefined until `setLimits` overrides the configuration. */
   #limits: GatewayLimits | undefined;
   #renewals = 0;
-  /** What the process has been given and has not confirmed yet, by the number of their frame. */
+  /** Updates that the process has not acknowledged, by frame id. */
   readonly #renewing = new Map<number, () => void>();
   #isListening = false;
   #isStopping = false;
@@ -126,8 +131,8 @@ export class ListenerProcess {
         role,
         name,
         entry: entryUrl(program, root),
-        flags: [...flags, ...MODEST_MEMORY.flags],
-        env: MODEST_MEMORY.env,
+        flags: [...flags, ...LOW_MEMORY.flags],
+        env: LOW_MEMORY.env,
         cwd: '/',
         sockets: options.sockets.map(({ descriptor }) => descriptor),
         user,
@@ -153,12 +158,15 @@ export class ListenerProcess {
     return this.#isListening;
   }
 
-  /** Resolves when every new connection gets them: a process that starts, or ends meanwhile, begins with them. */
+  /**
+   * Resolves when all new connections use the certificates. A process that is starting or restarting gets them at
+   * startup.
+   */
   renewCertificates(tls: TlsMaterial): Promise<void> {
     return this.#renew(EdgeFrame.Certificates, tls);
   }
 
-  /** Likewise. */
+  /** Resolves when the limits apply, like `renewCertificates`. */
   setLimits(limits: GatewayLimits): Promise<void> {
     this.#limits = limits;
     return this.#renew(EdgeFrame.Limits, limits);
@@ -168,13 +176,13 @@ export class ListenerProcess {
     return this.deliver(type, Buffer.from(JSON.stringify(value)));
   }
 
-  /** Sends a frame that is answered by `Renewed`. Resolves with that answer, or when no process listens any more. */
+  /** Sends a frame that `Renewed` acknowledges. Resolves on the acknowledgement, or when no process is listening. */
   deliver(type: number, payload: Uint8Array): Promise<void> {
     if (!this.#isListening || this.#child.channel === undefined) return Promise.resolve();
     const renewal = ++this.#renewals;
     return new Promise((resolve) => {
       const limit = setTimeout(
-        () => this.kill(new Error('does not confirm what it was given')),
+        () => this.kill(new Error('did not acknowledge an update in time')),
         RENEW_LIMIT_MS,
       );
       this.#renewing.set(renewal, () => {
@@ -209,7 +217,7 @@ export class ListenerProcess {
     return this.#child.stop();
   }
 
-  /** Ends the process; another takes its place. */
+  /** Kills the process, which is then restarted. */
   kill(error: Error): void {
     this.#child.kill(error);
   }
@@ -217,7 +225,7 @@ export class ListenerProcess {
   send(type: number, id: number, ...parts: readonly Uint8Array[]): void {
     const channel = this.#child.channel;
     if (channel === undefined) return;
-    if (channel.pendingBytes > MAX_PENDING_BYTES) this.kill(new Error('does not take its answers'));
+    if (channel.pendingBytes > MAX_PENDING_BYTES) this.kill(new Error('is not reading its pipe'));
     else channel.send(type, id, ...parts);
   }
 
@@ -234,7 +242,7 @@ export class ListenerProcess {
     );
   }
 
-  /** A gateway may have been taken over: what it sends can end it, and nothing else. */
+  /** A gateway may be compromised, so an error while handling its frame only kills that gateway. */
   #guardedFrame(type: number, id: number, payload: Buffer): void {
     try {
       this.#frame(type, id, payload);
@@ -250,14 +258,15 @@ export class ListenerProcess {
     switch (type) {
       case EdgeFrame.Refused: {
         const reason = REFUSALS.find((known) => known === payload.toString('utf8'));
-        if (reason === undefined) throw new ProtocolError('refused for a reason that there is not');
-        if (this.#options.onRefused === undefined) throw new ProtocolError('counts what nobody asked for');
+        if (reason === undefined) throw new ProtocolError('reported refusals with an unknown reason');
+        if (this.#options.onRefused === undefined)
+          throw new ProtocolError('sent an unexpected Refused frame');
         this.#options.onRefused(reason, id);
         return;
       }
       case EdgeFrame.Renewed: {
         const renewed = this.#renewing.get(id);
-        if (renewed === undefined) throw new ProtocolError('renewed what it was not given');
+        if (renewed === undefined) throw new ProtocolError('acknowledged an update that was not sent');
         this.#renewing.delete(id);
         renewed();
         return;
@@ -276,11 +285,11 @@ export class ListenerProcess {
   #listening(payload: Buffer): void {
     const bound = JSON.parse(payload.toString('utf8')) as Bound;
     if (this.#isListening || typeof bound.address !== 'string' || !Number.isInteger(bound.port)) {
-      throw new ProtocolError('does not say where it listens');
+      throw new ProtocolError('reported an invalid listening address');
     }
     this.#options.onListening?.(bound);
     this.#isListening = true;
-    // Renewed while it was starting.
+    // Apply updates that arrived during startup.
     const tls = this.#options.tls?.();
     if (tls !== undefined && tls !== this.#configuredTls) void this.renewCertificates(tls);
     if (this.#limits !== undefined) void this.setLimits(this.#limits);

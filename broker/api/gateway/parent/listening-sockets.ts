@@ -1,15 +1,15 @@
 /**
- * The sockets that gateways listen on. The broker binds or inherits them and passes them on; it never accepts from one. A socket
- * outlives its gateways, so while one is being replaced new connections wait in the kernel and are not refused.
+ * Creates the sockets that gateways listen on. The broker binds or inherits them but never accepts on them. A socket
+ * outlives its gateways, so new connections queue in the kernel while a gateway is replaced.
  */
 
 import { type AddressInfo, BoundSocket, Socket, SocketAddress } from 'node:net';
 import { formatAddress, type ListenAddress } from '../../../common/config/values.ts';
 
-/** The port cannot be had, or a process died before it listened. */
+/** The port cannot be bound, or a process exited before listening. */
 export class GatewayError extends Error {
   override readonly name = 'GatewayError';
-  /** What the system said, such as EADDRINUSE. */
+  /** The system error code, such as EADDRINUSE. */
   readonly code: string | undefined;
 
   constructor(message: string, code?: string) {
@@ -21,7 +21,7 @@ export class GatewayError extends Error {
 /** `port` is never 0. */
 export interface ListeningSocket extends ListenAddress {
   readonly descriptor: number;
-  /** Closes this process's descriptor. Safe to call again. */
+  /** Closes this process's descriptor. Idempotent. */
   close(): void;
 }
 
@@ -38,7 +38,7 @@ export function cannotListen(
   );
 }
 
-/** Connections are refused until the first gateway listens on it. @throws GatewayError */
+/** Binds without listening, so connections are refused until the first gateway listens. @throws GatewayError */
 export function bindSocket({ host, port }: ListenAddress): ListeningSocket {
   try {
     const bound = new BoundSocket({ host, port });
@@ -51,10 +51,10 @@ export function bindSocket({ host, port }: ListenAddress): ListeningSocket {
   }
 }
 
-/** A socket that this process was started with. @throws GatewayError when the descriptor is no TCP socket */
+/** Wraps a socket inherited at startup. @throws GatewayError if the descriptor is not a TCP socket */
 export function inheritSocket(descriptor: number): ListeningSocket {
   try {
-    // Never read: this only asks the kernel for its address.
+    // The socket is used only to query its address.
     const socket = new Socket({ fd: descriptor, readable: false, writable: false });
     const at = socket.address();
     if (!('port' in at)) throw new Error('it has no port');
@@ -64,7 +64,7 @@ export function inheritSocket(descriptor: number): ListeningSocket {
   }
 }
 
-/** Port 0 stands for any. */
+/** True if `socket` is bound to the address. Port 0 matches any port. */
 export function isAt(socket: ListenAddress, { host, port }: ListenAddress): boolean {
   const normal = (address: string): string =>
     new SocketAddress({ address, family: address.includes(':') ? 'ipv6' : 'ipv4' }).address;

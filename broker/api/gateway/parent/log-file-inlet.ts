@@ -1,16 +1,19 @@
-/** The broker's side of the public tiles: all that strangers, or a publication gateway that they took over, can have it do. */
+/**
+ * Serves public tile requests from the publication gateway, the only work that anonymous clients or a compromised
+ * gateway can make the broker do.
+ */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PUBLIC_LOG_PATH } from '../protocol.ts';
 import { ProtocolError } from './listener-process.ts';
 
-/** Undefined: there is no such file, or the log is not public. */
+/** Resolves to undefined if the file does not exist or the log is not public. */
 export type ReadLogFile = (path: string) => Promise<Uint8Array | undefined>;
 
-/** About 500 reads of 8 KiB a second at most. */
+/** Limits reads to about 500 per second, of at most 8 KiB each. */
 const PACE_MS = 2;
 
-/** For one process. */
+/** Each gateway process gets its own instance. */
 export class LogFileInlet {
   readonly #read: ReadLogFile | undefined;
   readonly #send: (status: number, content: Uint8Array) => void;
@@ -21,16 +24,16 @@ export class LogFileInlet {
     this.#send = send;
   }
 
-  /** A WantLogFile frame. @throws ProtocolError */
+  /** Handles a WantLogFile frame. @throws ProtocolError */
   want(path: string): void {
-    if (!PUBLIC_LOG_PATH.test(path)) throw new ProtocolError('asked for what is not public');
-    if (this.#isBusy) throw new ProtocolError('asked for two files of the log at once');
+    if (!PUBLIC_LOG_PATH.test(path)) throw new ProtocolError('requested a file that is not public');
+    if (this.#isBusy) throw new ProtocolError('requested two audit log files at once');
     this.#isBusy = true;
     void this.#answer(path);
   }
 
   async #answer(path: string): Promise<void> {
-    // A failure is counted as a 503 and not logged: strangers choose how often it happens.
+    // A failure is counted as a 503 but not logged, because anonymous clients control how often it happens.
     const [read] = await Promise.allSettled([this.#read?.(path), sleep(PACE_MS)]);
     this.#isBusy = false;
     if (read.status === 'fulfilled' && read.value !== undefined) this.#send(200, read.value);

@@ -1,6 +1,6 @@
 /**
- * The broker's side of the metrics gateway: brings it health and metrics, and takes nothing from it but the word that they have
- * come. One that does not take them is replaced.
+ * The broker side of the metrics gateway. It pushes health and metrics and accepts only acknowledgements. A gateway
+ * that does not acknowledge is replaced.
  */
 
 import { promisify } from 'node:util';
@@ -12,11 +12,11 @@ import { EdgeFrame, type MetricsConfiguration } from '../protocol.ts';
 import { ListenerProcess, type ListenerProcessStatus, ProtocolError } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
 
-/** Then the process is killed: a scraper that does not read keeps no broker from ending. */
+/** The process is killed after this long, so that a stalled scraper cannot delay shutdown. */
 const DRAIN_LIMIT_MS = 1_000;
 
 interface MetricsGatewayOptions {
-  /** Kept and closed by the caller. */
+  /** Owned by the caller, which closes it. */
   readonly socket: ListeningSocket;
   /** The process accepts no connection until `accept` is called. */
   readonly isWaiting: boolean;
@@ -24,7 +24,7 @@ interface MetricsGatewayOptions {
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly log: Log;
-  /** Why no key is used now; empty while the broker serves. */
+  /** Returns the reasons why key use is stopped, or an empty list if the broker is serving. */
   readonly notServing: () => readonly string[];
 }
 
@@ -57,17 +57,22 @@ export class MetricsGateway {
     });
   }
 
-  /** @throws GatewayError when it cannot listen */
+  /** @throws GatewayError if the gateway cannot listen */
   async start(): Promise<void> {
     await this.#process.start();
   }
 
-  /** To be called several times a second: without it the gateway says that the broker hangs. Resolves when it is served. */
+  /**
+   * Call several times a second, or the gateway reports the broker as hung. Resolves once the gateway serves the new
+   * status.
+   */
   bringHealth(): Promise<void> {
     return this.#process.deliver(EdgeFrame.Health, Buffer.from(JSON.stringify(this.#notServing())));
   }
 
-  /** @param text as Prometheus reads it. Compressed off the event loop; so it also fits into one frame. */
+  /**
+   * @param text Prometheus exposition text. It is compressed off the event loop, which also makes it fit in one frame.
+   */
   async bringMetrics(text: string): Promise<void> {
     await this.#process.deliver(EdgeFrame.Metrics, await promisify(gzip)(text));
   }
@@ -80,7 +85,7 @@ export class MetricsGateway {
     this.#process.accept();
   }
 
-  /** @param lingerMs how long a connection that is open may take to bring one more request */
+  /** @param lingerMs how long an open connection may take to send one more request */
   drain(lingerMs: number): Promise<void> {
     return this.#process.drain({ lingerMs, limitMs: lingerMs + DRAIN_LIMIT_MS });
   }

@@ -1,4 +1,4 @@
-/** Takes the calls of the approvers' pages from a control gateway, and gives each of them one answer. */
+/** Receives the calls of the approvers' pages from a control gateway and sends one response to each. */
 
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { commandName } from '../../../common/command-hint.ts';
@@ -10,15 +10,14 @@ import {
 } from '../../../proto/page-calls.ts';
 import { ProtocolError } from './listener-process.ts';
 
-/** Above what an honest gateway keeps in flight (`pages.ts`). */
+/** Higher than a correct gateway's limit in ../child/pages.ts. */
 const MAX_WAITING = 128;
 const MAX_CALL_BYTES = 6 * MAX_PAGE_BODY_BYTES + 4096;
 
-/** The broker's end of the pages: what a control gateway says that a page asked for, and one answer to each. */
 export class PageInlet {
   readonly #onPage: (call: PageCall) => Promise<PageAnswer>;
   readonly #send: (id: number, answer: Buffer) => void;
-  /** Replaced when the process is: an answer to a call of the old one reaches nobody. */
+  /** Replaced when the process restarts, so responses to the old process's calls are dropped. */
   #waiting = new Set<number>();
 
   constructor(onPage: (call: PageCall) => Promise<PageAnswer>, send: (id: number, answer: Buffer) => void) {
@@ -29,8 +28,8 @@ export class PageInlet {
   /** @throws ProtocolError */
   call(id: number, payload: Buffer): void {
     const waiting = this.#waiting;
-    if (waiting.has(id)) throw new ProtocolError('page call under a number that is in use');
-    if (waiting.size >= MAX_WAITING) throw new ProtocolError('more page calls than it may have in flight');
+    if (waiting.has(id)) throw new ProtocolError('page call id is already in use');
+    if (waiting.size >= MAX_WAITING) throw new ProtocolError('too many page calls in flight');
     const call = readPageCall(payload);
     waiting.add(id);
     this.#onPage(call)
@@ -38,7 +37,7 @@ export class PageInlet {
         (): PageAnswer => ({
           ok: false,
           reason: 'unavailable',
-          message: 'internal error: the cause is in the operator’s log',
+          message: 'internal error: see the broker’s operational log',
         }),
       )
       .then((answer) => {
@@ -80,7 +79,7 @@ function encode(answer: PageAnswer): Buffer {
   const tooLong: PageAnswer = {
     ok: false,
     reason: 'unavailable',
-    message: `too much for a page: use ${commandName('approvals')}`,
+    message: `the response is too large for this page: use ${commandName('approvals')}`,
   };
   return Buffer.from(JSON.stringify(tooLong));
 }

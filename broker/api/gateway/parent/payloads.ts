@@ -1,4 +1,4 @@
-/** Reads what a gateway's frames carry. Each function throws at a malformed payload, which ends that gateway. */
+/** Parses the payloads of gateway frames. Each function throws on a malformed payload, which kills that gateway. */
 
 import { MOMENT_BYTES, readMoment } from '../../../../hsm-adapters/processes/shared-clock.ts';
 import { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
@@ -16,7 +16,7 @@ import { ProtocolError } from './listener-process.ts';
 
 const MAX_CHAIN_BYTES = 128 * 1024;
 
-/** From the beginning of a request that is `TIMED`. */
+/** Parses the prefix of a `TIMED` request. */
 export function traceOf(payload: Buffer): RequestTrace {
   const length = payload[MOMENT_BYTES] ?? 0;
   if (payload.length < ARRIVAL_BYTES || length > MAX_TRACEPARENT_BYTES)
@@ -25,7 +25,7 @@ export function traceOf(payload: Buffer): RequestTrace {
   return new RequestTrace(readMoment(payload, 0), payload.toString('latin1', at, at + length));
 }
 
-/** Takes credential and proof off the front of the payload. */
+/** Splits the credential and proof off the front of the payload. */
 export function withMetadata({ connection, method, deadline, payload }: EdgeRequest): EdgeRequest {
   let at = 0;
   const next = (): string => {
@@ -75,7 +75,7 @@ export function readPeer(payload: Buffer): Peer {
   while (at + 4 <= payload.length) {
     const end = at + 4 + payload.readUInt32BE(at);
     if (end > payload.length) break;
-    // Copied: it is kept as long as the connection.
+    // Copy the certificate, because it lives as long as the connection.
     chain.push(Buffer.from(payload.subarray(at + 4, end)));
     at = end;
   }

@@ -1,7 +1,7 @@
 /**
- * The broker's side of the publication gateway: brings it documents, and takes nothing from it but counts and the names of
- * tiles. The broker waits for it nowhere: one that does not take what it is brought is replaced,
- * and the next begins with what is vouched for.
+ * The broker side of the publication gateway. It pushes documents and accepts only counts and tile paths. The broker
+ * never blocks on the gateway: one that does not acknowledge is replaced, and its successor gets the documents at the
+ * next `vouch`.
  */
 
 import type { ChildUser } from '../../../../hsm-adapters/processes/child-process.ts';
@@ -28,15 +28,18 @@ import {
 import { bindSocket, type ListeningSocket } from './listening-sockets.ts';
 import { LogFileInlet, type ReadLogFile } from './log-file-inlet.ts';
 
-/** Of the documents in one frame, which may not be longer than `MAX_FRAME_BYTES`. */
+/** Document bytes per frame. Must stay below `MAX_FRAME_BYTES`. */
 const PART_BYTES = 1 << 20;
-/** What is withdrawn may not be served for long by a process that has stopped listening to the broker. */
-const TAKE_LIMIT_MS = 10_000;
+/** Limits how long an unresponsive process can keep serving a withdrawn document. */
+const ACK_TIMEOUT_MS = 10_000;
 const DRAIN_MS = 1_000;
 
 interface PublicationGatewayOptions {
   readonly configuration: Omit<PublicationConfiguration, 'tls'>;
-  /** Of the address in `configuration`, kept and closed by the caller. Without it one is bound here, until `stop`. */
+  /**
+   * The socket for the address in `configuration`, owned by the caller. If it is omitted, this class binds its own and
+   * closes it in `stop`.
+   */
   readonly socket?: ListeningSocket | undefined;
   /** The process accepts no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
@@ -46,7 +49,7 @@ interface PublicationGatewayOptions {
   readonly root: string;
   readonly log: Log;
   readonly readLogFile?: ReadLogFile | undefined;
-  /** So many requests were answered so since the last call. */
+  /** Reports the responses with this status since the last report. */
   readonly onAnswered: (answer: Answer, count: number) => void;
   readonly onRefused: (reason: Refusal, count: number) => void;
 }
@@ -56,19 +59,19 @@ export class PublicationGateway {
   readonly #process: ListenerProcess;
   #tls: TlsMaterial;
   readonly #socket: ListeningSocket;
-  /** JSON of all that is to be served. */
-  #wanted: Buffer | undefined;
-  /** What the process is taking now. */
-  #taking: { readonly documents: Buffer; readonly limit: NodeJS.Timeout } | undefined;
-  /** What it serves. */
+  /** The JSON of the most recently published documents. */
+  #latest: Buffer | undefined;
+  /** The documents sent to the process and not yet acknowledged. */
+  #unacknowledged: { readonly documents: Buffer; readonly limit: NodeJS.Timeout } | undefined;
+  /** The documents that the process is serving. */
   #served: Buffer | undefined;
   #whenCurrent: (() => void)[] = [];
   #logFiles: LogFileInlet | undefined;
   #outlet: CertificateOutlet | undefined;
-  /** Ends the wait for the update that the process is taking now. */
+  /** Resolves the pending certificate update. */
   #updated: ((dropped: number | undefined) => void) | undefined;
 
-  /** @throws GatewayError when the address cannot be bound */
+  /** @throws GatewayError if the address cannot be bound */
   constructor(options: PublicationGatewayOptions) {
     const { configuration, user, root, log } = options;
     this.#options = options;
@@ -93,42 +96,47 @@ export class PublicationGateway {
     });
   }
 
-  /** Stays the same when the process is replaced. @throws GatewayError when it cannot be had */
+  /** Resolves to the port, which stays the same across restarts. @throws GatewayError if the gateway cannot listen */
   async start(): Promise<number> {
     await this.#process.start();
     return this.#socket.port;
   }
 
   /**
-   * Replaces everything that is served. Nobody has to wait: it resolves when nothing older is served any more.
+   * Replaces all served documents. Resolves when no older document is served, but callers need not wait.
    *
-   * @throws Error when the documents are too long together; then what was served is served on
+   * @throws Error if the documents are too large in total. The previous ones are still served.
    */
   publish(documents: readonly StaticDocument[]): Promise<void> {
     const wanted = Buffer.from(JSON.stringify(documents));
     if (wanted.length > MAX_DOCUMENTS_BYTES)
-      throw new Error(`what is to be published is ${wanted.length} bytes long, more than the gateway takes`);
-    this.#wanted = wanted;
+      throw new Error(
+        `the documents to publish are ${wanted.length} bytes long, more than the gateway accepts`,
+      );
+    this.#latest = wanted;
     const current = new Promise<void>((resolve) => this.#whenCurrent.push(resolve));
-    this.#bring();
+    this.#sendLatest();
     return current;
   }
 
   /**
-   * What was published last still holds. To be said every few seconds: what is served runs out without it, and a process that
-   * has taken another's place serves nothing before it.
+   * Confirms that the last published documents are still current. Call every few seconds: served documents expire
+   * without it, and a restarted process serves nothing until it is called.
    */
   vouch(): void {
     if (this.isCurrent) this.#process.send(EdgeFrame.Vouched, 0);
-    else this.#bring();
+    else this.#sendLatest();
   }
 
-  /** The way for CRLs and certificates: another for each process, which begins with none. Undefined while none listens. */
+  /**
+   * Returns the channel for CRL and certificate updates, or undefined if no process is listening. Each process gets a
+   * new channel, because it starts with no certificates.
+   */
   outlet(): CertificateOutlet | undefined {
     if (!this.#process.isListening) return undefined;
     const outlet: CertificateOutlet = async (update) => {
       if (this.#outlet !== outlet) return undefined;
-      const limit = this.#limit();
+      const limit = this.#startAckTimeout();
       const dropped = await new Promise<number | undefined>((resolve) => {
         this.#updated = resolve;
         this.#process.send(EdgeFrame.Update, 0, Buffer.from(JSON.stringify(update)));
@@ -141,9 +149,9 @@ export class PublicationGateway {
     return this.#outlet;
   }
 
-  /** Whether what is served is what was published last. */
+  /** True if the gateway is serving the most recently published documents. */
   get isCurrent(): boolean {
-    return this.#wanted !== undefined && this.#served === this.#wanted;
+    return this.#latest !== undefined && this.#served === this.#latest;
   }
 
   renewCertificates(tls: TlsMaterial): Promise<void> {
@@ -173,11 +181,12 @@ export class PublicationGateway {
     if (this.#options.socket === undefined) this.#socket.close();
   }
 
-  #bring(): void {
-    // One at a time: whatever comes meanwhile, the newest alone is brought next.
-    if (!this.#process.isListening || this.#wanted === undefined || this.#taking !== undefined) return;
-    const documents = this.#wanted;
-    this.#taking = { documents, limit: this.#limit() };
+  #sendLatest(): void {
+    // Send one set at a time. If several are published meanwhile, only the newest is sent next.
+    if (!this.#process.isListening || this.#latest === undefined || this.#unacknowledged !== undefined)
+      return;
+    const documents = this.#latest;
+    this.#unacknowledged = { documents, limit: this.#startAckTimeout() };
     const parts = Math.ceil(documents.length / PART_BYTES);
     for (let part = 0; part < parts; part++)
       this.#process.send(
@@ -187,9 +196,10 @@ export class PublicationGateway {
       );
   }
 
-  #limit(): NodeJS.Timeout {
-    const kill = (): void => this.#process.kill(new Error('does not take what is to be published'));
-    return setTimeout(kill, TAKE_LIMIT_MS).unref();
+  #startAckTimeout(): NodeJS.Timeout {
+    const kill = (): void =>
+      this.#process.kill(new Error('did not acknowledge the published documents in time'));
+    return setTimeout(kill, ACK_TIMEOUT_MS).unref();
   }
 
   #openLogFiles(): LogFileInlet {
@@ -206,22 +216,23 @@ export class PublicationGateway {
       return;
     }
     if (type === EdgeFrame.Updated) {
-      if (this.#updated === undefined) throw new ProtocolError('took an update that it was not given');
+      if (this.#updated === undefined) throw new ProtocolError('acknowledged an update that was not sent');
       this.#updated(id);
       return;
     }
     if (type === EdgeFrame.Published) {
-      if (this.#taking === undefined) throw new ProtocolError('published what it was not given');
-      clearTimeout(this.#taking.limit);
-      this.#served = this.#taking.documents;
-      this.#taking = undefined;
+      if (this.#unacknowledged === undefined)
+        throw new ProtocolError('acknowledged documents that were not sent');
+      clearTimeout(this.#unacknowledged.limit);
+      this.#served = this.#unacknowledged.documents;
+      this.#unacknowledged = undefined;
       if (this.isCurrent) for (const resolve of this.#whenCurrent.splice(0)) resolve();
-      else this.#bring();
+      else this.#sendLatest();
       return;
     }
     if (type !== EdgeFrame.Answered) throw new ProtocolError(`frame of type ${type}, which it may not send`);
     const answer = ANSWERS.find((known) => known === payload.toString('utf8'));
-    if (answer === undefined) throw new ProtocolError('answered as nobody is answered');
+    if (answer === undefined) throw new ProtocolError('reported an unknown HTTP status');
     this.#options.onAnswered(answer, id);
   }
 
@@ -229,10 +240,10 @@ export class PublicationGateway {
     this.#logFiles = undefined;
     this.#outlet = undefined;
     this.#updated?.(undefined);
-    clearTimeout(this.#taking?.limit);
-    this.#taking = undefined;
+    clearTimeout(this.#unacknowledged?.limit);
+    this.#unacknowledged = undefined;
     this.#served = undefined;
-    // Nothing is served now, so nothing older either.
+    // Nothing is served now, so no older document is either.
     for (const resolve of this.#whenCurrent.splice(0)) resolve();
   }
 }

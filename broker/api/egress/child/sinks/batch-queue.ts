@@ -37,7 +37,7 @@ export class BatchQueue {
   #position: Position = { number: 0 };
   #last: EntryMark | undefined;
   #isLoaded = false;
-  #turn: Promise<unknown> = Promise.resolve();
+  #lastOperation: Promise<unknown> = Promise.resolve();
 
   constructor(directory: string, maxBytes: number) {
     this.#directory = directory;
@@ -46,7 +46,7 @@ export class BatchQueue {
 
   /** Appends a batch; see `SinkPut`. The queue may exceed its size limit by one batch. @throws the system error */
   put(after: string | undefined, body: Buffer): Promise<Omit<QueueState, 'failure'>> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       if (body.length === 0 || after !== this.#last?.salt || this.#state().isFull) return this.#state();
       const batch = {
         number: this.#position.number + this.#batches.length + 1,
@@ -66,14 +66,14 @@ export class BatchQueue {
    * the queue is empty.
    */
   peek(maxBytes: number): Promise<{ entries: string[]; position: Position } | undefined> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const bodies: Buffer[] = [];
       let bytes = 0;
       for (const batch of this.#batches) {
         bytes += batch.bytes;
         if (bytes > maxBytes && bodies.length > 0) break;
         const body = await this.#read(batch);
-        if (body === undefined) return void (await this.#forget());
+        if (body === undefined) return void (await this.#discardPending());
         bodies.push(body);
       }
       if (bodies.length === 0) return undefined;
@@ -86,7 +86,7 @@ export class BatchQueue {
 
   /** Records that the batches from `peek` were delivered. */
   delivered(position: Position): Promise<void> {
-    return this.#inTurn(async () => {
+    return this.#serialized(async () => {
       const done = this.#batches.splice(0, position.number - this.#position.number);
       // Update memory first and always delete the files, which frees space if the disk is full.
       this.#position = position;
@@ -100,7 +100,7 @@ export class BatchQueue {
 
   /** Discards pending batches and keeps the position. */
   clear(): Promise<void> {
-    return this.#inTurn(() => this.#forget());
+    return this.#serialized(() => this.#discardPending());
   }
 
   #state(): Omit<QueueState, 'failure'> {
@@ -114,12 +114,12 @@ export class BatchQueue {
     };
   }
 
-  #inTurn<T>(work: () => Promise<T>): Promise<T> {
-    const result = this.#turn.then(async () => {
+  #serialized<T>(work: () => Promise<T>): Promise<T> {
+    const result = this.#lastOperation.then(async () => {
       if (!this.#isLoaded) await this.#load();
       return await work();
     });
-    this.#turn = Promise.allSettled([result]);
+    this.#lastOperation = Promise.allSettled([result]);
     return result;
   }
 
@@ -134,11 +134,11 @@ export class BatchQueue {
     const body = newest && (await this.#read(newest));
     if (body !== undefined && this.#batches.every(({ number }, i) => number === next + i))
       this.#last = lastMark(body);
-    else await this.#forget();
+    else await this.#discardPending();
     this.#isLoaded = true;
   }
 
-  async #forget(): Promise<void> {
+  async #discardPending(): Promise<void> {
     await this.#remove(this.#batches);
     this.#batches = [];
     this.#last = this.#position.last;

@@ -38,13 +38,13 @@ export function openExporter(sink: SinkConfig, source: SinkSource, egress?: Egre
   const send = (to: URL, body: string | Buffer, headers: Record<string, string>) =>
     post(to, body, { ...connection, headers, secretHeaders, timeoutMs });
   if (format === 'jsonl')
-    return halving(
+    return splitIfTooLarge(
       async (entries) => void (await send(url, textOf(entries), { 'content-type': 'application/x-ndjson' })),
     );
   const sendLogs = toLogsUrl(url, (to, body) =>
     send(to, body, { 'content-type': 'application/json', 'content-encoding': 'gzip' }),
   );
-  return halving(async (entries, warn) => {
+  return splitIfTooLarge(async (entries, warn) => {
     const answer = await sendLogs(gzipSync(otlpRequest(entries, source, Date.now()), { level: 1 }));
     const { rejected, reason } = readPartialSuccess(answer);
     const why = isHtml(answer)
@@ -75,7 +75,7 @@ function toLogsUrl(written: URL, send: (url: URL, body: Buffer) => Promise<Buffe
 }
 
 /** Splits a batch in half, recursively, if the receiver responds with 413. */
-function halving(send: Exporter): Exporter {
+function splitIfTooLarge(send: Exporter): Exporter {
   return async function attempt(entries, warn): Promise<void> {
     try {
       await send(entries, warn);
@@ -102,7 +102,7 @@ export function secureContextOf({
   } catch (cause) {
     throw new Error('its `certificate` or its `key` is not PEM', { cause });
   }
-  throw new Error('its `certificate` and its `key` do not belong together');
+  throw new Error('its `certificate` does not match its `key`');
 }
 
 export function readIfNamed(file: string | undefined): string | undefined {

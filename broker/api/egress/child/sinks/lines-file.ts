@@ -21,7 +21,7 @@ export async function appendLines(path: string, lines: string): Promise<void> {
   const stats = await file.stat();
   // A configuration mistake must not corrupt an unrelated file.
   if (!stats.isFile() || (stats.size > 0 && (await textAt(0, LINE_START.length)) !== LINE_START))
-    throw new DeliveryError(`${path} holds something other than entries, and is left as it is`);
+    throw new DeliveryError(`${path} contains something other than audit entries and was not modified`);
   // A crash or full disk may have left a partial line. That entry is resent on a new line.
   const isTorn = stats.size > 0 && (await textAt(stats.size - 1, 1)) !== '\n';
   await file.appendFile(isTorn ? `\n${lines}` : lines);

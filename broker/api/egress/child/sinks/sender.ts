@@ -9,13 +9,13 @@ import { type SentEntry, toSentEntry } from './formats.ts';
 /** Maximum size of one delivery. A stream lingers before closing, so it sends more at a time to compensate. */
 const DELIVERY_BYTES = { stream: 8 << 20, other: 1 << 20 } as const;
 /** A mandatory sink blocks key use, so it is retried more often. */
-const LONGEST_PAUSE_MS = { mandatory: 2_000, other: 30_000 } as const;
+const MAX_BACKOFF_MS = { mandatory: 2_000, other: 30_000 } as const;
 
 export class Sender {
   readonly #sink: SinkConfig;
   readonly #queue: BatchQueue;
   readonly #export: Exporter;
-  readonly #mostBytes: number;
+  readonly #maxBytes: number;
   /**
    * The current delivery size. Drops to one batch after a failure and doubles on each success, so a slow link still
    * makes progress.
@@ -37,8 +37,8 @@ export class Sender {
     this.#sink = sink;
     this.#queue = queue;
     this.#export = exporter;
-    this.#mostBytes = DELIVERY_BYTES[/^(tcp|tls):/i.test(sink.url ?? '') ? 'stream' : 'other'];
-    this.#bytes = this.#mostBytes;
+    this.#maxBytes = DELIVERY_BYTES[/^(tcp|tls):/i.test(sink.url ?? '') ? 'stream' : 'other'];
+    this.#bytes = this.#maxBytes;
   }
 
   /** See `SinkPut`. @throws Error if the queue is unusable */
@@ -77,7 +77,7 @@ export class Sender {
         .filter(({ fields }) => fields.leaf >= this.#sink.firstLeaf);
       if (entries.length > 0) await this.#export(entries, (count, why) => this.#warn(entries, count, why));
       [this.#failure, this.#failures] = ['', 0];
-      this.#bytes = Math.min(Math.max(2 * this.#bytes, 1 << 16), this.#mostBytes);
+      this.#bytes = Math.min(Math.max(2 * this.#bytes, 1 << 16), this.#maxBytes);
       await this.#queue.delivered(next.position);
     }
   }
@@ -97,7 +97,7 @@ export class Sender {
   #failed(error: Error): void {
     const { message, retryAfterMs = 0 } =
       error instanceof DeliveryError ? error : new DeliveryError(reasonOf(error));
-    const longestMs = LONGEST_PAUSE_MS[this.#sink.isMandatory ? 'mandatory' : 'other'];
+    const longestMs = MAX_BACKOFF_MS[this.#sink.isMandatory ? 'mandatory' : 'other'];
     // Add jitter, because all brokers lose a receiver at the same time.
     const pauseMs =
       Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);

@@ -124,12 +124,15 @@ export class SinkFeed {
     const { reader, put } = this.#sources;
     const { name: sink } = this.config;
     const { size } = this.#collected;
-    let queue = await this.#take(await put({ sink }));
+    let queue = await this.#applyQueueState(await put({ sink }));
     while (!queue.isFull && !this.#isClosed && this.#sendable(this.#resume) < size) {
       for (const entries of batchesOf(await reader.entryBytesFrom(this.#sendable(this.#resume)))) {
         const { leaf, salt } = markOf(entries.at(-1)!);
         const body = Buffer.concat(entries.flatMap((entry) => [entry, LINE_FEED]));
-        queue = await this.#take(await put({ sink, after: queue.last?.salt }, body), { leaf, salt });
+        queue = await this.#applyQueueState(await put({ sink, after: queue.last?.salt }, body), {
+          leaf,
+          salt,
+        });
         if (queue.last?.salt !== salt || queue.isFull) return queue;
       }
     }
@@ -137,12 +140,18 @@ export class SinkFeed {
   }
 
   /** Applies a response from the egress process. `sent` is the last entry of the batch that it responds to. */
-  async #take(answer: unknown, sent?: { readonly leaf: number; readonly salt: string }): Promise<QueueState> {
+  async #applyQueueState(
+    answer: unknown,
+    sent?: { readonly leaf: number; readonly salt: string },
+  ): Promise<QueueState> {
     const { reader } = this.#sources;
     const queue = readQueueState(answer);
     if (queue.warning !== undefined && queue.warning !== this.warning) {
       this.warning = queue.warning;
-      this.#sources.log('warn', 'a sink may lack entries', { sink: this.config.name, why: this.warning });
+      this.#sources.log('warn', 'a sink may be missing entries', {
+        sink: this.config.name,
+        why: this.warning,
+      });
     }
     let resume = this.#resume;
     if (sent !== undefined && queue.last?.salt === sent.salt) resume = sent.leaf + 1;
@@ -162,7 +171,7 @@ export class SinkFeed {
     const { name: sink, firstLeaf } = this.config;
     const { next, isForked } = await resumeAfter(reader, last);
     if (isForked)
-      log('error', 'a sink was given entries that the log no longer has', {
+      log('error', 'a sink received entries that are no longer in the audit log', {
         sink,
         upTo: last.leaf,
         goesOnAt: next,
@@ -170,7 +179,7 @@ export class SinkFeed {
     const missed = reader.prunedBefore - Math.max(next, firstLeaf);
     if (missed > 0 && !isForked) {
       this.#missed = missed;
-      log('error', 'entries were pruned before a sink had them', {
+      log('error', 'entries were pruned before a sink received them', {
         sink,
         missed,
         before: reader.prunedBefore,
@@ -184,8 +193,8 @@ export class SinkFeed {
     const { name: sink } = this.config;
     if (this.#isClosed) return;
     if (failure !== '' && this.#failure === '')
-      log('warn', 'a sink takes no entries', { sink, why: failure });
-    if (failure === '' && this.#failure !== '') log('info', 'a sink no longer fails', { sink });
+      log('warn', 'a sink is not accepting entries', { sink, why: failure });
+    if (failure === '' && this.#failure !== '') log('info', 'a sink has recovered', { sink });
     this.#failure = failure;
   }
 }
@@ -208,7 +217,7 @@ function readQueueState(answer: unknown): QueueState {
   const isWellFormed =
     [leaf, firstLeaf ?? 0, bytes].every((count) => Number.isSafeInteger(count) && count >= 0) &&
     [salt, time, failure ?? '', warning ?? ''].every((text) => typeof text === 'string');
-  if (!isWellFormed) throw new Error('the courier does not say what is queued');
+  if (!isWellFormed) throw new Error('the egress process reported an invalid queue state');
   return {
     last,
     firstLeaf,

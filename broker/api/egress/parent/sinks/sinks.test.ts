@@ -106,7 +106,7 @@ it('a dead sink fills no more than its queue, holds back retention and not key u
   fixture.clock.jump(61_000);
   expect([batchFiles().length, running.neededFrom(), running.isStoppingKeyUse]).toEqual([1, 0, false]);
   expect(running.warnings()).toEqual([
-    'sink siem is failing: ECONNREFUSED; 1001 entries wait, the oldest for 61 s',
+    'sink siem is failing: ECONNREFUSED; 1001 entries are waiting, the oldest for 61 s',
   ]);
   isDown = false;
   await caughtUp();
@@ -159,7 +159,7 @@ it('a batch whose answer was lost is not queued twice', async () => {
   const plain = put;
   put = async (request, body) => {
     const answer = await plain(request, body);
-    if (body !== undefined) throw new Error('the courier ended');
+    if (body !== undefined) throw new Error('the egress process exited');
     return answer;
   };
   await start();

@@ -47,7 +47,7 @@ export class Sinks {
       const now = this.#named(name)?.status();
       if (!isMandatory || now?.isMandatory === true || now?.state === 'ok') return [];
       return [
-        `the sink ${name} has not caught up, and would stop key use: put it in force without \`mandatory\` first`,
+        `the sink ${name} has not caught up, and would stop key use: apply it without \`mandatory\` first`,
       ];
     });
   }
@@ -84,7 +84,7 @@ export class Sinks {
         found.push(describe(status) + (isMandatory ? consequence : ''));
       if (feed.warning !== '') found.push(`sink ${name}: ${feed.warning}`);
       if (status.missed > 0)
-        found.push(`sink ${name} lacks ${status.missed} entries that were pruned before it had them`);
+        found.push(`sink ${name} is missing ${status.missed} entries that were pruned before delivery`);
       if (firstLeaf > this.#sources.reader.size)
         found.push(`sink ${name} gets nothing: its \`first_entry\` is beyond the end of the log`);
       return found;
@@ -93,14 +93,14 @@ export class Sinks {
 
   /** Used at startup. Resolves when every mandatory sink allows key use or is failing, or after `limitMs`. */
   async settled(limitMs: number): Promise<void> {
-    await this.#hurry((feed) => feed.config.isMandatory && feed.isOverdue, limitMs);
+    await this.#catchUp((feed) => feed.config.isMandatory && feed.isOverdue, limitMs);
     this.#wasStopping = false;
   }
 
   /** Used at shutdown. Resolves when every sink has all current entries or is failing, or after `limitMs`. */
   flush(limitMs: number): Promise<void> {
     const { size } = this.#sources.reader;
-    return this.#hurry((feed) => feed.nextLeaf < size, limitMs);
+    return this.#catchUp((feed) => feed.nextLeaf < size, limitMs);
   }
 
   close(): void {
@@ -109,7 +109,7 @@ export class Sinks {
     for (const feed of this.#feeds) feed.close();
   }
 
-  async #hurry(isLate: (feed: SinkFeed) => boolean, limitMs: number): Promise<void> {
+  async #catchUp(isLate: (feed: SinkFeed) => boolean, limitMs: number): Promise<void> {
     const end = performance.now() + limitMs;
     while (!this.#isClosed && performance.now() < end) {
       const late = this.#feeds.filter((feed) => isLate(feed) && feed.status().state !== 'failing');
@@ -129,7 +129,7 @@ export class Sinks {
     this.#wasStopping = !this.#wasStopping;
     if (this.#wasStopping)
       this.#sources.log('error', 'key use is stopped', { why: this.obstacles().join('; ') });
-    else this.#sources.log('info', 'no sink stops key use any more');
+    else this.#sources.log('info', 'sinks no longer stop key use');
   }
 }
 
@@ -137,6 +137,6 @@ function describe({ name, state, failure, waiting, lagSeconds }: SinkStatus): st
   const backlog =
     waiting === 0
       ? ''
-      : `; ${waiting === 1 ? '1 entry waits' : `${waiting} entries wait`}, the oldest for ${lagSeconds} s`;
+      : `; ${waiting === 1 ? '1 entry is' : `${waiting} entries are`} waiting, the oldest for ${lagSeconds} s`;
   return `sink ${name} is ${state}${failure && `: ${failure}`}${backlog}`;
 }

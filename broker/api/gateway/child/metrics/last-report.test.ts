@@ -28,7 +28,7 @@ it('a silent broker is neither alive nor ready, until it speaks again', () => {
   expect(statuses()).toEqual([200, 200, 200]);
   now += 1;
   expect(statuses()).toEqual([503, 503, 503]);
-  expect(String(get('/livez').body)).toContain('has said nothing for 5 s');
+  expect(String(get('/livez').body)).toContain('has not reported for 5 s');
   report.takeHealth([]);
   expect(statuses()).toEqual([200, 200, 200]);
 });

@@ -11,26 +11,28 @@ const SILENCE_MS = 5_000;
 /** The broker collects metrics at least every 5 s. */
 const METRICS_MAX_AGE_MS = 30_000;
 
-const WORDS = 'text/plain; charset=utf-8';
+const PLAIN_TEXT = 'text/plain; charset=utf-8';
 const EXPOSITION = 'text/plain; version=0.0.4; charset=utf-8';
 
-interface Answer {
+interface PreparedResponse {
   readonly status: number;
   readonly headers: Readonly<Record<string, string | number>>;
   readonly body: Buffer;
 }
 
-const OK = words(200, ['ok']);
+const OK = textResponse(200, ['ok']);
 // These responses close the connection without reading the rest of the request.
-const NOT_FOUND = words(404, ['there are /metrics, /livez and /readyz'], { connection: 'close' });
-const NOT_ALLOWED = words(405, ['GET or HEAD'], { allow: 'GET, HEAD', connection: 'close' });
-const HAS_CONTENT = words(400, ['a request has no content here'], { connection: 'close' });
+const NOT_FOUND = textResponse(404, ['not found: use /metrics, /livez or /readyz'], { connection: 'close' });
+const NOT_ALLOWED = textResponse(405, ['GET or HEAD'], { allow: 'GET, HEAD', connection: 'close' });
+const HAS_CONTENT = textResponse(400, ['the request must not have a body'], { connection: 'close' });
 
 export class LastReport {
   readonly #now: () => number;
   #readiness = OK;
-  #heardAt = Number.NEGATIVE_INFINITY;
-  #metrics: { readonly plain: Answer; readonly gzip: Answer; readonly at: number } | undefined;
+  #reportedAt = Number.NEGATIVE_INFINITY;
+  #metrics:
+    | { readonly plain: PreparedResponse; readonly gzip: PreparedResponse; readonly at: number }
+    | undefined;
 
   /** @param now monotonic milliseconds */
   constructor(now: () => number = () => performance.now()) {
@@ -39,8 +41,8 @@ export class LastReport {
 
   /** @param notServing the reasons why key use is stopped, or empty if the broker is serving */
   takeHealth(notServing: readonly string[]): void {
-    this.#readiness = notServing.length === 0 ? OK : words(503, notServing);
-    this.#heardAt = this.#now();
+    this.#readiness = notServing.length === 0 ? OK : textResponse(503, notServing);
+    this.#reportedAt = this.#now();
   }
 
   /** Prepares the plain and gzip responses once, so that a request needs no copy or compression. */
@@ -54,21 +56,29 @@ export class LastReport {
     };
   }
 
-  answer({ method, url = '', headers }: Pick<IncomingMessage, 'method' | 'url' | 'headers'>): Answer {
+  answer({
+    method,
+    url = '',
+    headers,
+  }: Pick<IncomingMessage, 'method' | 'url' | 'headers'>): PreparedResponse {
     if (method !== 'GET' && method !== 'HEAD') return NOT_ALLOWED;
     if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
       return HAS_CONTENT;
     const [path] = url.split('?', 1);
     if (path !== '/metrics' && path !== '/livez' && path !== '/readyz') return NOT_FOUND;
-    const silentMs = this.#now() - this.#heardAt;
+    const silentMs = this.#now() - this.#reportedAt;
     if (silentMs >= SILENCE_MS)
-      return words(503, [`the broker has said nothing for ${seconds(silentMs)}: it hangs or is stopped`]);
+      return textResponse(503, [
+        `the broker has not reported for ${seconds(silentMs)}: it is hung or stopped`,
+      ]);
     if (path === '/livez') return OK;
     if (path === '/readyz') return this.#readiness;
-    if (this.#metrics === undefined) return words(503, ['the broker has collected no metrics yet']);
+    if (this.#metrics === undefined) return textResponse(503, ['the broker has collected no metrics yet']);
     const ageMs = this.#now() - this.#metrics.at;
     if (ageMs >= METRICS_MAX_AGE_MS)
-      return words(503, [`the broker has collected no metrics for ${seconds(ageMs)}: its log says why`]);
+      return textResponse(503, [
+        `the broker has collected no metrics for ${seconds(ageMs)}: see its operational log`,
+      ]);
     return acceptsGzip(headers['accept-encoding']) ? this.#metrics.gzip : this.#metrics.plain;
   }
 }
@@ -85,11 +95,15 @@ function seconds(milliseconds: number): string {
   return `${Math.floor(milliseconds / 1000)} s`;
 }
 
-function words(status: number, lines: readonly string[], headers: Answer['headers'] = {}): Answer {
-  return prepared(status, Buffer.from(`${lines.join('\n')}\n`), { 'content-type': WORDS, ...headers });
+function textResponse(
+  status: number,
+  lines: readonly string[],
+  headers: PreparedResponse['headers'] = {},
+): PreparedResponse {
+  return prepared(status, Buffer.from(`${lines.join('\n')}\n`), { 'content-type': PLAIN_TEXT, ...headers });
 }
 
-function prepared(status: number, body: Buffer, headers: Answer['headers']): Answer {
+function prepared(status: number, body: Buffer, headers: PreparedResponse['headers']): PreparedResponse {
   const always = { 'cache-control': 'no-store', 'x-content-type-options': 'nosniff' };
   return { status, body, headers: { ...headers, ...always, 'content-length': body.length } };
 }

@@ -12,7 +12,7 @@ export interface Peer {
   readonly port: number;
 }
 
-type Fault = {
+type ProxyHeaderFault = {
   readonly reason: 'proxy-missing' | 'proxy-unexpected' | 'proxy-malformed';
   readonly why: string;
 };
@@ -21,7 +21,7 @@ type Fault = {
  * `bytes` is the header's length. `peer` is undefined if the connection is not proxied, as with a load balancer's
  * health check.
  */
-type Opening = { readonly bytes: number; readonly peer: Peer | undefined } | Fault;
+type ProxyHeader = { readonly bytes: number; readonly peer: Peer | undefined } | ProxyHeaderFault;
 
 const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
 const VERSION_1 = Buffer.from('PROXY ');
@@ -50,7 +50,7 @@ export function balancersOf(networks: readonly string[]): (address: string) => b
 }
 
 /** Returns undefined if more bytes are needed. */
-export function parseOpening(bytes: Buffer, isBalancer: boolean): Opening | undefined {
+export function parseOpening(bytes: Buffer, isBalancer: boolean): ProxyHeader | undefined {
   const begins = (prefix: Buffer): boolean =>
     prefix.subarray(0, bytes.length).equals(bytes.subarray(0, prefix.length));
   const prefix = [SIGNATURE, VERSION_1].find(begins);
@@ -64,18 +64,18 @@ export function parseOpening(bytes: Buffer, isBalancer: boolean): Opening | unde
       reason: 'proxy-unexpected',
       why: 'it sent a PROXY header, and listen.balancers does not name its address',
     };
-  if (prefix === VERSION_1) return malformed('is of version 1: have the balancer send version 2');
+  if (prefix === VERSION_1) return malformed('is version 1: configure the load balancer to send version 2');
   if (bytes.length < FIXED_BYTES) return undefined;
   const [command, family = 0] = bytes.subarray(SIGNATURE.length);
   const length = FIXED_BYTES + bytes.readUInt16BE(14);
-  if (command !== LOCAL && command !== PROXY) return malformed('has a version or command that is not known');
+  if (command !== LOCAL && command !== PROXY) return malformed('has an unknown version or command');
   if (length > MAX_HEADER_BYTES) return malformed(`has more than ${MAX_HEADER_BYTES} bytes`);
   if (bytes.length < length) return undefined;
   if (command === LOCAL) return { bytes: length, peer: undefined };
   // The protocol allows falling back to the load balancer's address here, but the client could then evade a rule that
   // denies its address.
   const size = ADDRESS_BYTES.get(family);
-  if (size === undefined) return malformed('names no client of TCP over IPv4 or IPv6');
+  if (size === undefined) return malformed('does not name a TCP client over IPv4 or IPv6');
   if (length < FIXED_BYTES + 2 * size + 4) return malformed('is too short for its addresses');
   const source = bytes.subarray(FIXED_BYTES, FIXED_BYTES + size);
   const text = size === 4 ? source.join('.') : source.toString('hex').replace(/(.{4})(?!$)/g, '$1:');
@@ -85,7 +85,7 @@ export function parseOpening(bytes: Buffer, isBalancer: boolean): Opening | unde
   };
 }
 
-function malformed(what: string): Fault {
+function malformed(what: string): ProxyHeaderFault {
   return { reason: 'proxy-malformed', why: `its PROXY header ${what}` };
 }
 
@@ -98,10 +98,10 @@ export function readOpening(
   socket: Socket,
   isBalancer: boolean,
   limitMs: number,
-  done: (opening: Opening | 'gone' | 'late') => void,
+  done: (opening: ProxyHeader | 'gone' | 'late') => void,
 ): void {
   let bytes: Buffer = Buffer.alloc(0);
-  const finish = (opening: Opening | 'gone' | 'late'): void => {
+  const finish = (opening: ProxyHeader | 'gone' | 'late'): void => {
     clearTimeout(timer);
     socket.off('data', onData).off('close', onClose);
     done(opening);

@@ -18,15 +18,15 @@ const CHECKPOINT_MS = 250;
 type Content = Buffer | '404' | '503';
 
 export class PublicTiles {
-  readonly #ask: (path: string) => void;
+  readonly #fetch: (path: string) => void;
   /** Oldest first. */
   readonly #cached = new Map<string, { readonly content: Buffer; readonly until: number }>();
   /** Pending fetches by path. Only the first has been requested from the broker. */
-  readonly #wanted = new Map<string, PromiseWithResolvers<Content>>();
+  readonly #pending = new Map<string, PromiseWithResolvers<Content>>();
   #waiting = 0;
 
   constructor(ask: (path: string) => void) {
-    this.#ask = ask;
+    this.#fetch = ask;
   }
 
   /** @param path matches `PUBLIC_LOG_PATH` */
@@ -48,9 +48,9 @@ export class PublicTiles {
     const cached = this.#cached.get(path);
     if (cached !== undefined && performance.now() < cached.until) return cached.content;
     if (this.#waiting >= MAX_WAITING) return '503';
-    const wanted = this.#wanted.get(path) ?? Promise.withResolvers();
-    if (this.#wanted.size === 0) this.#ask(path);
-    this.#wanted.set(path, wanted);
+    const wanted = this.#pending.get(path) ?? Promise.withResolvers();
+    if (this.#pending.size === 0) this.#fetch(path);
+    this.#pending.set(path, wanted);
     this.#waiting += 1;
     const content = await wanted.promise;
     this.#waiting -= 1;
@@ -59,15 +59,15 @@ export class PublicTiles {
 
   /** Handles a LogFile frame. */
   take(status: number, payload: Buffer): void {
-    const [first, second] = this.#wanted;
-    if (first === undefined) throw new Error('a file of the log that nobody asked for');
+    const [first, second] = this.#pending;
+    if (first === undefined) throw new Error('received an audit log file that was not requested');
     const [path, { resolve }] = first;
-    this.#wanted.delete(path);
-    if (second !== undefined) this.#ask(second[0]);
-    resolve(status === 200 ? this.#keep(path, payload) : status === 404 ? '404' : '503');
+    this.#pending.delete(path);
+    if (second !== undefined) this.#fetch(second[0]);
+    resolve(status === 200 ? this.#store(path, payload) : status === 404 ? '404' : '503');
   }
 
-  #keep(path: string, payload: Buffer): Buffer {
+  #store(path: string, payload: Buffer): Buffer {
     // A copy: the payload is a slice of all that the pipe brought at once.
     const content = Buffer.alloc(payload.length, payload);
     this.#cached.delete(path);

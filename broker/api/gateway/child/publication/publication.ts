@@ -82,7 +82,7 @@ const channel = connectToParent({
 /** The broker's drain timeout limits responses in progress. */
 async function drain(lingerMs: number): Promise<void> {
   await listener?.drain(lingerMs);
-  tellCounts();
+  reportCounts();
   channel.end();
 }
 
@@ -95,7 +95,7 @@ async function start(configuration: PublicationConfiguration & Inherited): Promi
   });
   listener = opened;
   if (await beginListening(opened, configuration, { channel, user, mayAccept: mayAccept.promise }))
-    setInterval(tellCounts, SWEEP_MS).unref();
+    setInterval(reportCounts, SWEEP_MS).unref();
 }
 
 async function answer(request: IncomingMessage, response: ServerResponse, authority: string): Promise<void> {
@@ -110,7 +110,7 @@ function count<Name>(counts: Map<Name, number>, name: Name): void {
   counts.set(name, (counts.get(name) ?? 0) + 1);
 }
 
-function tellCounts(): void {
+function reportCounts(): void {
   for (const [status, times] of answered) channel.send(EdgeFrame.Answered, times, Buffer.from(status));
   for (const [reason, times] of refused) channel.send(EdgeFrame.Refused, times, Buffer.from(reason));
   answered.clear();

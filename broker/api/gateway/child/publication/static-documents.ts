@@ -39,7 +39,7 @@ export class StaticDocuments {
   /** Monotonic clock, in milliseconds. */
   readonly #now: () => number;
   /** When the broker last confirmed that the documents are current. */
-  #vouchedAt = 0;
+  #confirmedAt = 0;
   #parts: Buffer[] = [];
   #partsLength = 0;
   /** Undefined until the first set arrives. */
@@ -57,7 +57,7 @@ export class StaticDocuments {
   }
 
   vouched(): void {
-    this.#vouchedAt = this.#now();
+    this.#confirmedAt = this.#now();
   }
 
   /**
@@ -89,7 +89,7 @@ export class StaticDocuments {
       if (update.isLast)
         this.#crls.set(
           update.path,
-          ofCertificates('application/pkix-crl', Buffer.concat(this.#crlParts.splice(0))),
+          prepareCertificateDocument('application/pkix-crl', Buffer.concat(this.#crlParts.splice(0))),
         );
     } else {
       const holding = new Set(update.crls);
@@ -105,7 +105,7 @@ export class StaticDocuments {
     if (url.startsWith(RENEWAL_INFO)) {
       const info = this.#renewals.find(url.slice(RENEWAL_INFO.length));
       response.setHeader('retry-after', info?.retryAfterSeconds ?? CERTIFICATES_MAX_AGE_SECONDS);
-      const document = info && ofCertificates('application/json', Buffer.from(info.body));
+      const document = info && prepareCertificateDocument('application/json', Buffer.from(info.body));
       const vouchedAt = this.#renewalsAt;
       return { document, vouchedAt, isComplete: Number.isFinite(vouchedAt) && this.#renewals.dropped === 0 };
     }
@@ -117,7 +117,7 @@ export class StaticDocuments {
       };
     return {
       document: this.#documents?.get(url),
-      vouchedAt: this.#vouchedAt,
+      vouchedAt: this.#confirmedAt,
       isComplete: this.#documents !== undefined,
     };
   }
@@ -132,11 +132,11 @@ export class StaticDocuments {
     const age = Math.floor((this.#now() - vouchedAt) / 1000);
     if (document === undefined || age >= document.maxAgeSeconds) {
       if (!url.startsWith(RENEWAL_INFO)) response.setHeader('retry-after', '1');
-      return refuse(response, '503', 'what holds now is not known yet');
+      return refuse(response, '503', 'the current document is not available yet');
     }
     const aged = (headers: readonly string[]): string[] => [...headers, 'age', String(age)];
     const known = headers['if-none-match'];
-    if (known !== undefined && isAmong(document.etag, known)) {
+    if (known !== undefined && matchesEtag(document.etag, known)) {
       response.writeHead(304, aged(document.unchanged)).end();
       return '304';
     }
@@ -153,14 +153,14 @@ export function refuseUnfit(
   response: ServerResponse,
   authority: string,
 ): Answer | undefined {
-  if (!isNamed(headers.host, authority))
+  if (!matchesHost(headers.host, authority))
     return refuse(response, '421', 'this server is not known by that name');
   if (method !== 'GET' && method !== 'HEAD') {
     response.setHeader('allow', 'GET, HEAD');
     return refuse(response, '405', 'GET or HEAD');
   }
   if (headers['transfer-encoding'] !== undefined || (headers['content-length'] ?? '0') !== '0')
-    return refuse(response, '400', 'a request for a document has no content');
+    return refuse(response, '400', 'the request must not have a body');
   return undefined;
 }
 
@@ -173,7 +173,7 @@ function send(response: ServerResponse, body: Buffer): void {
     });
 }
 
-function ofCertificates(type: string, bytes: Buffer): Prepared {
+function prepareCertificateDocument(type: string, bytes: Buffer): Prepared {
   return prepare({ type, maxAgeSeconds: CERTIFICATES_MAX_AGE_SECONDS }, bytes);
 }
 
@@ -210,12 +210,12 @@ export function refuse(response: ServerResponse, status: Answer, text: string): 
 }
 
 /** Tolerates an explicit default port and mixed case. */
-function isNamed(host: string | undefined, authority: string): boolean {
+function matchesHost(host: string | undefined, authority: string): boolean {
   return host === authority || host?.toLowerCase().replace(/:443$/, '') === authority;
 }
 
 /** True if `If-None-Match` lists `etag`, by weak comparison (RFC 9110, section 13.1.2). */
-function isAmong(etag: string, known: string): boolean {
+function matchesEtag(etag: string, known: string): boolean {
   if (known === etag || known === '*') return true;
   return known.split(',').some((tag) => tag.trim().replace(/^W\//, '') === etag);
 }
