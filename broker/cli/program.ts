@@ -1,4 +1,4 @@
-/** The `lastmile` command: every verb, and what a failed one prints and exits with. */
+/** Builds and runs the `lastmile` command, and maps failures to messages and exit codes. */
 
 import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
@@ -23,10 +23,12 @@ Exit codes:
 `;
 
 /**
- * The `lastmile` command. Parsing throws CommanderError, CliError or LastmileError: see `runCli`.
+ * Builds the `lastmile` command. Parsing with it throws CommanderError, CliError or LastmileError, which `runCli`
+ * handles.
  *
- * @param verb the one command to load; the others are only listed for help and suggestions. Default: load all
- * @param argv the command line that usage errors may quote
+ * @param verb the only command to load; the others are listed by name for help and suggestions. Defaults to loading
+ * all.
+ * @param argv the command line, which usage errors may quote
  */
 export async function buildProgram(
   context: CliContext,
@@ -59,7 +61,10 @@ export async function buildProgram(
   return program;
 }
 
-/** Of `audit exprot --help` commander shows the help of `audit`, as if that had been asked: without it, it says what is unknown. */
+/**
+ * Removes `--help` after an unknown subcommand. For `audit exprot --help`, commander would otherwise print the help of
+ * `audit` and not report the typo.
+ */
 function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonly string[] {
   let at = program;
   for (const word of argv) {
@@ -82,9 +87,9 @@ function requestOf(command: Command | undefined): Parameters<typeof deniedAs>[0]
   };
 }
 
-/** Escapes the line breaks that a message quotes from the command line, which could pass for lines of our own. */
+/** Escapes line breaks that a message quotes from the command line, so that an argument cannot forge an output line. */
 function escapeQuotedLines(text: string, argv: readonly string[]): string {
-  // In parts, because a message may quote only the value of `--name=value`, or a normalized path.
+  // Split each argument, because a message may quote only the value of `--name=value`, or a normalized path.
   const parts = argv.flatMap((word) => word.split(/[=/]/)).filter((part) => part.includes('\n'));
   return parts.reduce(
     (escaped, part) => escaped.replaceAll(printable(part, '\n'), () => printable(part)),
@@ -93,11 +98,11 @@ function escapeQuotedLines(text: string, argv: readonly string[]): string {
 }
 
 /**
- * Runs one command line and returns its exit code. Failures are written to standard error: what failed, the reason,
- * what to do next; with `--json` as `{"error": …}`, in one document with `warnings`.
+ * Runs one command line and returns its exit code. A failure goes to standard error with its reason and a hint. With
+ * `--json`, it is written as `{"error": …}`, in the same document as any `warnings`.
  *
- * @param argv without the interpreter and the script
- * @throws what is neither a refusal nor a usage error: a bug, with its stack
+ * @param argv the arguments, without the interpreter and the script
+ * @throws any unexpected error, which indicates a bug, so that its stack trace is shown
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   const confirmations = new Confirmations();
@@ -107,7 +112,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     if (!isJson && !warnings.has(warning)) context.stderr.write(`warning: ${printable(warning)}\n`);
     warnings.add(warning);
   };
-  // On standard error, so that a command's own output has the same form with and without a cluster.
+  // Report on standard error, so that standard output has the same format with and without a cluster.
   const end = async (failure?: { readonly json: object; readonly text: string }): Promise<void> => {
     const report = {
       ...failure?.json,
@@ -132,9 +137,9 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     await end();
     return EXIT.ok;
   } catch (error) {
-    // commander has written the help or the message.
+    // commander has already printed the help or the error.
     if (error instanceof CommanderError) return error.exitCode === 0 ? EXIT.ok : EXIT.usage;
-    // The reader of our output has exited, as `head` does.
+    // The reader closed the pipe, as `head` does.
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') return EXIT.failed;
     // Imported here because it loads the protobuf definitions, which `--help` does not need.
     const { formatReport, reportJson, reportOf } = await import('./shared/failure.ts');

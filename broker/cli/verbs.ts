@@ -1,6 +1,6 @@
 /**
- * The top-level commands and the module that defines each. A run loads only the module of its own command, and
- * `lastmile --help` loads none: together they import some 900 modules.
+ * Lists the top-level commands and the module that defines each. A run loads only its own command's module, and
+ * `lastmile --help` loads none, because together they import about 900 modules.
  */
 
 import type { Command } from 'commander';
@@ -9,7 +9,7 @@ import type { CliContext } from './shared/context.ts';
 interface Verbs {
   /** The heading in `lastmile --help`. */
   readonly group: string;
-  /** The line in `lastmile --help` of every command that the module adds, by name. */
+  /** The `lastmile --help` summary of each command that the module adds, by command name. */
   readonly summaries: Readonly<Record<string, string>>;
   readonly load: () => Promise<
     (program: Command, context: CliContext, wholeProgram: () => Promise<Command>) => void

@@ -1,4 +1,6 @@
-/** `lastmile cluster`: a broker's key, and the decisions that several brokers do not take by themselves. */
+/**
+ * Defines `lastmile cluster`, which creates member keys and runs the recovery steps that need an operator's decision.
+ */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

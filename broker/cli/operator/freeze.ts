@@ -1,4 +1,4 @@
-/** `lastmile freeze`, `unfreeze` and `freezes`: stop a workload, key, token or person at once. */
+/** Defines `lastmile freeze`, `unfreeze` and `freezes`, which block a workload, key or other subject immediately. */
 
 import { Argument, type Command } from 'commander';
 import type { FreezeRecord__Output } from '../../proto/gen/lastmile/v1/FreezeRecord.ts';
@@ -72,7 +72,7 @@ export function addFreeze(program: Command, context: CliContext): void {
   withConnection(freezes, context);
 }
 
-/** An incident is seldom about one: one that fails keeps none of the others from it. */
+/** Freezes or unfreezes each subject. Continues after a failure, because the remaining subjects are just as urgent. */
 async function change(
   context: CliContext,
   method: 'Freeze' | 'Unfreeze',

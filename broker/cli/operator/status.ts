@@ -1,4 +1,4 @@
-/** `lastmile status`: how the broker is. */
+/** Defines `lastmile status`, which shows the broker's health. */
 
 import type { Command } from 'commander';
 import { formatDuration } from '../../../policy/names/duration.ts';
@@ -49,7 +49,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ['version', status.version],
       ['policy', status.policyHash],
       ['policy loaded', status.policyLoadedAt],
-      // An issue a line.
+      // One policy error per line.
       ['policy refused', status.policyRefusal.split('\n')],
       ['cluster', clusterText(status)],
       ['log', status.origin],
@@ -115,7 +115,7 @@ function sinkTable(sinks: GetStatusResponse__Output['sinks']): string {
   );
 }
 
-/** What verifiers who are no clients find, and how many have asked. */
+/** Formats the key sets and CRLs that are published for external verifiers, with response counts. */
 function publicationText(publication: GetStatusResponse__Output['publication']): string {
   if (!publication) return '';
   const answers = Object.entries(publication.answers ?? {});

@@ -1,4 +1,4 @@
-/** `lastmile tenants`: teams that administer their own keys, their files, and who owns what. */
+/** Defines `lastmile tenants`, which manages tenants' policy files and lists the owners of keys and rules. */
 
 import type { Command } from 'commander';
 import { checkPolicy } from '../../../policy/load/check.ts';
@@ -153,14 +153,14 @@ async function handIn(
   how: { readonly dryRun: true } | { readonly reason: string },
 ) {
   const content = await readWhole(context, file, MAX_TENANT_BYTES);
-  // More often a pipe that broke than a wish.
+  // Empty input usually comes from a broken pipe, and would remove all of the tenant's rules.
   if (content.length === 0)
     throw new CliError(EXIT.usage, `\`${file}\` is empty: a file without rules says \`version: 1\``);
   const heard: Confirmation__Output[] = [];
   const answer = await atControl({ ...context, onConfirmation: (one) => heard.push(one) }, flags, (client) =>
     client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
   );
-  // Neither a check nor the beginning of a stage puts anything into force.
+  // Report cluster confirmations only if the policy changed. A dry run or the start of a rollout does not change it.
   if ('reason' in how && !answer.isStaged) for (const one of heard) context.onConfirmation?.(one);
   for (const { expected: _expected, nearest: _nearest, ...warning } of flags.json === true
     ? []

@@ -1,4 +1,4 @@
-/** `lastmile policy test` and `policy diff`: they need no broker. */
+/** Defines `lastmile policy test` and `policy diff`, which work on local files without a broker. */
 
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
@@ -14,7 +14,6 @@ import { jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
-/** `policy test` and `policy diff`: they need no broker. */
 export function addPolicyComparisons(policy: Command, context: CliContext): void {
   addTest(policy, context);
   addDiff(policy, context);
@@ -69,7 +68,7 @@ function addDiff(policy: Command, context: CliContext): void {
         await readWhole(context, next, MAX_POLICY_BYTES),
       ];
       const result = diffPolicies(before, after, {
-        // What is in force may be what an older version took.
+        // Parse the old policy leniently, because an earlier release with fewer checks may have accepted it.
         before: { file: old, isInForce: true },
         after: { file: next },
       });

@@ -1,4 +1,4 @@
-/** `lastmile policy simulate` and `policy suggest`: they read the log of a broker, or a copy of it. */
+/** Defines `lastmile policy simulate` and `policy suggest`, which replay a broker's audit log or a copy of it. */
 
 import type { Command } from 'commander';
 import { Simulation, type SimulationReport } from '../../../policy/replay/replay.ts';
@@ -26,7 +26,6 @@ interface SuggestFlags extends ReplayFlags {
   readonly out?: string;
 }
 
-/** `policy simulate` and `policy suggest`: they read the log of a broker, or a copy of it. */
 export function addPolicyReplays(policy: Command, context: CliContext): void {
   addSimulate(policy, context);
   addSuggest(policy, context);
@@ -80,14 +79,14 @@ function addSuggest(policy: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** @returns the gaps in the period */
+/** Passes each audit entry in the period to `take`. Returns the parts of the period that the log does not cover. */
 async function forEachEntry(
   context: CliContext,
   flags: ReplayFlags,
   take: (entry: unknown) => void,
 ): Promise<Gap[]> {
   const read = async (log: Parameters<typeof entriesSince>[0]): Promise<Gap[]> => {
-    // A period that starts before a restore contains the restore's entry.
+    // If the period starts before a restore, the restore's own entry is in it and shows where the log has a gap.
     let start: LogStart | undefined;
     for await (const entry of entriesSince(log, flags.since)) {
       start ??= restoreIn(entry ?? {});

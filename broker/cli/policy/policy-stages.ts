@@ -1,4 +1,4 @@
-/** `lastmile policy stage` and `policy abort`, and the options with which `policy activate` begins a stage. */
+/** Defines `lastmile policy stage` and `policy abort`, and the staged rollout options of `policy activate`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, InvalidArgumentError, Option } from 'commander';
@@ -40,7 +40,11 @@ export function withRollout(command: Command): Command {
     .addOption(new Option('--at-once', 'in a cluster: at all brokers, without stages').conflicts('stage'));
 }
 
-/** @throws CliError */
+/**
+ * Converts the rollout flags to request fields.
+ *
+ * @throws CliError if a rollout option is given without `--stage`
+ */
 export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'stages' | 'atOnce'> {
   const { stage, hold, minRequests, expectDenials, detach, atOnce } = flags;
   if (stage === undefined) {
@@ -91,9 +95,9 @@ export function addPolicyStages(policy: Command, context: CliContext): void {
 }
 
 /**
- * Prints a stage, as it is or as it ends; its steps until then go to standard error.
+ * Prints a rollout's status. If `isWatching` is true, first waits for it to end and reports progress on standard error.
  *
- * @throws CliError when it was watched and has not completed
+ * @throws CliError if a watched rollout does not complete
  */
 export async function followStage(
   context: CliContext,

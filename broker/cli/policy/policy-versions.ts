@@ -1,4 +1,4 @@
-/** `lastmile policy history`, `show`, `propose` and `activate`: what was in force, and how another comes into force. */
+/** Defines `lastmile policy history`, `show`, `propose` and `activate`, which manage policy versions. */
 
 import { isUtf8 } from 'node:buffer';
 import type { Command } from 'commander';
@@ -12,10 +12,12 @@ import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, printableFile, write } from '../shared/output.ts';
 import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout } from './policy-stages.ts';
 
-/** Less than a message of the protocol. A larger policy is proposed from the file of the broker. */
+/** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
 const MAX_PROPOSAL_BYTES = 1_000_000;
 
-/** UTF-8 keeps its byte-order mark and line ends, so that `content` of --json has the policy's hash. */
+/**
+ * Decodes a policy. UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash.
+ */
 function textOf(content: Buffer): string {
   return isUtf8(content) ? content.toString('utf8') : decodeText(content, 'the policy');
 }
@@ -39,7 +41,6 @@ interface ActivateFlags extends ConnectionFlags, RolloutFlags {
   readonly reason: string;
 }
 
-/** `policy history`, `show`, `propose` and `activate`: what was in force, and how another one comes into force. */
 export function addPolicyVersions(policy: Command, context: CliContext): void {
   addHistory(policy, context);
   addShow(policy, context);
@@ -168,7 +169,7 @@ function addActivate(policy: Command, context: CliContext): void {
     )
     .action(async (flags: ActivateFlags) => {
       const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
-      // That a stage has begun puts nothing into force.
+      // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
       const hearing = request.stages ? { ...context, onConfirmation: () => undefined } : context;
       const { policyHash, stage, log } = await atControl(hearing, flags, (client) =>
         client.admin('ActivatePolicy', request),

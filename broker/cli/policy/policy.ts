@@ -1,4 +1,4 @@
-/** `lastmile policy`: checks a policy, and explains what it decides. */
+/** Defines `lastmile policy`, and its `check`, `explain` and `reload` commands. */
 
 import { type Command, Option } from 'commander';
 import { type AskedRequest, AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';

@@ -1,4 +1,4 @@
-/** Asks whoever sits at the terminal before something that is not easily undone. */
+/** Asks for confirmation on the terminal before an action that is hard to undo. */
 
 import { createInterface } from 'node:readline/promises';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -6,16 +6,16 @@ import type { CliContext } from './context.ts';
 import { printableLines } from './output.ts';
 
 interface Question {
-  /** `--yes` was given. */
+  /** True to skip the prompt, for example because `--yes` was given. */
   readonly isAgreed: boolean;
   readonly question: string;
-  /** What has not happened when the answer is another than yes. */
+  /** The error message if the user declines. */
   readonly otherwise: string;
-  /** For scripts, where nobody can be asked. */
+  /** The hint to show if standard input is not a terminal. */
   readonly advice: string;
 }
 
-/** @throws CliError unless the answer is yes */
+/** @throws CliError if the user does not type `yes`, or standard input is not a terminal */
 export async function confirm(context: CliContext, prompt: Question): Promise<void> {
   if (prompt.isAgreed) return;
   if (context.stdin.isTTY !== true)

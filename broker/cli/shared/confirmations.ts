@@ -1,4 +1,4 @@
-/** How a command that has changed something in a cluster ends: with the brokers that have confirmed it, and those that have not. */
+/** Reports which brokers in a cluster have confirmed a command's changes. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -17,12 +17,12 @@ const STATES: Readonly<Record<string, string>> = {
 export class Confirmations {
   #last: Confirmation__Output | undefined;
 
-  /** The journal has one order: who has confirmed a later change has the earlier ones. */
+  /** Keeps only the latest confirmation. The journal is totally ordered, so it implies all earlier ones. */
   readonly hear = (confirmation: Confirmation__Output): void => {
     this.#last = { ...confirmation, takesAway: confirmation.takesAway || this.#last?.takesAway === true };
   };
 
-  /** Empty: nothing was changed in a cluster. */
+  /** Returns the report as text, or an empty string if the command changed nothing in a cluster. */
   text(): string {
     if (this.#last === undefined) return '';
     const { confirmed, unconfirmed, takesAway } = this.#last;
@@ -33,7 +33,7 @@ export class Confirmations {
     return [`in force at ${confirmed.join(', ')}`, ...lines].map((line) => `${printable(line)}\n`).join('');
   }
 
-  /** Undefined: nothing was changed in a cluster. */
+  /** Returns the report for `--json`, or undefined if the command changed nothing in a cluster. */
   json(): object | undefined {
     if (this.#last === undefined) return undefined;
     const { confirmed, unconfirmed, unsent } = this.#last;
@@ -50,7 +50,7 @@ export class Confirmations {
     };
   }
 
-  /** @throws CliError when a broker may still allow what was taken away */
+  /** @throws CliError if a broker has not confirmed a restrictive change, and so may still allow the access */
   requireAll(): void {
     if (this.#last?.takesAway !== true || this.#last.unconfirmed.length === 0) return;
     const { confirmed, unconfirmed, unsent } = this.#last;
@@ -74,7 +74,7 @@ export class Confirmations {
   }
 }
 
-/** Null: it has no end. */
+/** Returns how long the broker may keep serving without the change, or null if there is no limit. */
 function secondsOf(broker: UnconfirmedBroker__Output): number | null {
   return Object.hasOwn(broker, 'mayGoOnSeconds') ? Number(broker.mayGoOnSeconds) : null;
 }

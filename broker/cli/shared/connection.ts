@@ -1,4 +1,4 @@
-/** Connects a command to its broker, by profile or by options. */
+/** Connects a command to the broker, using a client profile or command-line options. */
 
 import { readdirSync } from 'node:fs';
 import { join, resolve } from 'node:path';
@@ -15,7 +15,7 @@ import type { CliContext } from './context.ts';
 import { isDenial, noteDenial } from './denied-request.ts';
 import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
 
-/** What every command that speaks to a broker takes. */
+/** The options shared by all commands that call a broker. */
 export interface ConnectionFlags {
   readonly instance: string;
   readonly as?: string;
@@ -33,7 +33,7 @@ export interface ConnectionFlags {
 const DEFAULT_INSTANCE = '.lastmile';
 const OPERATOR = 'operator';
 const AUDITOR = 'auditor';
-/** A person waits: not as long as a service would. */
+/** Fewer retries than a service would make, because a person is waiting. */
 const CLI_ATTEMPTS = 5;
 
 export function instanceOption(context: CliContext): Option {
@@ -46,7 +46,7 @@ export function jsonOption(): Option {
   return new Option('--json', 'print JSON');
 }
 
-/** Adds the options that all commands with a broker share. */
+/** Adds the `ConnectionFlags` options to a command. */
 export function withConnection(command: Command, context: CliContext, timeoutSeconds = 5): Command {
   return command
     .addOption(instanceOption(context))
@@ -71,14 +71,14 @@ function seconds(text: string): number {
   return Math.round(value * 1000);
 }
 
-/** Runs `use` with a workload's client and closes it. `more` gives options beyond those of profile and flags. */
+/** Runs `use` with a workload client, then closes the client. `more` can add to or override the connection options. */
 export async function asWorkload<T>(
   context: CliContext,
   flags: ConnectionFlags,
   use: (client: LastmileClient) => Promise<T>,
   more?: (options: ConnectOptions) => Partial<ConnectOptions>,
 ): Promise<T> {
-  // Loaded when there is something to connect to: `serve` is a command, too, and the broker speaks no gRPC.
+  // Import lazily. `serve` also loads this module, and the broker process must not load gRPC.
   const { connect } = await import('../../client/client.ts');
   const name = flags.as ?? context.env.LASTMILE_AS;
   return await marked(
@@ -97,8 +97,8 @@ export async function asWorkload<T>(
 }
 
 /**
- * Whom a command is for that was refused. What operators, auditors and approvers are told and advised is not about the use
- * of a key; and they use none.
+ * The type of caller whose request failed, which selects the hint. Operators, auditors and approvers use no keys, so
+ * hints about key use would mislead them.
  */
 export type Asker = 'workload' | 'operator' | 'operator-as-workload';
 
@@ -124,12 +124,12 @@ async function marked<T>(asker: Asker, run: () => Promise<T>): Promise<T> {
   }
 }
 
-/** What is refused in it was asked by an operator, an auditor or an approver. */
+/** Runs `run`, and marks any LastmileError from it as the failure of an operator, auditor or approver. */
 export function asOperator<T>(run: () => Promise<T>): Promise<T> {
   return marked('operator', run);
 }
 
-/** Runs `use` with a client for operators, auditors and approvers, and closes it. */
+/** Runs `use` with a client for the control listener, then closes the client. */
 export async function atControl<T>(
   context: CliContext,
   flags: ConnectionFlags,
@@ -143,13 +143,13 @@ export async function atControl<T>(
   });
 }
 
-/** A further broker, by `host:port` of its control listener or by the name of a profile. */
+/** Returns the flags for an additional broker. `name` is its control listener's `host:port`, or a client profile. */
 export function alsoAt(flags: ConnectionFlags, name: string): ConnectionFlags {
   const { instance, timeout } = flags;
   return name.includes(':') ? { ...flags, control: name } : { instance, timeout, as: name };
 }
 
-/** Flags win over the profile; with all of them given, none is read. */
+/** Merges the flags over the client profile. Reads no profile if the flags are complete and `--as` is absent. */
 function connectOptions(
   context: CliContext,
   flags: ConnectionFlags,
@@ -227,7 +227,9 @@ function parseProfile(file: string, instance: string): unknown {
 
 const NO_INSTANCE = `make an instance with ${lastmile`init`}, name one with --instance, or give all connection options`;
 
-/** Nobody should act as somebody by accident: a workload's name is guessed only where there is just one. */
+/**
+ * Picks a profile if none was given. To avoid acting as the wrong workload, it picks one only if there is exactly one.
+ */
 function defaultProfile(instance: string, listener: 'target' | 'control'): string {
   if (listener === 'control') return OPERATOR;
   const workloads = profileNames(instance).filter((name) => name !== OPERATOR && name !== AUDITOR);

@@ -1,26 +1,26 @@
-/** What `lastmile doctor` has found out about a module, and what it makes of it. */
+/** Defines the options and the report of `lastmile doctor`. */
 export interface DoctorReport {
   readonly module: string;
-  /** Whom the module ran as. */
+  /** A description of the user that the module ran as. */
   readonly user: string;
-  /** What that user may not read: tokens may be there that are not listed. */
+  /** Paths that this user cannot read. If there are any, the token list may be incomplete. */
   readonly closed: readonly string[];
   readonly profile: DoctorProfile;
   readonly library: { readonly manufacturer: string; readonly description: string; readonly version: string };
   readonly tokens: readonly DoctorToken[];
-  /** Slots that did not answer, by the code they failed with. */
+  /** Slots that did not respond, each with its error code. */
   readonly silentSlots: readonly string[];
-  /** Undefined without a PIN. */
+  /** Undefined if no PIN was given. */
   readonly examined: DoctorExamination | undefined;
-  /** For lastmile.yaml; undefined when there is no token to recommend it for. */
+  /** The recommended section of lastmile.yaml. Undefined if no token was selected. */
   readonly recommended: string | undefined;
-  /** What to look at, the worst first. */
+  /** Problems to review, most serious first. */
   readonly findings: readonly string[];
 }
 
 interface DoctorProfile {
   readonly name: string;
-  /** Named on the command line, or recognised by what the library says. */
+  /** Whether the HSM profile was given explicitly or detected from the library's information. */
   readonly chosen: 'given' | 'recognised' | 'nothing recognised';
   readonly module: string;
   readonly tested: string;
@@ -38,7 +38,7 @@ export interface DoctorToken {
   readonly firmware: string;
   readonly initialised: boolean;
   readonly pin: 'not set' | 'fine' | 'wrong ones were tried' | 'one try left' | 'locked';
-  /** Undefined: no limit is stated. */
+  /** Undefined if the token reports no limit. */
   readonly maxSessions: number | undefined;
   readonly mechanisms: readonly {
     readonly name: string;
@@ -57,7 +57,7 @@ export interface DoctorExamination {
     readonly algorithm: string;
     readonly works: boolean;
     readonly why: string | undefined;
-    /** The profile says otherwise. */
+    /** True if the result contradicts the HSM profile. */
     readonly unexpected: boolean;
   }[];
   readonly loads: readonly {
@@ -69,27 +69,27 @@ export interface DoctorExamination {
     readonly wrong: number;
     readonly failed: number;
   }[];
-  /** CKA_IDs of keys that it was tried with and that may still be there. */
+  /** CKA_IDs of test keys that may remain on the token. */
   readonly left: readonly string[];
-  /** `crashed` and `hung` with what it was doing. */
+  /** For `crashed` and `hung`, `endDetail` names the step that was running. */
   readonly end: 'done' | 'failed' | 'crashed' | 'hung';
   readonly endDetail: string | undefined;
 }
 
 export interface DoctorOptions {
-  /** Absolute; undefined: SoftHSM2, where the distribution puts it, or the configured token's. */
+  /** An absolute path. If undefined, the configured token's module or the distribution's SoftHSM2 is used. */
   readonly module: string | undefined;
   readonly profile: string | undefined;
   readonly label: string | undefined;
   readonly serial: string | undefined;
-  /** Absolute. */
+  /** An absolute path. */
   readonly pinFile: string | undefined;
-  /** Where the module runs. Absolute. */
+  /** The module's working directory, as an absolute path. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
-  /** lastmile.yaml and the name of a token in it: everything above is taken from there. */
+  /** The path of lastmile.yaml and a token's name in it. If set, the settings above are read from that token. */
   readonly config: { readonly path: string; readonly token: string } | undefined;
-  /** Make a token of this label first, with the PIN file of above. */
+  /** If set, first initialises a token with this label, using `pinFile` for its user PIN. */
   readonly initialise: { readonly label: string; readonly soPinFile: string } | undefined;
   readonly sessions: number;
   readonly measureMs: number;

@@ -1,4 +1,4 @@
-/** Reports options that were given and have no effect, because the user believes that they count. */
+/** Reports options that would have no effect, so that the user does not assume that they were applied. */
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -15,7 +15,10 @@ const CONNECTION_OPTIONS = [
   'timeout',
 ];
 
-/** By command, the options that earlier releases ignored. Scripts pass them, so they get a warning. Others are refused. */
+/**
+ * Options that earlier releases silently ignored, by command. Existing scripts may pass them, so they only cause a
+ * warning.
+ */
 const WARN_ONLY: Readonly<Record<string, readonly string[]>> = {
   sign: ['encoding'],
   random: ['encoding'],
@@ -35,10 +38,10 @@ const WARN_ONLY: Readonly<Record<string, readonly string[]>> = {
 };
 
 /**
- * Refuses these options if they are on the command line, or warns about those in `WARN_ONLY`.
+ * Rejects these options if they are on the command line, or warns about those in `WARN_ONLY`.
  *
- * @param names of options as attributes, such as `publicKey`
- * @param because why they have no effect here
+ * @param names the options' attribute names, such as `publicKey`
+ * @param because the reason that they have no effect
  * @throws CliError with exit code 2
  */
 export function refuseGiven(command: Command, names: readonly string[], because: string): void {
@@ -58,14 +61,14 @@ export function refuseGiven(command: Command, names: readonly string[], because:
   listeners.get(rootOf(command))?.(`ignoring ${listed(given)}: ${because}`);
 }
 
-/** `refuseGiven` for the connection options, where no broker is called. */
+/** Applies `refuseGiven` to the connection options, for a command that will not call a broker. */
 export function refuseConnection(command: Command, because: string): void {
   refuseGiven(command, CONNECTION_OPTIONS, because);
 }
 
 const listeners = new WeakMap<Command, (warning: string) => void>();
 
-/** Sets where the warnings of all commands of `program` go. */
+/** Sets the warning handler for all commands of `program`. */
 export function onIgnoredOptions(program: Command, warn: (warning: string) => void): void {
   listeners.set(program, warn);
 }

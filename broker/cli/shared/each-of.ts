@@ -1,4 +1,4 @@
-/** Changes each of several subjects, and prints what became of it: one that fails keeps none of the others from it. */
+/** Applies a change to several subjects and prints each outcome, continuing after failures. */
 
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { asOperator } from './connection.ts';
@@ -6,22 +6,25 @@ import type { CliContext } from './context.ts';
 import { formatReport, reportJson, reportOf } from './failure.ts';
 import { json, printable, write } from './output.ts';
 
-/** What is looked up about each subject that was changed. It begins after the last change, and its failure is not the command's. */
+/**
+ * A query to run for each changed subject. Queries start after the last change, and a failed one does not fail the
+ * command.
+ */
 interface FollowUp<T, Found> {
-  /** What is looked up; the field that it is in with `--json`. */
+  /** Names the result in messages, and is its field name in `--json`. */
   readonly name: string;
   readonly ask: (outcome: T, subject: string) => Promise<Found>;
   readonly textOf: (found: Found) => string;
-  /** The command that looks it up later. */
+  /** Returns the command that the user can run to repeat the query. */
   readonly later: (subject: string) => string;
 }
 
 /**
- * In an incident the rest is as urgent as what fails.
+ * Applies `change` to each subject. One failure does not stop the rest, which are just as urgent during an incident.
  *
- * @param isJson all outcomes at the end, in place of a line for each
- * @param change at the control listener
- * @throws what a single subject fails with; CliError when one of several failed
+ * @param isJson if true, prints one JSON array at the end instead of a line per subject
+ * @param change a call to the control listener
+ * @throws the original error if there is only one subject, or else CliError if any subject failed
  */
 export async function eachOf<T, Found>(
   { stdout, stderr }: Pick<CliContext, 'stdout' | 'stderr'>,
@@ -57,7 +60,7 @@ export async function eachOf<T, Found>(
   if (failed > 0) throw new CliError(EXIT.failed, `${failed} of ${subjects.length} failed`);
 }
 
-/** @returns what was found, or why nothing was, for `--json` */
+/** Runs one follow-up query. Returns its result, or its error report, for `--json`. */
 async function follow<T, Found>(
   printTo: Pick<CliContext, 'stdout' | 'stderr'> | undefined,
   { name, ask, textOf, later }: FollowUp<T, Found>,

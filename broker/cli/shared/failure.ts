@@ -1,4 +1,4 @@
-/** What a failed command says: its exit code, the reason, and what to do. */
+/** Converts an error into a failed command's exit code, message and hint. */
 
 import { LastmileError, type LastmileReason } from '../../client/transport/errors.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
@@ -8,17 +8,17 @@ import { type Asker, askerOf } from './connection.ts';
 import { explainCommand } from './denied-request.ts';
 import { printable } from './output.ts';
 
-/** Everything that a failed command says, for people and as JSON. */
+/** A failed command's report, which is printed as text or JSON. */
 interface FailureReport {
   readonly exitCode: ExitCode;
   readonly message: string;
   readonly reason?: LastmileReason;
   readonly performed?: LastmileError['performed'];
-  /** `performed` tells of a command, not of the use of a key. */
+  /** True if `performed` refers to an administrative command instead of a key use. */
   readonly isOperators?: true;
-  /** Id of the approval that is missing. */
+  /** The ID of the pending approval request. */
   readonly approval?: string;
-  /** Under which the request can be made again, where the key may have been used. */
+  /** The idempotency key to retry with. Set if the key may have been used. */
   readonly requestId?: string;
   readonly advice?: string;
   /** The `policy explain` command for a denied key operation. */
@@ -27,7 +27,7 @@ interface FailureReport {
 
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 
-/** What to do next. For readers who did not write the policy and do not know the broker from inside. */
+/** The hint for each reason. Hints assume no knowledge of the policy or of the broker's internals. */
 export const ADVICE: Readonly<Record<LastmileReason, string>> = {
   SVID_MISSING:
     'check the paths of the profile, or of --certificate, --private-key and --trust-bundle; with `workloadApi`, that the agent runs and has an entry for this process',
@@ -83,12 +83,12 @@ export const ADVICE: Readonly<Record<LastmileReason, string>> = {
   CLIENT_CLOSED: 'try again',
 };
 
-/** For who runs the broker, also when it does not start for it. */
+/** The operator's hint for an inconsistent audit log. It is also shown when that prevents the broker from starting. */
 export const INCONSISTENT_LOG = `keep the directory as it is, and find out how that came about; ${commandName('audit verify --directory')} names all that is wrong. Put back a whole copy of the log, or go on with what is there, on record: ${lastmile`audit accept --reason '…'`}`;
 
 /**
- * The same for what operators, auditors and approvers ask, where it is another thing to do: no key is used by them, and
- * what they are refused says itself what is in the way.
+ * Hints that replace `ADVICE` for operators, auditors and approvers. They use no keys, and their errors already state
+ * the cause.
  */
 const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   POLICY_DENIED:
@@ -103,7 +103,7 @@ const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
 const SIGN_AGAIN = `${lastmile`approvals approve ID`} signs as it has to be`;
 const ENROL = 'sign with a key that is enrolled, or have this one enrolled in the policy';
 
-/** Of an approver's signature that does not count, by what is wrong with it (broker/approvals/signatures/vote-fault.ts). */
+/** Hints for a rejected approver signature, by fault (see broker/approvals/signatures/vote-fault.ts). */
 const SIGNATURE_ADVICE: Readonly<Record<string, string>> = {
   method: ENROL,
   key: ENROL,
@@ -127,7 +127,7 @@ function exitCodeOf(reason: LastmileReason): ExitCode {
   }
 }
 
-/** @returns undefined for what is no failure of ours to explain: a bug */
+/** Builds the report for an expected failure. Returns undefined for any other error, which indicates a bug. */
 export function reportOf(error: unknown): FailureReport | undefined {
   if (error instanceof CliError) {
     return {
@@ -191,12 +191,12 @@ const DONE: Readonly<
   },
 };
 
-/** What `--json` shows of it. */
+/** Returns the fields of the report that `--json` prints. */
 export function reportJson({ exitCode: _, isOperators: __, ...error }: FailureReport): object {
   return { error };
 }
 
-/** `error: REASON: what failed` and what to do next, a line each. */
+/** Formats the report as an `error: REASON: message` line, followed by lines for the outcome and the hint. */
 export function formatReport(report: FailureReport): string {
   const lines = [`error: ${report.reason === undefined ? '' : `${report.reason}: `}${report.message}`];
   const done = report.performed === undefined ? undefined : DONE[report.performed];

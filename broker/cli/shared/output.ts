@@ -1,12 +1,15 @@
-/** Tables, fields and JSON on standard output, safe to show on a terminal. */
+/** Formats tables, fields, CSV and JSON so that they are safe to show on a terminal. */
 
 import type { Writable } from 'node:stream';
 import { HIDDEN, visible } from '../../../policy/names/visible.ts';
 
-/** Names, reasons and labels come from others, and a terminal obeys what it is shown: but for those in `except`, it sees nothing of the kind. */
+/**
+ * Escapes control and invisible characters, apart from those in `except`. Names, reasons and labels are untrusted, and
+ * could otherwise inject terminal escape sequences.
+ */
 export const printable: (text: string, except?: string) => string = visible;
 
-/** Columns aligned with two spaces between; the last one is not padded. */
+/** Formats aligned columns with two spaces between them. The last column is not padded. */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
   const lines = [head, ...rows.map((row) => row.map((cell) => printable(String(cell))))];
   const widths = head.map((_, column) =>
@@ -23,21 +26,26 @@ export function table(head: readonly string[], rows: readonly (readonly (string 
     .join('');
 }
 
-/** One record of RFC 4180. A spreadsheet would run a text that begins like a formula: it gets an apostrophe in front. */
+/**
+ * Formats one RFC 4180 record. Prefixes an apostrophe to text that looks like a formula, which a spreadsheet would run.
+ */
 export function csvRecord(cells: readonly (string | number)[]): string {
   const quoted = cells.map((cell) => {
     if (typeof cell === 'number') return cell;
-    // Where the list separator is a semicolon, a cell begins after each of those, too.
+    // In locales that separate lists with semicolons, a cell also starts after each semicolon.
     const text = printable(cell).replace(/(^|;)(?=[ "]*[=+\-@＝＋－＠])/g, "$1'");
     return /[",;]/.test(text) ? `"${text.replaceAll('"', '""')}"` : text;
   });
   return `${quoted.join(',')}\r\n`;
 }
 
-/** Several lines stand below each other, and none where names do: a line break within a text is not obeyed. */
+/**
+ * An array is printed one item per line, indented. Line breaks in a string are escaped, so a value cannot forge a
+ * field.
+ */
 type FieldValue = string | number | readonly string[] | undefined;
 
-/** `name: value` lines; what is empty is left out. */
+/** Formats aligned `name: value` lines, omitting empty values. */
 export function fields(pairs: readonly (readonly [string, FieldValue])[]): string {
   const shown = pairs
     .map(([name, value]) => [name, typeof value === 'object' ? value : [String(value ?? '')]] as const)
@@ -51,7 +59,10 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
     .join('');
 }
 
-/** `JSON.stringify` leaves C1 controls and bidirectional overrides as they are: here they are escaped too. */
+/**
+ * Serialises to JSON with bytes as base64. Also escapes C1 controls and bidirectional overrides, which `JSON.stringify`
+ * does not.
+ */
 export function json(value: unknown, indent = 2): string {
   const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
   return text.replace(HIDDEN, (hidden) =>
@@ -67,7 +78,7 @@ function isBytes(item: unknown): item is Uint8Array {
   return item instanceof Uint8Array;
 }
 
-// Buffers have a toJSON of their own, which runs before a replacer sees them.
+// `Buffer.toJSON` runs before the replacer, so a Buffer arrives as `{ type, data }`.
 function fromBuffer(item: unknown): unknown {
   const buffer = item as { type?: unknown; data?: unknown } | null;
   if (typeof item === 'object' && buffer?.type === 'Buffer' && Array.isArray(buffer.data)) {
@@ -76,7 +87,7 @@ function fromBuffer(item: unknown): unknown {
   return item;
 }
 
-/** `printable` for whole lines: keeps tabs and line ends. Text that is escaped already stays as it is. */
+/** Like `printable`, but keeps tabs and line endings. Text that is already escaped is unchanged. */
 export function printableLines(text: string): string {
   return text
     .split('\r\n')
@@ -84,14 +95,17 @@ export function printableLines(text: string): string {
     .join('\r\n');
 }
 
-/** `printableLines` for a user's text file. Escaping its byte-order mark or CR line ends would change what it means. */
+/**
+ * Like `printableLines`, for a text file. Drops the byte-order mark and converts CR line endings, because escaping them
+ * would change the file's meaning.
+ */
 export function printableFile(text: string): string {
   return printableLines(text.replace(/^\ufeff/, '').replace(/\r(?!\n)/g, '\n'));
 }
 
 /**
- * Resolves when the stream has taken the content. A string is always escaped, so pass data that must stay exact as bytes.
- * Use `printable` too for a value that must not start a line of its own.
+ * Writes to a stream and resolves when the write completes. Strings are always escaped, so pass bytes for data that
+ * must stay exact. Line breaks are kept, so also apply `printable` to a value that must stay on one line.
  */
 export function write(stream: Writable, content: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {

@@ -1,4 +1,7 @@
-/** A profile, `client/NAME.json`: where the broker is, and as whom a command calls it (deploy/clients.md). */
+/**
+ * Validates a client profile, `client/NAME.json`, which holds the broker's address and the caller's identity
+ * (docs/guides/client-profiles.md).
+ */
 
 import { resolve } from 'node:path';
 import { z } from 'zod';
@@ -43,9 +46,9 @@ function schemaIn(instance: string) {
 
 type Text = 'target' | 'control' | 'brokerId' | 'certificate' | 'key' | 'trustBundle' | 'spiffeId';
 
-/** Paths are absolute. Which members are needed depends on the command and on each other: `needed`, `identityOf`. */
+/** A client profile with absolute paths. Required fields vary by command, so `needed` and `identityOf` check them. */
 export type Profile = { readonly [name in Text]?: string | undefined } & {
-  /** For messages. */
+  /** The profile's source, for error messages. */
   readonly file: string;
   readonly workloadApi?: string | true | undefined;
   readonly evidence?: readonly EvidenceSource[] | undefined;
@@ -53,10 +56,11 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
   readonly proof?: IdentityOptions['proof'];
 };
 
-/** @param instance the directory that relative paths start from */
+/** @param instance the base directory for relative paths */
 export function checkedProfile(json: unknown, file: string, instance: string): Profile {
   const schema = schemaIn(instance);
-  // Other members are left alone, but `on_behalf_of` must not quietly have a command act as the workload itself.
+  // Unknown fields are allowed, but misspellings are not. Ignoring `on_behalf_of` would silently run the command as the
+  // workload itself.
   for (const name of Object.keys(json ?? {})) {
     const meant = Object.keys(schema.shape).find(
       (known) => known.toLowerCase() === name.replace(/[-_]/g, '').toLowerCase(),
@@ -80,7 +84,11 @@ export function needed(profile: Profile, name: Text, advice?: string): string {
   );
 }
 
-/** @throws CliError where members are missing or contradict each other */
+/**
+ * Converts a profile to the SDK's identity options.
+ *
+ * @throws CliError if fields are missing or conflict
+ */
 export function identityOf(profile: Profile): IdentityOptions {
   const { workloadApi, spiffeId, certificate, key, trustBundle, evidence, onBehalfOf } = profile;
   const shown = { evidence, onBehalfOf, proof: profile.proof };
@@ -108,7 +116,7 @@ export function identityOf(profile: Profile): IdentityOptions {
       },
     };
   }
-  // With a new key for each command, the first would work and the second be refused as a replay.
+  // Without a key file, each command would generate a new key, and the broker would reject the second as a replay.
   if ([...evidence, onBehalfOf].some((source) => source?.from === 'file' || source?.from === 'variable'))
     needed(
       profile,

@@ -1,4 +1,4 @@
-/** `--trace`: the command as an application with OpenTelemetry's SDK, so that its request is the beginning of a trace. */
+/** Implements `--trace`, which starts an OpenTelemetry trace for the command's request. */
 
 import type { ConnectOptions } from '../../client/transport/transport.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -6,10 +6,10 @@ import type { CliContext } from './context.ts';
 import { write } from './output.ts';
 
 /**
- * Runs `use` within one span, names the trace on standard error, and sends the command's own spans where the `OTEL_*`
- * variables say. That they could not be sent is said, and changes nothing else: the key has been used by then.
+ * Runs `use` in a span, prints the trace ID on standard error, and exports the spans as the `OTEL_*` variables specify.
+ * An export failure is reported but does not fail the command, because the key has already been used.
  *
- * @param use gets what its client needs to take part
+ * @param use receives the client options that enable tracing
  */
 export async function inTrace<T>(
   context: CliContext,
@@ -20,7 +20,7 @@ export async function inTrace<T>(
     import('@opentelemetry/sdk-node'),
     import('@opentelemetry/api'),
   ]);
-  // Nothing is detected: the arguments of the process name a key.
+  // Disable resource detection, which would export the process arguments and so the key name.
   const sdk = new NodeSDK({
     serviceName: 'lastmile-cli',
     autoDetectResources: false,

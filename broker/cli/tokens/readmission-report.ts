@@ -1,4 +1,4 @@
-/** What `lastmile tokens readmit` says in the end: what is back, what is on its way, and what cannot be brought back. */
+/** Formats the final report of `lastmile tokens readmit`: the keys that were restored, are rotating or are lost. */
 
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
@@ -8,20 +8,20 @@ import type { Rotation__Output } from '../../proto/gen/lastmile/v1/Rotation.ts';
 
 export interface Outcome extends GetReadmissionResponse__Output {
   readonly token: string;
-  /** `key@version`. */
+  /** The versions that were bound again, as `key@version`. */
   readonly bound: readonly string[];
-  /** Why objects that have the CKA_ID of a version were not bound. */
+  /** The reasons that objects with a matching CKA_ID were not bound. */
   readonly refused: readonly string[];
-  /** Keys for which a new version was asked for. */
+  /** Keys for which a new version was requested. */
   readonly replaced: readonly string[];
   readonly failed: readonly { readonly key: string; readonly why: string }[];
-  /** All that are under way. */
+  /** All rotations in progress. */
   readonly rotations: readonly Rotation__Output[];
 }
 
 const NAMED = 16;
 
-/** Versions in use that the token lacks, and for which no successor is on its way into use, or queued in a plan. */
+/** Returns the active versions that the token lacks and that no running or queued rotation will replace. */
 export function shortKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
   const isOnItsWay = ({ key, version }: Missing): boolean =>
     !toReplace.includes(key) &&
@@ -89,14 +89,16 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   ];
 }
 
-/** Signatures are verified without a token. */
+/**
+ * True if the version still needs a token. A deactivated signing key does not, because it verifies with its public key.
+ */
 function isStillNeeded({ state, purpose }: Missing): boolean {
   return state === 'deactivated'
     ? purpose !== 'sign'
     : state !== 'compromised' && state !== 'destroy-scheduled';
 }
 
-/** None where there is nothing to name. */
+/** Returns one labelled line, or no line if `names` is empty. */
 function line(what: string, names: readonly string[], advice?: string): readonly string[] {
   if (names.length === 0) return [];
   const rest = names.length > NAMED ? ` and ${names.length - NAMED} more (--json has all)` : '';

@@ -1,4 +1,7 @@
-/** `lastmile tokens change-pin`, `hold`, `release` and `swap-module`: each begins a change in the broker and follows it to its end. */
+/**
+ * Defines `lastmile tokens change-pin`, `hold`, `release` and `swap-module`. Each starts a change and polls until it
+ * ends.
+ */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
@@ -141,7 +144,7 @@ async function pinEnded(
 ): Promise<TokenChange__Output> {
   const change = await follow(client, token, 'pinRunning');
   if (change.pinProblem !== '') throw new CliError(EXIT.failed, `token ${token}: ${change.pinProblem}`);
-  // A broker that was started again meanwhile does not know why.
+  // If the broker restarted during the change, it no longer has the error to report.
   if (!change.held && change.pinStep !== 'done' && change.pinStep !== 'waiting')
     throw new CliError(
       EXIT.failed,

@@ -1,4 +1,4 @@
-/** `lastmile tokens readmit`: brings a token back after maintenance or an exchange, with its keys, in steps that may be repeated. */
+/** Defines `lastmile tokens readmit`, which returns a token and its keys to service. Every step is idempotent. */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -31,9 +31,9 @@ interface Run {
 }
 
 const LOOK_AGAIN_MS = 200;
-/** Longer than the broker waits between two tries to reach a token. */
+/** How long a token may stay down before the command fails. It exceeds the broker's reconnect interval. */
 const DOWN_MS = 10_000;
-/** Five minutes with the usual --timeout: a key is made behind all that rotations have asked for before. */
+/** Five minutes at the default `--timeout`. Key generation queues behind the work of all earlier rotations. */
 const MAX_TRIES = 60;
 
 export function addReadmit(tokens: Command, context: CliContext): void {
@@ -86,7 +86,7 @@ async function readmit(run: Run): Promise<Outcome> {
   if (flags.replace) {
     const { state, toReplace } = await settled(run);
     if (state === 'draining') await client.admin('UndrainToken', { token, reason });
-    // What may be there, or waits for approval to be bound, is not given up.
+    // Do not replace a key whose binding failed. It may still be on the token, or its binding may be awaiting approval.
     const keys = toReplace.filter((key) => !failed.some((one) => one.key === key));
     if (keys.length > 0) await write(context.stderr, `keys that get a new version: ${keys.length}\n`);
     const terms = {
@@ -100,12 +100,17 @@ async function readmit(run: Run): Promise<Outcome> {
       else failed.push({ key, why: error.message });
     }
   }
-  // In this order: a rotation that ends between the two leaves no key that looks forgotten.
+  // List rotations first. In the other order, one that ends between the two calls would leave its key reported as
+  // missing.
   const { rotations } = await client.admin('ListRotations', {});
   return { token, ...(await settled(run)), bound, refused, replaced, failed, rotations };
 }
 
-/** Has the device read again, and accepted where it differs. @throws CliError when it is not logged into in the end */
+/**
+ * Makes the broker re-read the device's identity, and asks the user to accept it if it changed.
+ *
+ * @throws CliError if the broker does not log in to the token
+ */
 async function logIn(run: Run): Promise<Readmission> {
   const { context, client, token, flags } = run;
   const ask = async (accept: string): Promise<Readmission> => {
@@ -113,7 +118,8 @@ async function logIn(run: Run): Promise<Readmission> {
       .admin('ReadmitToken', { token, reason: flags.reason, accept })
       .catch(async (error: unknown) => {
         if (!(error instanceof LastmileError) || error.reason !== 'DEADLINE_EXCEEDED') throw error;
-        // Many proofs take longer than a request may. Where nothing is under way, the broker may not have begun to look.
+        // Self-tests of many keys can outlast the deadline. If none is running, the broker may never have started the
+        // request.
         const { state, proving } = await client.admin('GetReadmission', { token });
         if (state !== 'starting' && !proving) throw error;
       });
@@ -137,7 +143,11 @@ async function logIn(run: Run): Promise<Readmission> {
   return now;
 }
 
-/** Waits until the token has proven its keys, or, with `mayDiffer`, needs accepting. @throws CliError when it is blocked otherwise, or stays down */
+/**
+ * Waits until the token has finished its self-tests or, if `mayDiffer` is true, until it needs acceptance.
+ *
+ * @throws CliError if the token is blocked for another reason, or stays down
+ */
 async function settled({ client, token }: Run, mayDiffer = false): Promise<Readmission> {
   for (const since = performance.now(); ; await pause(LOOK_AGAIN_MS)) {
     const now = await client.admin('GetReadmission', { token });
@@ -156,10 +166,10 @@ function notBack(token: string, { state, advice }: Readmission): CliError {
 }
 
 /**
- * What the broker has against one step for one key; undefined: it is done. A token may take longer than a request may: the step is
- * asked for again.
+ * Runs one step for one key, and returns the broker's error, or undefined on success. Retries after a timeout, because
+ * a token operation can outlast the request deadline.
  *
- * @throws what would fail every other key too: the broker or the token is gone
+ * @throws if the broker or the token is unavailable, which would fail every other key too
  */
 async function refusalOf(run: Run, step: () => Promise<unknown>): Promise<LastmileError | undefined> {
   for (let tries = 1; ; tries++) {

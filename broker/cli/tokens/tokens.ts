@@ -1,4 +1,4 @@
-/** `lastmile tokens`: takes tokens out of service and back, unblocks and accepts them. */
+/** Defines `lastmile tokens`, which lists, drains, unblocks and accepts tokens. */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import type { Command } from 'commander';
@@ -213,18 +213,18 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
   return text + notes.map((note) => `${printable(note)}\n`).join('');
 }
 
-/** `no` is said of hardware alone. An older broker has no `custody`, and says `no` of what it does not know. */
+/** Returns `no` only for known hardware. Older brokers omit `custody`, and report unknown modules as not software. */
 function softwareOf({ custody }: TokenStatus__Output): string {
   return custody === 'software' ? 'yes' : custody === 'hardware' ? 'no' : 'not known';
 }
 
-/** Empty from an older broker. */
+/** Older brokers leave `mode` empty. */
 function modeOf({ mode }: TokenStatus__Output): string {
   return mode === 'fips' ? 'fips' : 'not known';
 }
 
 function lossText({ name, state, capacityPercent, soleKeys }: TokenStatus__Output): string {
-  // Whatever else its keys have: one that is drained may have been their last.
+  // Check `soleKeys` even if the token is not serving: it may be the last one of some keys that is not drained.
   if (state !== 'ready' && state !== 'degraded' && soleKeys.length === 0)
     return printable(`${name} is ${state}, and nothing more goes with it`);
   const keys =
@@ -234,9 +234,9 @@ function lossText({ name, state, capacityPercent, soleKeys }: TokenStatus__Outpu
   return printable(`with ${name} goes ${capacityPercent} % of the capacity; ${keys}`);
 }
 
-/** How many keys may be left without a token: none, unless somebody who has read which they are says so. */
+/** Returns the number of keys that the user confirms may be left without a token, or 0 if there was no prompt. */
 async function agreedToStrand(context: CliContext, { name, soleKeys }: TokenStatus__Output): Promise<number> {
-  // Without a terminal the broker refuses, and says the number.
+  // Without a terminal, let the broker reject the drain. Its error gives the number for `--stranded`.
   if (soleKeys.length === 0 || context.stdin.isTTY !== true) return 0;
   await confirm(context, {
     isAgreed: false,

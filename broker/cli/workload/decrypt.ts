@@ -1,4 +1,4 @@
-/** `lastmile decrypt`: the broker's own ciphertexts, and envelopes of any size. */
+/** Defines `lastmile decrypt`, which decrypts direct ciphertexts and envelopes of any size. */
 
 import type { Command } from 'commander';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
@@ -17,7 +17,7 @@ interface Flags extends ConnectionFlags, AskingFlags {
   readonly out?: string;
 }
 
-/** The broker's own ciphertexts: 64 KiB of plaintext and what describes it. */
+/** The size limit for a direct ciphertext: 64 KiB of plaintext, plus room for its header. */
 const MAX_CIPHERTEXT_BYTES = 128 * 1024;
 const OWNER_ONLY = 0o600;
 

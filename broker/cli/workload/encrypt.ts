@@ -1,4 +1,4 @@
-/** `lastmile encrypt`: small files on the token, larger ones under a data key of their own. */
+/** Defines `lastmile encrypt`, which encrypts small files on the token and uses envelope encryption for larger ones. */
 
 import type { Command } from 'commander';
 import type { LastmileClient, LogPosition } from '../../client/client.ts';
@@ -20,7 +20,7 @@ interface Flags extends ConnectionFlags, AskingFlags {
   readonly out?: string;
 }
 
-/** What the broker encrypts itself. */
+/** The largest plaintext that the broker encrypts directly. */
 const MAX_DIRECT_BYTES = 65_536;
 
 interface Sealed {

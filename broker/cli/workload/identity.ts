@@ -1,4 +1,6 @@
-/** `lastmile attest` and `lastmile identity show`: who the broker takes the caller for, and why. */
+/**
+ * Defines the commands that show how the broker identifies the caller, such as `lastmile attest` and `identity show`.
+ */
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
@@ -6,7 +8,9 @@ import { asWorkload, type ConnectionFlags, withConnection } from '../shared/conn
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, table, write } from '../shared/output.ts';
 
-/** Other commands add a proof when a rule asks for one, so it must not be listed as lacking here. */
+/**
+ * Sends a proof unless the profile forbids it. Other commands add one on demand, so it must not be reported as missing.
+ */
 function proving({ proof }: ConnectOptions): Partial<ConnectOptions> {
   return { proof: proof === 'never' ? proof : 'always' };
 }
@@ -21,7 +25,7 @@ export function addAttest(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile attest --as payments --explain\n')
     .action(async (flags: ConnectionFlags & { readonly explain?: boolean }) => {
       const isExplained = flags.explain === true;
-      // A retry sends each of them again.
+      // Deduplicate, because a retry sends the same JWTs again.
       const sent = new Map<string, ShownEvidence>();
       let identity: Identity | undefined;
       try {

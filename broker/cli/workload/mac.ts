@@ -1,4 +1,4 @@
-/** `lastmile mac`: computes or verifies an HMAC. */
+/** Defines `lastmile mac`, which computes or verifies an HMAC. */
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';

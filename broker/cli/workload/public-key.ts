@@ -1,4 +1,4 @@
-/** `lastmile public-key`: the public half of a key, as PEM or JWK. */
+/** Defines `lastmile public-key`, which prints a public key as PEM, JWK or JWKS. */
 
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';

@@ -1,4 +1,4 @@
-/** `lastmile random`: random bytes of a token's generator. */
+/** Defines `lastmile random`, which gets random bytes from a token's generator. */
 
 import type { Command } from 'commander';
 import { positiveInteger } from '../input/arguments.ts';
@@ -39,7 +39,7 @@ export function addRandom(program: Command, context: CliContext): void {
           OWNER_ONLY,
         );
       }
-      // Random bytes are often made into secrets: what went to a file is not printed as well.
+      // Random bytes often become secrets, so leave them out of the JSON if they were written to a file.
       if (flags.json === true)
         await write(context.stdout, json(flags.out === undefined ? result : { log: result.log }));
     });

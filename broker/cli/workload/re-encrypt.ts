@@ -1,4 +1,4 @@
-/** `lastmile re-encrypt`: files that stand under an earlier version of their key, in place. */
+/** Defines `lastmile re-encrypt`, which re-encrypts files in place with the active version of their key. */
 
 import type { Dirent } from 'node:fs';
 import { readdir, realpath, stat } from 'node:fs/promises';
@@ -27,20 +27,19 @@ interface Flags extends ConnectionFlags, AskingFlags {
 
 interface Counts {
   reEncrypted: number;
-  /** They are under the active version. */
+  /** Files that already use the active version. */
   upToDate: number;
-  /** No ciphertexts, or of another key than the one that was named. */
+  /** Files that are not ciphertexts, or that use a key other than `--key`. */
   others: number;
   failed: number;
-  /** Symbolic links that lead out of the given paths, and temporary files of another run. */
+  /** Symbolic links that point outside the given paths, and temporary files from another run. */
   skipped: number;
 }
 
 type Outcome = Exclude<keyof Counts, 'failed' | 'skipped'>;
 
-/** The broker's own ciphertexts: 64 KiB of plaintext and what describes it. */
+/** The size limit for a direct ciphertext: 64 KiB of plaintext, plus room for its header. */
 const MAX_CIPHERTEXT_BYTES = 128 * 1024;
-/** So many files wait for the broker at a time. */
 const AT_ONCE = 16;
 const PROGRESS_EVERY = 1000;
 const SKIPPED = {
@@ -100,7 +99,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
   withConnection(withAsking(command), context);
 }
 
-/** One that fails keeps none of the others from it. */
+/** Processes one file and counts the outcome. A failure is reported, and does not stop the other files. */
 async function count(
   { stderr }: CliContext,
   counts: Counts,
@@ -122,19 +121,19 @@ async function count(
   if (looked % PROGRESS_EVERY === 0) await write(stderr, `${looked} files, ${reEncrypted} encrypted anew\n`);
 }
 
-/** A file, or what is wrong with a directory. What is gone by the time it is looked at is nobody's trouble. */
+/** A file to process, or a directory that could not be read. Entries that disappear during the scan are ignored. */
 interface Found {
   readonly path: string;
   readonly problem?: unknown;
   readonly skip?: keyof typeof SKIPPED;
-  /** A pipe, socket or device. It stores no ciphertext, and opening it could block. */
+  /** True for a pipe, socket or device. These store no ciphertext, and opening one could block. */
   readonly isSpecial?: boolean;
 }
 
 async function* filesIn({ cwd }: CliContext, paths: readonly string[]): AsyncGenerator<Found, undefined> {
   const roots = new Set<string>();
   for (const path of paths) {
-    // A file that is replaced by its name stays what it is, and where it is.
+    // Resolve links in arguments, so that the atomic rename replaces the target file and leaves the link intact.
     const real = await realpath(resolve(cwd, path)).catch((cause: NodeJS.ErrnoException) => {
       throw new CliError(EXIT.usage, `cannot read \`${path}\`: ${cause.code}`, { cause });
     });
@@ -153,7 +152,7 @@ function isWithin(path: string, roots: ReadonlySet<string>): boolean {
   return roots.has(path) || (path !== dirname(path) && isWithin(dirname(path), roots));
 }
 
-/** Follows no symbolic link: anyone who can write to the directory could point one at any file. */
+/** Walks a directory without following symbolic links, which any user with write access could point at any file. */
 async function* filesBelow(directory: string, roots: ReadonlySet<string>): AsyncGenerator<Found> {
   let entries: Dirent[];
   try {

@@ -1,4 +1,4 @@
-/** `lastmile receipt`: proof that an own use of a key is in the log. */
+/** Defines `lastmile receipt`, which fetches proof that one of the caller's key uses is in the audit log. */
 
 import type { Command } from 'commander';
 import { leafHash, TlogError } from '../../audit/tlog/hash.ts';
@@ -46,7 +46,7 @@ export function addReceipt(program: Command, context: CliContext): void {
         );
       const receiptOf = await asWorkload(context, flags, (client) => client.getReceipt(leafIndex));
       const { receipt, entry } = receiptOf;
-      // An entry that is for auditors is not there to be hashed.
+      // For an entry that only auditors may read, the broker returns just the leaf hash.
       const leaf = entry.length === 0 ? receiptOf.leafHash : leafHash(entry);
       const treeSize =
         verifierKeys === undefined ? undefined : checkReceipt(receipt, leaf, leafIndex, verifierKeys);
@@ -76,7 +76,11 @@ export function addReceipt(program: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/** Of a receipt that `checkReceipt` has accepted; undefined without a policy. @throws CliError with exit code 4 */
+/**
+ * Checks the cosignatures on a receipt that `checkReceipt` accepted. Returns undefined if there is no witness policy.
+ *
+ * @throws CliError with exit code 4 if the quorum is not met
+ */
 export function checkReceiptWitnesses(
   receipt: string,
   policy: WitnessPolicy | undefined,
@@ -95,7 +99,11 @@ export function checkReceiptWitnesses(
   }
 }
 
-/** @returns the size of the tree that the receipt is of. @throws CliError with exit code 4 */
+/**
+ * Verifies a receipt's inclusion proof and signature, and returns its tree size.
+ *
+ * @throws CliError with exit code 4 if the receipt is invalid
+ */
 export function checkReceipt(
   receipt: string,
   leaf: Uint8Array,

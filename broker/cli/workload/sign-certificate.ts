@@ -1,4 +1,4 @@
-/** `lastmile sign-certificate`: issues a certificate as a profile of the policy has it. */
+/** Defines `lastmile sign-certificate`, which issues a certificate under one of the policy's certificate profiles. */
 
 import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
@@ -113,7 +113,7 @@ async function applicantOf(
   };
 }
 
-/** DER of both begins with the tag of a SEQUENCE, which no PEM does. */
+/** Reads a CSR or a public key. In DER, both start with the SEQUENCE tag (0x30), which a PEM block never does. */
 async function pemOrDer(context: CliContext, file: string, label: string): Promise<Uint8Array | string> {
   const content = await readWhole(context, file, MAX_INPUT_BYTES);
   if (content[0] === 0x30) return content;

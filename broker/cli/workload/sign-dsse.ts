@@ -1,4 +1,4 @@
-/** `lastmile sign-dsse`: signs a DSSE envelope. */
+/** Defines `lastmile sign-dsse`, which signs a DSSE envelope. */
 
 import type { Command } from 'commander';
 import { pinned, positiveInteger } from '../input/arguments.ts';

@@ -1,4 +1,4 @@
-/** `lastmile sign-jwt`: signs a JWT of claims. */
+/** Defines `lastmile sign-jwt`, which signs a set of claims as a JWT. */
 
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
@@ -21,7 +21,9 @@ interface Flags extends ConnectionFlags, AskingFlags {
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
 
-/** The broker parses the claims and serialises them again, so their encoding is not part of what is signed. */
+/**
+ * Reads the claims as UTF-8. Converting them is safe, because the broker parses and reserialises them before signing.
+ */
 async function readClaims(context: CliContext, file: string | undefined): Promise<Buffer> {
   const tooLarge = 'claims are over 16 KiB';
   // UTF-16 with CRLF takes up to four times the bytes of the same text in UTF-8.

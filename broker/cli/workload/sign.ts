@@ -1,4 +1,4 @@
-/** `lastmile sign`: signs a file. */
+/** Defines `lastmile sign`, which signs a file. */
 
 import type { Command } from 'commander';
 import type { LastmileClient } from '../../client/client.ts';

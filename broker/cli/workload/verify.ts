@@ -1,4 +1,4 @@
-/** `lastmile verify`: verifies a signature of a file. */
+/** Defines `lastmile verify`, which verifies a file's signature. */
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
