@@ -13,13 +13,13 @@ import { VERBS } from './verbs.ts';
 
 export const EXIT_CODES = `
 Exit codes:
-  0  done
-  1  refused or failed; the reason is on standard error
-  2  the command line, a file or a profile is wrong; nothing was sent
-  3  no answer: the broker is away, or the answer came too late
-  4  it does not verify: a signature, MAC, ciphertext, receipt or log
-  5  a log, or a copy of one, lacks something; nothing that is there is wrong
-     or: something is taken away, and a broker of the cluster has not confirmed that
+  0  success
+  1  request denied or failed; the reason is on standard error
+  2  invalid command line, file or client profile; nothing was sent
+  3  no response: the broker is unreachable, or the request timed out
+  4  verification failed for a signature, MAC, ciphertext, receipt or audit log
+  5  incomplete: an audit log or a copy of one is valid but has missing data,
+     or a broker in the cluster has not confirmed a restrictive change
 `;
 
 /**
@@ -36,12 +36,10 @@ export async function buildProgram(
   argv: readonly string[] = [],
 ): Promise<Command> {
   const program = new Command('lastmile')
-    .description(
-      'Uses keys on HSMs as an attested workload, and operates the broker that stands before them.',
-    )
+    .description('Use HSM keys as an attested workload, and operate the Lastmile broker.')
     .version(VERSION, '-V, --version', 'print the version')
     .exitOverride()
-    .showHelpAfterError('(--help has an example)')
+    .showHelpAfterError('(run with --help for an example)')
     .configureOutput({
       writeOut: (text) => context.stdout.write(printableLines(text)),
       writeErr: (text) => context.stderr.write(printableLines(text)),
@@ -65,7 +63,7 @@ export async function buildProgram(
  * Removes `--help` after an unknown subcommand. For `audit exprot --help`, commander would otherwise print the help of
  * `audit` and not report the typo.
  */
-function withoutHelpOfOthers(program: Command, argv: readonly string[]): readonly string[] {
+function dropHelpAfterUnknownCommand(program: Command, argv: readonly string[]): readonly string[] {
   let at = program;
   for (const word of argv) {
     if (at.commands.length === 0 || word.startsWith('-') || word === 'help') break;
@@ -131,7 +129,7 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
       invoked = command;
     });
     await program
-      .parseAsync([...withoutHelpOfOthers(program, argv)], { from: 'user' })
+      .parseAsync([...dropHelpAfterUnknownCommand(program, argv)], { from: 'user' })
       .catch((error: unknown) => deniedAs(requestOf(invoked))(error));
     confirmations.requireAll();
     await end();

@@ -16,23 +16,20 @@ interface Verbs {
   >;
 }
 
-const under =
+const inGroup =
   (group: string) =>
   (summaries: Verbs['summaries'], load: Verbs['load']): Verbs => ({ group, summaries, load });
-const workloads = under('Workloads:');
-const operators = under('Operators and auditors:');
-const approvers = under('Approvers:');
-const broker = under('The broker:');
+const workloads = inGroup('Workloads:');
+const operators = inGroup('Operators and auditors:');
+const approvers = inGroup('Approvers:');
+const broker = inGroup('Broker:');
 
 /** In the order of `lastmile --help`. */
 export const VERBS: readonly Verbs[] = [
   workloads({ sign: 'sign a file' }, async () => (await import('./workload/sign.ts')).addSign),
+  workloads({ 'sign-jwt': 'sign a JWT' }, async () => (await import('./workload/sign-jwt.ts')).addSignJwt),
   workloads(
-    { 'sign-jwt': 'sign a JWT of claims' },
-    async () => (await import('./workload/sign-jwt.ts')).addSignJwt,
-  ),
-  workloads(
-    { 'sign-certificate': 'sign an X.509 certificate' },
+    { 'sign-certificate': 'issue an X.509 certificate' },
     async () => (await import('./workload/sign-certificate.ts')).addSignCertificate,
   ),
   workloads(
@@ -43,33 +40,33 @@ export const VERBS: readonly Verbs[] = [
   workloads({ encrypt: 'encrypt a file' }, async () => (await import('./workload/encrypt.ts')).addEncrypt),
   workloads({ decrypt: 'decrypt a file' }, async () => (await import('./workload/decrypt.ts')).addDecrypt),
   workloads(
-    { 're-encrypt': 'move encrypted files to the active version of their key' },
+    { 're-encrypt': 're-encrypt files with the active version of their key' },
     async () => (await import('./workload/re-encrypt.ts')).addReEncrypt,
   ),
   workloads({ mac: 'compute or verify an HMAC' }, async () => (await import('./workload/mac.ts')).addMac),
   workloads(
-    { random: "random bytes of a token's generator" },
+    { random: 'generate random bytes on a token' },
     async () => (await import('./workload/random.ts')).addRandom,
   ),
   workloads(
-    { 'public-key': 'the public half of a key' },
+    { 'public-key': 'print a public key' },
     async () => (await import('./workload/public-key.ts')).addPublicKey,
   ),
   workloads(
-    { receipt: 'proof that an own use of a key is in the log' },
+    { receipt: 'get proof that your key use is in the audit log' },
     async () => (await import('./workload/receipt.ts')).addReceipt,
   ),
   workloads(
-    { attest: 'try the evidence of a profile' },
+    { attest: "test a client profile's evidence" },
     async () => (await import('./workload/identity.ts')).addAttest,
   ),
   workloads(
-    { identity: 'who you are to the broker', whoami: 'show your identity (same as identity show)' },
+    { identity: 'show how the broker identifies you', whoami: 'show your identity (same as identity show)' },
     async () => (await import('./workload/identity.ts')).addIdentity,
   ),
-  operators({ status: 'how the broker is' }, async () => (await import('./operator/status.ts')).addStatus),
+  operators({ status: 'show broker health' }, async () => (await import('./operator/status.ts')).addStatus),
   operators(
-    { keys: 'list, show, create, import and replace keys, and take tokens that are gone off them' },
+    { keys: 'list, create, import, rotate and retire keys' },
     async () => (await import('./keys/keys.ts')).addKeys,
   ),
   operators(
@@ -81,19 +78,23 @@ export const VERBS: readonly Verbs[] = [
     async () => (await import('./keys/certificates.ts')).addCertificates,
   ),
   operators(
-    { tokens: 'look at tokens, take them out of service, unblock and readmit them' },
+    { tokens: 'list, drain, unblock and readmit tokens' },
     async () => (await import('./tokens/tokens.ts')).addTokens,
   ),
   operators(
-    { freeze: 'the kill switch', unfreeze: 'lift a freeze', freezes: 'what is frozen' },
+    {
+      freeze: 'block a workload, key or other subject immediately',
+      unfreeze: 'lift a freeze',
+      freezes: 'list active freezes',
+    },
     async () => (await import('./operator/freeze.ts')).addFreeze,
   ),
   operators(
-    { policy: 'check, test, compare, rehearse, activate the policy' },
+    { policy: 'check, test, compare, simulate and activate the policy' },
     async () => (await import('./policy/policy.ts')).addPolicy,
   ),
   operators(
-    { tenants: 'teams with keys and rules of their own; orphans' },
+    { tenants: "manage tenants' policies and list key owners" },
     async () => (await import('./operator/tenants.ts')).addTenants,
   ),
   operators(
@@ -101,45 +102,51 @@ export const VERBS: readonly Verbs[] = [
     async () => (await import('./local/config.ts')).addConfig,
   ),
   operators(
-    { clock: 'what time the broker thinks it is' },
+    { clock: "show or confirm the broker's clock" },
     async () => (await import('./operator/clock.ts')).addClock,
   ),
   operators(
-    { audit: 'read and verify the log' },
+    { audit: 'query and verify the audit log' },
     async () => (await import('./audit/log/audit.ts')).addAudit,
   ),
   approvers(
-    { approvals: 'see and approve exactly one act' },
+    { approvals: 'review and approve requests' },
     async () => (await import('./approver/approvals.ts')).addApprovals,
   ),
   broker(
-    { init: 'make an instance, or configure a first one' },
+    { init: 'create a development instance or a production configuration' },
     async () => (await import('./local/init.ts')).addInit,
   ),
   broker(
-    { client: 'identities of a development instance' },
+    { client: 'create identities in a development instance' },
     async () => (await import('./local/client.ts')).addClientVerbs,
   ),
   broker({ serve: 'run the broker' }, async () => (await import('./local/serve.ts')).addServe),
   broker(
     {
-      upgrade: 'replace the running broker, or roll that back',
-      drain: 'take the broker out of service, and end it',
+      upgrade: 'upgrade or roll back the running broker',
+      drain: 'shut down the broker gracefully',
     },
     async () => (await import('./local/upgrade.ts')).addUpgrade,
   ),
   broker(
-    { backup: 'copy state and log, or verify such a copy' },
+    { backup: 'back up the state and audit log, or verify a backup' },
     async () => (await import('./backup/backup.ts')).addBackup,
   ),
-  broker({ restore: 'go on from a backup' }, async () => (await import('./backup/restore.ts')).addRestore),
   broker(
-    { cluster: "make a member's key, repair or leave a cluster" },
+    { restore: 'restore a broker from a backup' },
+    async () => (await import('./backup/restore.ts')).addRestore,
+  ),
+  broker(
+    { cluster: 'create a member key, or repair or leave a cluster' },
     async () => (await import('./operator/cluster.ts')).addCluster,
   ),
-  broker({ demo: 'see it work' }, async () => (await import('./local/demo.ts')).addDemo),
   broker(
-    { doctor: 'find out what a PKCS#11 module can do' },
+    { demo: 'run a demonstration on a development instance' },
+    async () => (await import('./local/demo.ts')).addDemo,
+  ),
+  broker(
+    { doctor: 'test a PKCS#11 module and recommend a configuration' },
     async () => (await import('./local/doctor.ts')).addDoctor,
   ),
   broker(

@@ -28,7 +28,7 @@ interface Decision {
 export function addCluster(program: Command, context: CliContext): void {
   const cluster = program
     .command('cluster')
-    .description('Several brokers on one database. See deploy/cluster.md.');
+    .description('Manage a cluster of brokers that share a database. See docs/guides/cluster.md.');
   addKey(cluster, context);
   addGoOn(cluster, context);
   addRewriteJournal(cluster, context);
@@ -39,10 +39,10 @@ function addKey(cluster: Command, context: CliContext): void {
   cluster
     .command('key')
     .description(
-      'Makes the key with which a broker signs what it tells the others, unless the file is there, and prints its line for cluster.members. Run it where that broker runs.',
+      "Create a broker's cluster signing key and print its entry for cluster.members. The broker signs its journal records with this key. An existing key file is reused. Run it on that broker's machine.",
     )
-    .argument('<file>', 'cluster.key of lastmile.yaml')
-    .requiredOption('--origin <origin>', 'audit.origin of that broker')
+    .argument('<file>', 'key file, as set by cluster.key in lastmile.yaml')
+    .requiredOption('--origin <origin>', "the broker's audit.origin")
     .addOption(jsonOption())
     .addHelpText(
       'after',
@@ -60,14 +60,14 @@ function addGoOn(cluster: Command, context: CliContext): void {
   const command = cluster
     .command('go-on')
     .description(
-      'Ends the wait for brokers that cannot say what they had seen before the database failed over or was restored. What they alone had seen is lost, so approvals are void, budgets spent and rules with guards frozen. For operators; see deploy/runbooks/database-restored.md.',
+      'Stop waiting for lost brokers after a database failover or restore. Records that only those brokers had are lost, so this voids approvals, exhausts budgets and freezes rules that have guards. See docs/runbooks/database-restored.md. For operators.',
     )
-    .option('--without <origin>', 'a broker that is gone; repeat for each', collect, [])
+    .option('--without <origin>', 'origin of a lost broker (repeatable)', collect, [])
     .option(
       '--nothing-lost',
-      'you know that the database has every spend, as a synchronous standby has: nothing is void, spent or frozen',
+      'assert that the database has every record, as a synchronous standby does; leaves approvals, budgets and rules unchanged',
     )
-    .requiredOption('--reason <text>', 'why; goes into the log')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       "\nExample:\n  lastmile cluster go-on --without example.org/lastmile/3 --reason 'its disk is lost, INC-81'\n",
@@ -79,10 +79,10 @@ function addGoOn(cluster: Command, context: CliContext): void {
       );
       const usedUp = { voidApprovals, spentRules, frozenRules };
       const next =
-        origins.length === 0 ? '' : `take ${origins.join(', ')} off cluster.members, at every broker`;
+        origins.length === 0 ? '' : `remove ${origins.join(', ')} from cluster.members on every broker`;
       await write(
         context.stdout,
-        flags.json === true ? json({ ...usedUp, log }) : usedUpText(usedUp, log?.leafIndex, next),
+        flags.json === true ? json({ ...usedUp, log }) : recoveryText(usedUp, log?.leafIndex, next),
       );
     });
   withConnection(command, context);
@@ -92,18 +92,18 @@ function addRewriteJournal(cluster: Command, context: CliContext): void {
   const command = cluster
     .command('rewrite-journal')
     .description(
-      'Replaces the journal in the database with the copy of the broker that is asked, as after rows were forged or deleted. The others add what they have beyond, and nothing is spent until all have answered. For operators.',
+      "Replace the journal in the database with this broker's replica. Use it after rows were forged or deleted. The other brokers then add any later records that they have. Requests that consume shared limits, guards or approvals are refused until all brokers have responded. For operators.",
     )
-    .requiredOption('--reason <text>', 'why; goes into the log')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', "\nExample:\n  lastmile cluster rewrite-journal --reason 'a forged row, INC-82'\n")
     .action(async (flags: ConnectionFlags & Decision) => {
       const { version, log } = await atControl(context, flags, (client) =>
         client.admin('RewriteJournal', { reason: flags.reason }),
       );
       const text = fields([
-        ['journal', `this broker's, up to version ${version}`],
+        ['journal', `restored from this broker's replica, up to version ${version}`],
         ['log entry', log?.leafIndex],
-        ['next', `${lastmile`status --all`} shows when all have answered`],
+        ['next', `${lastmile`status --all`} shows when all brokers have responded`],
       ]);
       await write(context.stdout, flags.json === true ? json({ version, log }) : text);
     });
@@ -114,15 +114,15 @@ function addLeave(cluster: Command, context: CliContext): void {
   cluster
     .command('leave')
     .description(
-      'Makes the state of a broker that of one that is alone, with all that it has seen. It cannot know what the others have used since: approvals are void, budgets spent, rules with guards frozen, and AES keys only decrypt until they are rotated. Run it where the broker runs, while it does not.',
+      "Convert a cluster member to a standalone broker. It keeps all the state that it has replicated. It cannot know what the other brokers have used since, so this voids approvals, exhausts budgets, freezes rules that have guards, and makes AES keys decrypt-only until they are rotated. Run it on the broker's machine while the broker is stopped.",
     )
     .option(
       '--nothing-lost',
-      'the others were stopped for good while this one was in touch: nothing is void, spent or frozen',
+      'assert that the other brokers were permanently stopped while this one was up to date; leaves approvals, budgets and rules unchanged',
     )
-    .requiredOption('--reason <text>', 'why, for the record')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addOption(instanceOption(context))
-    .option('--config <file>', 'configuration; default lastmile.yaml of the instance')
+    .option('--config <file>', "configuration file (default: the instance's lastmile.yaml)")
     .addOption(jsonOption())
     .addHelpText(
       'after',
@@ -130,22 +130,22 @@ function addLeave(cluster: Command, context: CliContext): void {
     )
     .action(
       async (flags: Decision & { readonly instance: string; readonly config?: string }, asGiven: Command) => {
-        if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config says which');
+        if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config takes precedence');
         const left = await tasks.leaveCluster({
           configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
           reason: flags.reason,
           isNothingLost: flags.nothingLost === true,
         });
-        const next = 'take `cluster` out of lastmile.yaml, and start the broker';
+        const next = 'remove `cluster` from lastmile.yaml, and start the broker';
         await write(
           context.stdout,
-          flags.json === true ? json(left) : usedUpText(left, left.leafIndex, next),
+          flags.json === true ? json(left) : recoveryText(left, left.leafIndex, next),
         );
       },
     );
 }
 
-function usedUpText(usedUp: UsedUp, leafIndex: number | undefined, next: string): string {
+function recoveryText(usedUp: UsedUp, leafIndex: number | undefined, next: string): string {
   return fields([
     ['approvals', `${usedUp.voidApprovals} void`],
     ['budgets spent', usedUp.spentRules],

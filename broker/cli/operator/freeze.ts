@@ -24,21 +24,21 @@ const KINDS = [
 ];
 
 function kindArgument(): Argument {
-  return new Argument('<kind>', 'what it is').choices(KINDS);
+  return new Argument('<kind>', 'type of the subject').choices(KINDS);
 }
 
-const SUBJECT =
-  'SPIFFE ID, key name, token name, trust domain, the SHA-256 in hex of a certificate, credential or piece of evidence, the id of an approver or of an allow rule, or the name of an issuer';
+const SUBJECT_HELP =
+  'SPIFFE ID, key name, token name, trust domain, approver ID, allow rule ID, issuer name, or the hex SHA-256 of a certificate, credential or piece of evidence';
 
 export function addFreeze(program: Command, context: CliContext): void {
   const freeze = program
     .command('freeze')
     .description(
-      'Refuses a workload, key, token, trust domain, credential, approver, issuer of evidence, or subject on whose behalf workloads act, from now on: the next request, queued work and open streams; what an approver has agreed to counts no more. A frozen rule allows nothing, and other rules hold as before. For operators.',
+      "Block a workload, key or other subject immediately. You can also freeze a token, trust domain, credential, approver, evidence issuer, rule, or a subject that workloads act on behalf of. A freeze applies to new requests, queued work and open streams. A frozen approver's approvals no longer count. A frozen rule allows nothing, and other rules still apply. For operators.",
     )
     .addArgument(kindArgument())
-    .argument('<subject...>', SUBJECT)
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<subject...>', SUBJECT_HELP)
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile freeze workload spiffe://example.org/ns/payments/sa/api --reason "leaked credential, INC-12"\n',
@@ -49,10 +49,10 @@ export function addFreeze(program: Command, context: CliContext): void {
   withConnection(freeze, context);
   const unfreeze = program
     .command('unfreeze')
-    .description('Lifts a freeze. For operators.')
+    .description('Lift a freeze. For operators.')
     .addArgument(kindArgument())
-    .argument('<subject...>', SUBJECT)
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<subject...>', SUBJECT_HELP)
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile unfreeze workload spiffe://example.org/ns/payments/sa/api --reason "new credential issued"\n',
@@ -63,7 +63,7 @@ export function addFreeze(program: Command, context: CliContext): void {
   withConnection(unfreeze, context);
   const freezes = program
     .command('freezes')
-    .description('What is frozen, by whom, since when and why. For operators.')
+    .description('List active freezes, with the author, time and reason of each. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile freezes\n')
     .action(async (flags: ConnectionFlags) => {
       const { freezes: all } = await atControl(context, flags, (client) => client.admin('ListFreezes', {}));

@@ -16,11 +16,11 @@ export function addStatus(program: Command, context: CliContext): void {
   const command = program
     .command('status')
     .description(
-      'State, warnings, policy, log, processes, trust domains, tokens and freezes. Exit code 1 when it is not serving. For operators.',
+      'Show broker health. Covers its state, warnings, policy, audit log, processes, trust domains, tokens and freezes. Exits with code 1 if the broker is not serving. For operators.',
     )
     .option(
       '--all',
-      'every broker of the cluster, by its last heartbeat; exit code 1 when one is not serving',
+      'show every broker in the cluster as of its last heartbeat; exit with code 1 if any is not serving',
     )
     .addHelpText('after', '\nExample:\n  lastmile status\n')
     .action(async (flags: ConnectionFlags & { readonly all?: boolean }) => {
@@ -53,19 +53,19 @@ function statusText(status: GetStatusResponse__Output): string {
       ['policy refused', status.policyRefusal.split('\n')],
       ['cluster', clusterText(status)],
       ['log', status.origin],
-      ['log entries', `${status.logSize}, of them ${status.checkpointSize} under a signed checkpoint`],
-      ['log heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],
+      ['log entries', `${status.logSize} (${status.checkpointSize} covered by a signed checkpoint)`],
+      ['chain heads', status.headsSize === 0 ? '' : `last committed at entry ${status.headsSize}`],
       ['log witnessed', status.witnesses.length === 0 ? '' : `${status.witnessedSize} entries, by a quorum`],
       ...status.witnesses.map(
         ({ name, treeSize, cosignedAt }) =>
           [
             'witness',
-            `${name}: ${treeSize === 0 ? 'nothing cosigned since the start' : `${treeSize} entries, at ${cosignedAt}`}`,
+            `${name}: ${treeSize === 0 ? 'nothing cosigned since startup' : `${treeSize} entries, at ${cosignedAt}`}`,
           ] as const,
       ),
       ['log failure', status.auditFailure],
       ['clock', doubtText(status.clock)],
-      ['software generation', `entry ${status.softwareGeneration}`],
+      ['runtime manifest', `entry ${status.softwareGeneration}`],
       ['reads', reads.map(([method, count]) => `${method} ${count}`).join(', ')],
       ['refused handshakes', refused.map(([reason, count]) => `${reason} ${count}`).join(', ')],
     ]),
@@ -81,7 +81,7 @@ function statusText(status: GetStatusResponse__Output): string {
       ]),
     ),
     table(
-      ['TRUST DOMAIN', 'X.509 ROOTS', 'JWT KEYS', 'SEQUENCE', 'BUNDLE FROM'],
+      ['TRUST DOMAIN', 'X.509 ROOTS', 'JWT KEYS', 'SEQUENCE', 'BUNDLE SOURCE'],
       status.trustDomains.map((d) => [
         d.name,
         d.x509Authorities,
@@ -124,7 +124,7 @@ function publicationText(publication: GetStatusResponse__Output['publication']):
     .map((crl) => [crl.url, `${crl.key}#${crl.version}`, crl.number, crl.revoked, crl.nextUpdate]);
   return [
     table(
-      ['PUBLISHED AT', 'KEYS', 'KEPT FOR'],
+      ['PUBLISHED AT', 'KEYS', 'MAX AGE'],
       publication.keySets.map(({ url, keys, maxAgeSeconds }) => [
         url,
         keys,
@@ -133,7 +133,7 @@ function publicationText(publication: GetStatusResponse__Output['publication']):
     ),
     crls.length === 0 ? '' : table(['CRL', 'ISSUER', 'NUMBER', 'REVOKED', 'NEXT UPDATE'], crls),
     fields([
-      ['answered', answers.map(([status, count]) => `${status} ${count}`).join(', ')],
+      ['responses', answers.map(([status, count]) => `${status} ${count}`).join(', ')],
       ['not published', publication.leftOut.map((key) => `${key} (does not sign)`).join(', ')],
     ]),
   ].join('');

@@ -18,12 +18,15 @@ interface TenantFlags extends ConnectionFlags {
   readonly tenant?: string;
 }
 
-const WHICH = ['--tenant <id>', 'for operators; an owner has one'] as const;
+const TENANT_OPTION = [
+  '--tenant <id>',
+  'tenant ID; operators need it, and owners default to their own tenant',
+] as const;
 
 export function addTenants(program: Command, context: CliContext): void {
   const tenants = program
     .command('tenants')
-    .description('Teams that administer the keys below a prefix, and who owns what.');
+    .description('Manage tenants: teams that administer the keys under a prefix.');
   addList(tenants, context);
   addOwners(tenants, context);
   addShow(tenants, context);
@@ -35,7 +38,7 @@ export function addTenants(program: Command, context: CliContext): void {
 function addList(tenants: Command, context: CliContext): void {
   const command = tenants
     .command('list')
-    .description('The tenants, with what each was given. An owner sees its own.')
+    .description('List tenants with their prefixes, members and limits. An owner sees only its own tenant.')
     .addHelpText('after', '\nExample:\n  lastmile tenants list\n')
     .action(async (flags: ConnectionFlags) => {
       const all = (await atControl(context, flags, (client) => client.admin('ListOwners', {}))).tenants;
@@ -61,9 +64,9 @@ function addOwners(tenants: Command, context: CliContext): void {
   const command = tenants
     .command('owners')
     .description(
-      'Every key and rule with who answers for it: what `owner` says in the policy, or else its tenant.',
+      'List the owner of every key and rule. The owner is the `owner` field in the policy, or else the tenant.',
     )
-    .option('--orphans', 'only those that have nobody')
+    .option('--orphans', 'list only keys and rules without an owner')
     .addHelpText('after', '\nExample:\n  lastmile tenants owners --orphans\n')
     .action(async (flags: ConnectionFlags & { readonly orphans?: boolean }) => {
       const { keys, rules } = await atControl(context, flags, (client) => client.admin('ListOwners', {}));
@@ -82,9 +85,9 @@ function addOwners(tenants: Command, context: CliContext): void {
 function addShow(tenants: Command, context: CliContext): void {
   const command = tenants
     .command('show')
-    .description("A tenant's file as it is in force.")
-    .option(...WHICH)
-    .option('--out <file>', 'where it goes; default standard output')
+    .description("Print a tenant's active policy file.")
+    .option(...TENANT_OPTION)
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText('after', '\nExample:\n  lastmile tenants show --out payments.yaml\n')
     .action(async (flags: TenantFlags & { readonly out?: string }) => {
       const { content, ...about } = await atControl(context, flags, (client) =>
@@ -101,15 +104,17 @@ function addShow(tenants: Command, context: CliContext): void {
 function addCheck(tenants: Command, context: CliContext): void {
   const command = tenants
     .command('check')
-    .description("Asks the broker whether a tenant's file is right, and within what the tenant was given.")
-    .argument('<file>', "the tenant's file")
-    .option(...WHICH)
+    .description(
+      "Validate a tenant's policy file. The broker also checks that it stays within the tenant's scope and limits.",
+    )
+    .argument('<file>', "the tenant's policy file")
+    .option(...TENANT_OPTION)
     .addHelpText('after', '\nExample:\n  lastmile tenants check payments.yaml\n')
     .action(async (file: string, flags: TenantFlags) => {
-      const { tenant, warnings } = await handIn(context, flags, file, { dryRun: true });
+      const { tenant, warnings } = await submitPolicy(context, flags, file, { dryRun: true });
       await write(
         context.stdout,
-        flags.json === true ? json({ tenant, warnings }) : `${file}: right for ${tenant}\n`,
+        flags.json === true ? json({ tenant, warnings }) : `${file}: valid for ${tenant}\n`,
       );
     });
   withConnection(command, context);
@@ -119,24 +124,24 @@ function addApply(tenants: Command, context: CliContext): void {
   const command = tenants
     .command('apply')
     .description(
-      "Puts a tenant's file into force in the place of its last one. Under `governance`, run it again when people have agreed.",
+      "Replace a tenant's active policy file. If the policy has `governance`, run the command again after the change is approved.",
     )
-    .argument('<file>', "the tenant's file")
-    .requiredOption('--reason <text>', 'why; it goes into the log')
-    .option(...WHICH)
+    .argument('<file>', "the tenant's policy file")
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .option(...TENANT_OPTION)
     .addHelpText(
       'after',
       '\nExample:\n  lastmile tenants apply payments.yaml --reason "CHG-7: the new API signs"\n',
     )
     .action(async (file: string, flags: TenantFlags & { readonly reason: string }) => {
-      const answer = await handIn(context, flags, file, { reason: flags.reason });
+      const answer = await submitPolicy(context, flags, file, { reason: flags.reason });
       const text = fields([
         ['tenant', answer.tenant],
         ['policy', answer.policyHash],
         [
           'staged',
           answer.isStaged
-            ? `at one broker for a minute; then ${commandName('tenants show')} prints what is in force`
+            ? `on one broker for a minute; afterwards ${commandName('tenants show')} prints the active file`
             : '',
         ],
         ['log entry', answer.log?.leafIndex],
@@ -146,7 +151,7 @@ function addApply(tenants: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-async function handIn(
+async function submitPolicy(
   context: CliContext,
   flags: TenantFlags,
   file: string,
@@ -155,13 +160,18 @@ async function handIn(
   const content = await readWhole(context, file, MAX_TENANT_BYTES);
   // Empty input usually comes from a broken pipe, and would remove all of the tenant's rules.
   if (content.length === 0)
-    throw new CliError(EXIT.usage, `\`${file}\` is empty: a file without rules says \`version: 1\``);
-  const heard: Confirmation__Output[] = [];
-  const answer = await atControl({ ...context, onConfirmation: (one) => heard.push(one) }, flags, (client) =>
-    client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
+    throw new CliError(
+      EXIT.usage,
+      `\`${file}\` is empty: a file without rules must still contain \`version: 1\``,
+    );
+  const confirmations: Confirmation__Output[] = [];
+  const answer = await atControl(
+    { ...context, onConfirmation: (one) => confirmations.push(one) },
+    flags,
+    (client) => client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
   );
   // Report cluster confirmations only if the policy changed. A dry run or the start of a rollout does not change it.
-  if ('reason' in how && !answer.isStaged) for (const one of heard) context.onConfirmation?.(one);
+  if ('reason' in how && !answer.isStaged) for (const one of confirmations) context.onConfirmation?.(one);
   for (const { expected: _expected, nearest: _nearest, ...warning } of flags.json === true
     ? []
     : answer.warnings)
@@ -173,12 +183,12 @@ function addCompose(tenants: Command, context: CliContext): void {
   tenants
     .command('compose')
     .description(
-      "Makes one policy file of the platform's text and tenants' files, and checks it. Files that the policy has and that are not named stay. Needs no broker.",
+      "Merge tenants' files into a platform policy and validate the result. Tenant files that are already in the policy are kept unless you replace them. Needs no broker.",
     )
-    .argument('<policy>', "the platform's text, or a whole policy")
-    .argument('<tenant=file...>', "a tenant's id and its file")
-    .option('--out <file>', 'where it goes; default standard output')
-    .option('--json', 'for programs')
+    .argument('<policy>', 'platform policy, with or without tenant files')
+    .argument('<tenant=file...>', 'tenant ID and its policy file')
+    .option('--out <file>', 'output file (default: standard output)')
+    .option('--json', 'print JSON')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile tenants compose platform.yaml payments=payments.yaml --out policy.yaml\n',
@@ -202,7 +212,7 @@ function addCompose(tenants: Command, context: CliContext): void {
           if (issues.length > 0) throw new PolicyError(issues);
         } catch (cause) {
           if (!(cause instanceof PolicyError)) throw cause;
-          throw new CliError(EXIT.failed, `the policy is refused whole:\n${cause.message}`, { cause });
+          throw new CliError(EXIT.failed, `the policy is invalid:\n${cause.message}`, { cause });
         }
         if (flags.out !== undefined || flags.json !== true) await writeOutput(context, flags.out, [whole]);
         if (flags.json === true)
@@ -216,7 +226,10 @@ function filesByTenant(pairs: readonly string[]): ReadonlyMap<string, string> {
   for (const pair of pairs) {
     const [, tenant = '', file = ''] = /^([^=]*)=(.+)$/s.exec(pair) ?? [];
     if (!TENANT_ID.test(tenant) || files.has(tenant))
-      throw new CliError(EXIT.usage, `\`${pair}\` is not like payments=payments.yaml, once for each tenant`);
+      throw new CliError(
+        EXIT.usage,
+        `\`${pair}\`: expected TENANT=FILE, such as payments=payments.yaml, once for each tenant`,
+      );
     files.set(tenant, file);
   }
   return files;

@@ -23,10 +23,10 @@ function addTest(policy: Command, context: CliContext): void {
   policy
     .command('test')
     .description(
-      'Decides the requests of a file of cases and compares with what they expect, limits included. Exit code 1 when a case fails, 2 when the file is wrong. Needs no broker.',
+      'Run test cases against a policy. Compares each decision with the expected one, including limits. Exits with code 1 if a case fails, or 2 if a file is invalid. Needs no broker.',
     )
-    .argument('<file>', 'cases: YAML, see policy/README.md')
-    .option('--policy <file>', 'the policy; default: the one that the cases name')
+    .argument('<file>', 'YAML file of test cases; see docs/guides/write-policy.md')
+    .option('--policy <file>', 'policy file (default: the one that the test file names)')
     .addOption(jsonOption())
     .addHelpText(
       'after',
@@ -34,11 +34,11 @@ function addTest(policy: Command, context: CliContext): void {
     )
     .action(async (file: string, flags: { policy?: string; json?: boolean }) => {
       const loaded = loadCases(await readWhole(context, file, MAX_CASES_BYTES), file);
-      if (!loaded.ok) throw wrongFile(file, loaded.issues);
+      if (!loaded.ok) throw invalidFileError(file, loaded.issues);
       const named = loaded.cases.policy === undefined ? undefined : join(dirname(file), loaded.cases.policy);
       const policyFile = flags.policy ?? named;
       if (policyFile === undefined) {
-        throw new CliError(EXIT.usage, 'which policy? name it with --policy, or in the cases with `policy:`');
+        throw new CliError(EXIT.usage, 'no policy to test: pass --policy, or set `policy:` in the test file');
       }
       const report = runCases(loaded.cases, await policyOf(context, policyFile));
       if (flags.json === true) await write(context.stdout, json({ policy: policyFile, ...report }));
@@ -56,10 +56,10 @@ function addDiff(policy: Command, context: CliContext): void {
   policy
     .command('diff')
     .description(
-      'What changes from one policy file to another: rules and fields, and who gains or loses what. Exit code 0 also when something changes. Needs no broker.',
+      'Compare two policy files. Shows the changed rules and fields, and the access that each identity gains or loses. Exits with code 0 even if they differ. Needs no broker.',
     )
-    .argument('<old>', 'policy file')
-    .argument('<new>', 'policy file')
+    .argument('<old>', 'old policy file')
+    .argument('<new>', 'new policy file')
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile policy diff .lastmile/policy.yaml policy.new.yaml\n')
     .action(async (old: string, next: string, flags: { json?: boolean }) => {
@@ -72,7 +72,7 @@ function addDiff(policy: Command, context: CliContext): void {
         before: { file: old, isInForce: true },
         after: { file: next },
       });
-      if (!result.ok) throw wrongFile(result.issues[0]?.file ?? next, result.issues);
+      if (!result.ok) throw invalidFileError(result.issues[0]?.file ?? next, result.issues);
       const text = diffLines(result.diff)
         .map((line) => `${printable(line)}\n`)
         .join('');
@@ -80,6 +80,6 @@ function addDiff(policy: Command, context: CliContext): void {
     });
 }
 
-function wrongFile(file: string, issues: readonly SourceIssue[]): CliError {
-  return new CliError(EXIT.usage, `${file} is refused whole:\n${issues.map(formatSourceIssue).join('\n')}`);
+function invalidFileError(file: string, issues: readonly SourceIssue[]): CliError {
+  return new CliError(EXIT.usage, `${file} is invalid:\n${issues.map(formatSourceIssue).join('\n')}`);
 }

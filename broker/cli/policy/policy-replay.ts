@@ -35,14 +35,22 @@ function addSimulate(policy: Command, context: CliContext): void {
   const command = policy
     .command('simulate')
     .description(
-      'Puts the recorded requests to another policy and says which would come out otherwise, by workload, key and rule, with their entries. Limits count from the first of them. For those who may read the whole log. Exit code 0 also when some would.',
+      'Replay logged requests against a new policy. Lists the decisions that would change by workload, key and rule, with their audit entries. Limits are counted from the first replayed request. Exits with code 0 even if decisions change. Requires read access to the whole audit log.',
     )
     .argument('<new>', 'policy file')
-    .option('--since <time>', 'RFC 3339 with its offset, or how long ago: 12h, 30d', moment, moment('30d'))
-    .option('--directory <dir>', 'a copy of the log, or the directory of the broker; needs no broker')
+    .option(
+      '--since <time>',
+      'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
+      moment,
+      moment('30d'),
+    )
+    .option(
+      '--directory <dir>',
+      "read the audit log from this directory (the broker's or a copy) instead of calling the broker",
+    )
     .addHelpText('after', '\nExample:\n  lastmile policy simulate policy.new.yaml --since 30d\n')
     .action(async (file: string, flags: ReplayFlags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
+      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
       const simulation = new Simulation(await policyOf(context, file));
       const gaps = await forEachEntry(context, flags, (entry) => simulation.add(entry));
       const report = simulation.report();
@@ -56,18 +64,26 @@ function addSuggest(policy: Command, context: CliContext): void {
   const command = policy
     .command('suggest')
     .description(
-      'Writes the rules that would have allowed exactly what was seen, as a policy file to start from. For those who may read the whole log.',
+      'Generate a starter policy that allows exactly the logged requests. Requires read access to the whole audit log.',
     )
-    .option('--since <time>', 'RFC 3339 with its offset, or how long ago: 12h, 30d', moment, moment('30d'))
-    .option('--workload <spiffe-id>', 'only what this one did; may be repeated', collect, [])
-    .option('--directory <dir>', 'a copy of the log, or the directory of the broker; needs no broker')
-    .option('--out <file>', 'where it goes; default standard output')
+    .option(
+      '--since <time>',
+      'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
+      moment,
+      moment('30d'),
+    )
+    .option('--workload <spiffe-id>', "use only this workload's requests (repeatable)", collect, [])
+    .option(
+      '--directory <dir>',
+      "read the audit log from this directory (the broker's or a copy) instead of calling the broker",
+    )
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy suggest --since 30d --workload spiffe://example.org/ns/payments/sa/api\n',
     )
     .action(async (flags: SuggestFlags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseConnection(asGiven, 'with --directory no broker is asked');
+      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
       const builder = new SuggestionBuilder(flags.workload.length === 0 ? {} : { workloads: flags.workload });
       const gaps = await forEachEntry(context, flags, (entry) => builder.add(entry));
       const suggestion = builder.suggest();
@@ -99,7 +115,7 @@ async function forEachEntry(
     : await read(publishedIn(context, flags.directory));
 }
 
-const SHOWN = 50;
+const MAX_ROWS = 50;
 const SHOWN_ENTRIES = 5;
 
 function simulationText(report: SimulationReport): string {
@@ -121,7 +137,7 @@ function simulationText(report: SimulationReport): string {
   const parts = [summary];
   if (report.flips.length > 0) {
     const rows = report.flips
-      .slice(0, SHOWN)
+      .slice(0, MAX_ROWS)
       .map((flip) => [
         flip.change,
         flip.requests,
@@ -136,13 +152,13 @@ function simulationText(report: SimulationReport): string {
       `\n${table(['CHANGE', 'REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'RULE', 'ENTRIES', 'WHY'], rows)}`,
     );
   }
-  const more = Math.max(0, report.flips.length - SHOWN);
-  if (more > 0) parts.push(`and ${more} more; --json has them\n`);
+  const more = Math.max(0, report.flips.length - MAX_ROWS);
+  if (more > 0) parts.push(`and ${more} more; use --json to list all\n`);
   if (report.otherFlips > 0)
-    parts.push(`and ${report.otherFlips} requests of kinds that are not told apart\n`);
+    parts.push(`and ${report.otherFlips} more changed requests that are not itemised\n`);
   if (report.unreplayed.length > 0) {
     const rows = report.unreplayed
-      .slice(0, SHOWN)
+      .slice(0, MAX_ROWS)
       .map(({ requests, workload, operation, key, entries }) => [
         requests,
         workload,
@@ -151,11 +167,13 @@ function simulationText(report: SimulationReport): string {
         entryList(entries, requests),
       ]);
     parts.push(
-      `\nWhat the new rules look at is not on record for:\n${table(['REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'ENTRIES'], rows)}`,
+      `\nThe audit log lacks the data that the new rules need for these requests:\n${table(['REQUESTS', 'WORKLOAD', 'OPERATION', 'KEY', 'ENTRIES'], rows)}`,
     );
   }
   if (report.isGuardHistoryCut)
-    parts.push('\na guard met more values than are remembered: repeats may have been counted as allowed\n');
+    parts.push(
+      '\na guard saw more values than the simulation can track: duplicates may have been counted as allowed\n',
+    );
   return parts.join('');
 }
 

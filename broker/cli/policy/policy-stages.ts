@@ -24,20 +24,28 @@ export interface RolloutFlags {
 const HOLD_SECONDS = 600;
 const MIN_REQUESTS = 100;
 const MAX_UINT32 = 2 ** 32 - 1;
-const LOOK_MS = 500;
+const POLL_MS = 500;
 
 export function withRollout(command: Command): Command {
   return command
     .option(
       '--stage <steps>',
-      'in a cluster: how many brokers go by it, step by step: `1,all` or `1,3,all`',
+      'roll out to a cluster in stages, giving the number of brokers at each step, such as `1,all` or `1,3,all`',
       steps,
     )
-    .option('--hold <time>', 'how long each step is watched; default 10m', seconds)
-    .option('--min-requests <n>', `it goes back when a step sees fewer; default ${MIN_REQUESTS}`, count)
-    .option('--expect-denials', 'what a simulation of recent requests finds refused is meant to be')
-    .option('--detach', 'ends once the stage has begun, which goes on without this command anyway')
-    .addOption(new Option('--at-once', 'in a cluster: at all brokers, without stages').conflicts('stage'));
+    .option('--hold <time>', 'how long to observe each step (default: 10m)', seconds)
+    .option(
+      '--min-requests <n>',
+      `roll back if a step sees fewer requests than this (default: ${MIN_REQUESTS})`,
+      count,
+    )
+    .option('--expect-denials', 'continue even if a simulation of recent requests finds new denials')
+    .option('--detach', 'exit once the rollout has started; it continues in the background')
+    .addOption(
+      new Option('--at-once', 'activate on all brokers of a cluster without a staged rollout').conflicts(
+        'stage',
+      ),
+    );
 }
 
 /**
@@ -49,7 +57,7 @@ export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'sta
   const { stage, hold, minRequests, expectDenials, detach, atOnce } = flags;
   if (stage === undefined) {
     if ([hold, minRequests, expectDenials, detach].some((flag) => flag !== undefined))
-      throw new CliError(EXIT.usage, '--hold, --min-requests, --expect-denials and --detach go with --stage');
+      throw new CliError(EXIT.usage, '--hold, --min-requests, --expect-denials and --detach require --stage');
     return atOnce === true ? { atOnce } : {};
   }
   return {
@@ -64,26 +72,33 @@ export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'sta
 
 function steps(text: string): readonly number[] {
   if (!/^([1-9]\d{0,2},)+all$/.test(text))
-    throw new InvalidArgumentError('Write numbers of brokers and then `all`: 1,all or 1,3,all.');
+    throw new InvalidArgumentError('Give broker counts followed by `all`, such as 1,all or 1,3,all.');
   return text.split(',').slice(0, -1).map(Number);
 }
 
 export function addPolicyStages(policy: Command, context: CliContext): void {
   const show = policy
     .command('stage')
-    .description('In a cluster: how the last activation in stages stands, or has ended. For operators.')
-    .option('--watch', 'until it ends; exit code 1 unless the policy is then in force at all brokers')
+    .description("Show the status of a cluster's latest staged rollout. For operators.")
+    .option(
+      '--watch',
+      'wait until the rollout ends; exit with code 1 unless the policy is then active on all brokers',
+    )
     .addHelpText('after', '\nExample:\n  lastmile policy stage --watch\n')
     .action(async (flags: ConnectionFlags & { readonly watch?: boolean }) => {
       const { stage } = await atControl(context, flags, (client) => client.admin('GetPolicyStage', {}));
       if (stage) await followStage(context, flags, stage, flags.watch === true);
-      else await write(context.stdout, flags.json === true ? json({ stage }) : 'no policy was staged yet\n');
+      else
+        await write(
+          context.stdout,
+          flags.json === true ? json({ stage }) : 'no policy has been staged yet\n',
+        );
     });
   withConnection(show, context);
   const abort = policy
     .command('abort')
-    .description('In a cluster: takes the policy that is being staged back, at all brokers. For operators.')
-    .requiredOption('--reason <text>', 'why; it goes into the log')
+    .description('Abort a staged rollout and restore the previous policy on all brokers. For operators.')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile policy abort --reason "CHG-7 is called off"\n')
     .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
       const { stage, log } = await atControl(context, flags, (client) =>
@@ -105,37 +120,37 @@ export async function followStage(
   first: PolicyStage__Output,
   isWatching: boolean,
 ): Promise<void> {
-  const stage = isWatching ? await untilItEnds(context, flags, first) : first;
+  const stage = isWatching ? await waitForRollout(context, flags, first) : first;
   await write(context.stdout, flags.json === true ? json({ stage }) : stageText(stage));
   if (isWatching && stage.state !== 'completed')
-    throw new CliError(EXIT.failed, `the policy is not in force: ${stage.state}, ${stage.finding}`);
+    throw new CliError(EXIT.failed, `the policy was not activated: ${stage.state}, ${stage.finding}`);
 }
 
-function isUnderWay({ state }: PolicyStage__Output): boolean {
+function isInProgress({ state }: PolicyStage__Output): boolean {
   return state === 'preparing' || state === 'holding';
 }
 
-async function untilItEnds(
+async function waitForRollout(
   context: CliContext,
   flags: ConnectionFlags,
   first: PolicyStage__Output,
 ): Promise<PolicyStage__Output> {
-  if (!isUnderWay(first)) return first;
+  if (!isInProgress(first)) return first;
   await write(
     context.stderr,
-    `the stage goes on without this command: any broker answers ${lastmile`policy stage --watch`}\n`,
+    `the rollout continues if this command exits: follow it on any broker with ${lastmile`policy stage --watch`}\n`,
   );
   return atControl(context, flags, async (client) => {
-    let told: number | undefined;
+    let reportedStep: number | undefined;
     let stage = first;
-    while (isUnderWay(stage)) {
-      if (stage.step !== told) await write(context.stderr, `${printable(stepText(stage))}\n`);
-      told = stage.step;
-      await sleep(LOOK_MS);
+    while (isInProgress(stage)) {
+      if (stage.step !== reportedStep) await write(context.stderr, `${printable(stepText(stage))}\n`);
+      reportedStep = stage.step;
+      await sleep(POLL_MS);
       const next = (await client.admin('GetPolicyStage', {})).stage;
       if (next?.id !== first.id)
-        throw new CliError(EXIT.failed, 'the stage has ended, and another has begun', {
-          advice: `${lastmile`policy history`} says what is in force`,
+        throw new CliError(EXIT.failed, 'the rollout has ended, and another has started', {
+          advice: `${lastmile`policy history`} shows the active policy`,
         });
       stage = next;
     }
@@ -144,15 +159,15 @@ async function untilItEnds(
 }
 
 function stepText({ step, steps: all, holdSeconds, brokers, finding }: PolicyStage__Output): string {
-  if (step === 0) return 'every broker reads the policy and simulates its recent requests';
+  if (step === 0) return 'each broker is loading the policy and simulating its recent requests';
   const at = brokers.flatMap(({ origin, isStaged }) => (isStaged ? [origin] : [])).join(', ');
-  return `${finding}; step ${step} of ${all.length}: in force at ${at} for ${formatDuration(holdSeconds * 1000)}`;
+  return `${finding}; step ${step} of ${all.length}: active on ${at} for ${formatDuration(holdSeconds * 1000)}`;
 }
 
 function stageText(stage: PolicyStage__Output): string {
   const text = fields([
     ['policy', stage.policyHash],
-    ['in place of', stage.before],
+    ['replaces', stage.before],
     ['by', stage.by],
     ['reason', stage.reason],
     ['stages', `${stage.steps.join(',')},all, ${formatDuration(stage.holdSeconds * 1000)} each`],
@@ -171,5 +186,5 @@ function stageText(stage: PolicyStage__Output): string {
     one.typicalMs.toFixed(1),
     `${one.nowDenied} of ${one.simulated}`,
   ]);
-  return `${text}\n${table(['BROKER', 'POLICY', 'REQUESTS', 'DENIED', 'FAILED', 'MS', 'SIMULATION REFUSES'], rows)}`;
+  return `${text}\n${table(['BROKER', 'POLICY', 'REQUESTS', 'DENIED', 'FAILED', 'MS', 'SIMULATED DENIALS'], rows)}`;
 }

@@ -52,10 +52,8 @@ export function addPolicyVersions(policy: Command, context: CliContext): void {
 function addHistory(policy: Command, context: CliContext): void {
   const command = policy
     .command('history')
-    .description(
-      'Every time that a policy came into force, newest first, as the log tells it. For operators.',
-    )
-    .option('--limit <n>', '1 to 1000', positiveInteger, 50)
+    .description('List policy activations from the audit log, newest first. For operators.')
+    .option('--limit <n>', 'maximum number of activations, 1 to 1000', positiveInteger, 50)
     .addHelpText('after', '\nExample:\n  lastmile policy history\n')
     .action(async (flags: HistoryFlags) => {
       const { activations, policyHash } = await atControl(context, flags, (client) =>
@@ -73,7 +71,7 @@ function addHistory(policy: Command, context: CliContext): void {
           ['way', activation.way],
           ['rules', activation.rules],
           ['log entry', activation.leafIndex],
-          ['kept', activation.isKept ? '' : 'no: its text cannot be shown any more'],
+          ['kept', activation.isKept ? '' : 'no: its text is no longer stored'],
         ]);
         const lines = activation.differences.map((line) => `  ${printable(line)}\n`).join('');
         await write(context.stdout, `${text}${lines}\n`);
@@ -85,10 +83,13 @@ function addHistory(policy: Command, context: CliContext): void {
 function addShow(policy: Command, context: CliContext): void {
   const command = policy
     .command('show')
-    .description('The text of the policy in force, or of one that was, byte for byte. For operators.')
-    .option('--hash <sha256:hex>', 'as `policy history` and entries of the log have it')
-    .option('--out <file>', 'where it goes; default standard output')
-    .addHelpText('after', '\nExample:\n  lastmile policy show --out policy.in-force.yaml\n')
+    .description('Print the exact text of the active policy or an earlier one. For operators.')
+    .option(
+      '--hash <sha256:hex>',
+      'policy hash, from `policy history` or an audit entry (default: the active policy)',
+    )
+    .option('--out <file>', 'output file (default: standard output)')
+    .addHelpText('after', '\nExample:\n  lastmile policy show --out policy.active.yaml\n')
     .action(async (flags: ShowFlags) => {
       const { policyHash, content, inForce } = await atControl(context, flags, (client) =>
         client.admin('GetPolicy', { policyHash: flags.hash ?? '' }),
@@ -104,12 +105,15 @@ function addShow(policy: Command, context: CliContext): void {
 function addPropose(policy: Command, context: CliContext): void {
   const command = policy
     .command('propose')
-    .argument('[file]', 'a policy file of at most 1 MB; without it, the one of the broker as it is now')
-    .description(
-      'Where the policy in force has `governance`: asks people to agree to another policy. In a cluster also without: hands it to all brokers. For operators, who then activate it by its hash.',
+    .argument(
+      '[file]',
+      "policy file of at most 1 MB (default: the current content of the broker's policy file)",
     )
-    .requiredOption('--reason <text>', 'why; it goes into the log')
-    .option('--at-once', 'in a cluster: people are to agree that it comes into force without stages')
+    .description(
+      'Propose a new policy, to be activated later by its hash. If the active policy has `governance`, this requests approval. In a cluster it also distributes the policy to all brokers, with or without `governance`. For operators.',
+    )
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .option('--at-once', 'in a cluster, request approval to activate without a staged rollout')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy propose policy.yaml --reason "CHG-7: settlements need two people"\n',
@@ -145,7 +149,7 @@ function addPropose(policy: Command, context: CliContext): void {
       const text = fields([
         ['policy', policyHash],
         ['approval', approval],
-        ['may give', possibleGain],
+        ['may grant', possibleGain],
         ['next', `${approved ? '' : 'when it is approved: '}${next}`],
         ['log entry', log?.leafIndex],
       ]);
@@ -159,10 +163,10 @@ function addActivate(policy: Command, context: CliContext): void {
   const command = policy
     .command('activate')
     .description(
-      'Puts a policy that was in force before, or was proposed and agreed to, into force, and writes it to the policy file of the broker. In a cluster: for all brokers; at once if nobody gains by it, otherwise in stages. For operators.',
+      "Activate an earlier policy or an approved proposal. Also writes it to the broker's policy file. In a cluster, it applies to all brokers: immediately if it grants no new access, otherwise through a staged rollout. For operators.",
     )
-    .requiredOption('--hash <sha256:hex>', 'as `policy history` or `policy propose` has it')
-    .requiredOption('--reason <text>', 'why; it goes into the log')
+    .requiredOption('--hash <sha256:hex>', 'policy hash, from `policy history` or `policy propose`')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy activate --hash sha256:HEX --reason "INC-12: the new rules refuse settlements"\n',
@@ -170,8 +174,8 @@ function addActivate(policy: Command, context: CliContext): void {
     .action(async (flags: ActivateFlags) => {
       const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
       // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
-      const hearing = request.stages ? { ...context, onConfirmation: () => undefined } : context;
-      const { policyHash, stage, log } = await atControl(hearing, flags, (client) =>
+      const callContext = request.stages ? { ...context, onConfirmation: () => undefined } : context;
+      const { policyHash, stage, log } = await atControl(callContext, flags, (client) =>
         client.admin('ActivatePolicy', request),
       );
       if (stage) return followStage(context, flags, stage, flags.detach !== true);

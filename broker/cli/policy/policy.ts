@@ -47,7 +47,7 @@ interface ExplainFlags extends ConnectionFlags {
 const MAX_FACTS_BYTES = 64 * 1024;
 
 export function addPolicy(program: Command, context: CliContext): void {
-  const policy = program.command('policy').description('The policy file.');
+  const policy = program.command('policy').description('Check, test and activate the policy.');
   addCheck(policy, context);
   addPolicyComparisons(policy, context);
   addExplain(policy, context);
@@ -60,17 +60,18 @@ export function addPolicy(program: Command, context: CliContext): void {
 function addCheck(policy: Command, context: CliContext): void {
   const command = policy
     .command('check')
-    .description(
-      'Says whether the broker would take this policy file, and where it would not. Needs no broker.',
-    )
+    .description('Validate a policy file and show the position of each error. Needs no broker.')
     .argument('<file>', 'policy file')
-    .option('--online', 'ask the broker, which knows what keys there are and which workloads it has seen')
+    .option(
+      '--online',
+      'validate on the broker, which also checks against its keys and the workloads it has seen',
+    )
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile policy check .lastmile/policy.yaml\n  lastmile policy check --online .lastmile/policy.yaml\n',
     )
     .action(async (file: string, flags: CheckFlags, asGiven: Command) => {
-      if (flags.online !== true) refuseConnection(asGiven, 'without --online no broker is asked');
+      if (flags.online !== true) refuseConnection(asGiven, 'the broker is contacted only with --online');
       const bytes = await readWhole(context, file, MAX_POLICY_BYTES);
       const { issues, warnings, summary } =
         flags.online === true
@@ -86,12 +87,15 @@ function addCheck(policy: Command, context: CliContext): void {
           const { allowRules, denyRules, roles } = summary;
           await write(
             context.stdout,
-            `${file}: right: ${allowRules} allow rules, ${denyRules} deny rules, ${roles} roles\n`,
+            `${file}: valid: ${allowRules} allow rules, ${denyRules} deny rules, ${roles} roles\n`,
           );
         }
       }
       if (issues.length > 0)
-        throw new CliError(EXIT.failed, `${file} is refused whole: ${issues.length} to correct`);
+        throw new CliError(
+          EXIT.failed,
+          `${file} is invalid: ${issues.length} ${issues.length === 1 ? 'error' : 'errors'}`,
+        );
     });
   withConnection(command, context);
 }
@@ -135,16 +139,18 @@ function addExplain(policy: Command, context: CliContext): void {
   const command = policy
     .command('explain')
     .description(
-      'Says what would become of a request now, and everything that keeps it back: rules, freezes, the key, limits, guards, approvals. With --policy, by the rules of that file alone. Uses nothing up. Exit code 0 also when it is denied.',
+      'Explain the decision that a request would get. Lists everything that would block it: rules, freezes, key state, limits, guards and approvals. With --policy, evaluates only the rules in that file. This is a dry run and consumes nothing. Exits with code 0 even if the request would be denied.',
     )
-    .requiredOption('--workload <spiffe-id>', 'who asks')
-    .addOption(new Option('--operation <name>', 'for what').choices(OPERATIONS).makeOptionMandatory())
-    .option('--key <name>', 'with which key; not for random', '')
-    .option('--algorithm <name>', 'JOSE name', '')
-    .option('--at <time>', 'when: RFC 3339 or a date; default now', absoluteTime)
-    .option('--doubt-ms <n>', 'how far that may be wrong', count)
+    .requiredOption('--workload <spiffe-id>', 'SPIFFE ID of the calling workload')
     .addOption(
-      new Option('--content <kind>', 'what is handed in').choices([
+      new Option('--operation <name>', 'requested operation').choices(OPERATIONS).makeOptionMandatory(),
+    )
+    .option('--key <name>', 'key name; omit for random', '')
+    .option('--algorithm <name>', 'JOSE algorithm name', '')
+    .option('--at <time>', 'time of the request: RFC 3339 or a date (default: now)', absoluteTime)
+    .option('--doubt-ms <n>', 'clock uncertainty to assume, in milliseconds', count)
+    .addOption(
+      new Option('--content <kind>', 'type of input in the request').choices([
         'message',
         'digest',
         'plaintext',
@@ -153,30 +159,30 @@ function addExplain(policy: Command, context: CliContext): void {
         'none',
       ]),
     )
-    .option('--bytes <n>', 'of how many bytes', count)
-    .option('--key-version <n>', 'the version that is pinned', count)
+    .option('--bytes <n>', 'size of the input in bytes', count)
+    .option('--key-version <n>', 'key version that the request pins', count)
     .option(
       '--evidence <kind>',
-      'what the identity rests on; repeat for several; default x509-svid',
+      "type of the workload's evidence (repeatable); defaults to x509-svid",
       collect,
       [],
     )
     .option(
       '--identity <yaml>',
-      'in place of --evidence: evidence in detail, a proof, a subject, such as {evidence: [{issuer: github, age: 20m, claims: {ref: refs/heads/main}}], proof: true}',
+      'detailed evidence, proof and subject, instead of --evidence; for example {evidence: [{issuer: github, age: 20m, claims: {ref: refs/heads/main}}], proof: true}',
     )
-    .option('--peer <address>', 'where it comes from, without the port')
+    .option('--peer <address>', 'source IP address, without a port')
     .option(
       '--facts <file>',
-      'typed signing: what is to be built as conditions see it, JSON or YAML; of a JWT its claims and `lifetime` in seconds',
+      'for typed signing, a JSON or YAML file with the fields that conditions inspect; for a JWT, its claims and `lifetime` in seconds',
     )
-    .option('--policy <file>', 'decide by this file; needs no broker')
+    .option('--policy <file>', 'evaluate this policy file instead of calling the broker')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile policy explain --workload spiffe://example.org/ns/payments/sa/api --operation sign --key payments/jwt --algorithm ES256\n',
     )
     .action(async (flags: ExplainFlags, asGiven: Command) => {
-      if (flags.policy !== undefined) refuseConnection(asGiven, 'with --policy no broker is asked');
+      if (flags.policy !== undefined) refuseConnection(asGiven, '--policy does not contact a broker');
       const decision =
         flags.policy === undefined
           ? await explainOnline(context, flags)
@@ -243,7 +249,7 @@ function addReload(policy: Command, context: CliContext): void {
   const command = policy
     .command('reload')
     .description(
-      'Has the broker read its policy file again. Refused whole if any part is wrong; the old one stays. For operators.',
+      'Reload the policy file. If any part of it is invalid, the previous policy stays active. For operators.',
     )
     .addHelpText('after', '\nExample:\n  lastmile policy reload\n')
     .action(async (flags: ConnectionFlags) => {

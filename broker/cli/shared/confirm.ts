@@ -5,7 +5,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from './context.ts';
 import { printableLines } from './output.ts';
 
-interface Question {
+interface Prompt {
   /** True to skip the prompt, for example because `--yes` was given. */
   readonly isAgreed: boolean;
   readonly question: string;
@@ -16,13 +16,15 @@ interface Question {
 }
 
 /** @throws CliError if the user does not type `yes`, or standard input is not a terminal */
-export async function confirm(context: CliContext, prompt: Question): Promise<void> {
+export async function confirm(context: CliContext, prompt: Prompt): Promise<void> {
   if (prompt.isAgreed) return;
   if (context.stdin.isTTY !== true)
-    throw new CliError(EXIT.usage, 'nobody is there to be asked', { advice: prompt.advice });
+    throw new CliError(EXIT.usage, 'confirmation is required, but standard input is not a terminal', {
+      advice: prompt.advice,
+    });
   const terminal = createInterface({ input: context.stdin, output: context.stderr });
   try {
-    const answer = await terminal.question(`${printableLines(prompt.question)} Write yes: `);
+    const answer = await terminal.question(`${printableLines(prompt.question)} Type yes to confirm: `);
     if (answer.trim() !== 'yes') throw new CliError(EXIT.failed, prompt.otherwise);
   } finally {
     terminal.close();

@@ -7,11 +7,11 @@ import type { UnconfirmedBroker__Output } from '../../proto/gen/lastmile/v1/Unco
 import { printable } from './output.ts';
 
 const STATES: Readonly<Record<string, string>> = {
-  behind: 'it runs, and has not answered in time',
-  silent: 'it is silent',
-  stopped: 'it has stopped, and takes this up when it starts with the database',
-  'never-heard': 'it has never been heard',
-  'not-told': 'it has not been told',
+  behind: 'it is running, but did not respond in time',
+  silent: 'it has stopped sending heartbeats',
+  stopped: 'it is stopped, and will apply the change when it starts and reaches the database',
+  'never-heard': 'it has never sent a heartbeat',
+  'not-told': 'it has not been notified',
 };
 
 export class Confirmations {
@@ -28,9 +28,9 @@ export class Confirmations {
     const { confirmed, unconfirmed, takesAway } = this.#last;
     const lines = unconfirmed.map((broker) => {
       const why = `not confirmed by ${broker.origin}: ${STATES[broker.state] ?? broker.state}`;
-      return takesAway ? `${why}; ${goesOn(broker)}` : why;
+      return takesAway ? `${why}; ${exposureText(broker)}` : why;
     });
-    return [`in force at ${confirmed.join(', ')}`, ...lines].map((line) => `${printable(line)}\n`).join('');
+    return [`applied on ${confirmed.join(', ')}`, ...lines].map((line) => `${printable(line)}\n`).join('');
   }
 
   /** Returns the report for `--json`, or undefined if the command changed nothing in a cluster. */
@@ -43,7 +43,7 @@ export class Confirmations {
         unconfirmed: unconfirmed.map((broker) => ({
           origin: broker.origin,
           state: broker.state,
-          mayGoOnSeconds: secondsOf(broker),
+          mayGoOnSeconds: exposureSeconds(broker),
         })),
         unsent,
       },
@@ -58,32 +58,32 @@ export class Confirmations {
     if (unsent !== '')
       throw new CliError(
         EXIT.incomplete,
-        `it holds at this broker, over a restart too, and is not sent yet: ${unsent}`,
+        `the change is applied and stored on this broker, but not replicated yet: ${unsent}`,
         {
           advice:
-            "it spreads when the database is back; until then give the same command at each other broker's own listener, with --control",
+            'it will replicate when the database is available; until then, run the same command against each other broker directly, with --control',
         },
       );
     throw new CliError(
       EXIT.incomplete,
-      `it is done, and ${unconfirmed.length} of ${all} brokers did not confirm it`,
+      `the change is applied, but ${unconfirmed.length} of ${all} brokers did not confirm it`,
       {
-        advice: `${lastmile`status --all`} shows when they have it; until then stop them, or freeze at their own listeners, with --control`,
+        advice: `${lastmile`status --all`} shows when they have applied it; until then, stop them, or freeze on each directly, with --control`,
       },
     );
   }
 }
 
 /** Returns how long the broker may keep serving without the change, or null if there is no limit. */
-function secondsOf(broker: UnconfirmedBroker__Output): number | null {
+function exposureSeconds(broker: UnconfirmedBroker__Output): number | null {
   return Object.hasOwn(broker, 'mayGoOnSeconds') ? Number(broker.mayGoOnSeconds) : null;
 }
 
-function goesOn(broker: UnconfirmedBroker__Output): string {
-  const seconds = secondsOf(broker);
-  if (seconds === null) return 'it goes on as before';
+function exposureText(broker: UnconfirmedBroker__Output): string {
+  const seconds = exposureSeconds(broker);
+  if (seconds === null) return 'it keeps serving without the change';
   if (seconds === 0)
-    return 'its grace is over: unless it reaches another database than this one, it uses no key';
+    return 'its grace period has expired, so it uses no keys unless it is connected to a different database';
   const time = seconds < 120 ? `${seconds} s` : `${Math.ceil(seconds / 60)} min`;
-  return `without the database it may go on as before for about ${time}`;
+  return `without the database it may keep serving without the change for about ${time}`;
 }

@@ -50,15 +50,15 @@ export function jsonOption(): Option {
 export function withConnection(command: Command, context: CliContext, timeoutSeconds = 5): Command {
   return command
     .addOption(instanceOption(context))
-    .option('--as <name>', 'who to be: a profile of the instance, client/<name>.json')
-    .option('--target <host:port>', 'listener for workloads')
-    .option('--control <host:port>', 'listener for operators and auditors')
+    .option('--as <name>', 'client profile to use: client/<name>.json in the instance directory')
+    .option('--target <host:port>', 'address of the workload listener')
+    .option('--control <host:port>', 'address of the control listener, for operators and auditors')
     .option('--broker-id <spiffe-id>', "the broker's SPIFFE ID")
-    .option('--certificate <file>', 'own X.509-SVID, PEM, leaf first')
-    .option('--private-key <file>', 'its private key, PEM')
-    .option('--trust-bundle <file>', 'CA certificates of the trust domain, PEM')
+    .option('--certificate <file>', 'client X.509-SVID (PEM, leaf first)')
+    .option('--private-key <file>', 'client private key (PEM)')
+    .option('--trust-bundle <file>', 'CA certificates of the trust domain (PEM)')
     .addOption(
-      new Option('--timeout <seconds>', 'how long to wait for an answer')
+      new Option('--timeout <seconds>', 'how long to wait for a response')
         .argParser(seconds)
         .default(timeoutSeconds * 1000, String(timeoutSeconds)),
     )
@@ -67,7 +67,8 @@ export function withConnection(command: Command, context: CliContext, timeoutSec
 
 function seconds(text: string): number {
   const value = /^\d{1,4}(?:\.\d{1,3})?$/.test(text) ? Number(text) : Number.NaN;
-  if (!(value > 0 && value <= 3600)) throw new InvalidArgumentError('Give seconds, above 0 and up to 3600.');
+  if (!(value > 0 && value <= 3600))
+    throw new InvalidArgumentError('Give a number of seconds above 0 and at most 3600.');
   return Math.round(value * 1000);
 }
 
@@ -81,7 +82,7 @@ export async function asWorkload<T>(
   // Import lazily. `serve` also loads this module, and the broker process must not load gRPC.
   const { connect } = await import('../../client/client.ts');
   const name = flags.as ?? context.env.LASTMILE_AS;
-  return await marked(
+  return await withCallerType(
     name === OPERATOR || name === AUDITOR ? 'operator-as-workload' : 'workload',
     async () => {
       const options = connectOptions(context, flags, 'target');
@@ -102,7 +103,7 @@ export async function asWorkload<T>(
  */
 export type Asker = 'workload' | 'operator' | 'operator-as-workload';
 
-const askers = new WeakMap<LastmileError, Asker>();
+const callerTypes = new WeakMap<LastmileError, Asker>();
 
 /** A self-signed certificate has no SPIFFE ID, so the broker is asked for the attested one. */
 async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteDenial>[1]> {
@@ -112,21 +113,21 @@ async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteD
 }
 
 export function askerOf(error: LastmileError): Asker {
-  return askers.get(error) ?? 'workload';
+  return callerTypes.get(error) ?? 'workload';
 }
 
-async function marked<T>(asker: Asker, run: () => Promise<T>): Promise<T> {
+async function withCallerType<T>(asker: Asker, run: () => Promise<T>): Promise<T> {
   try {
     return await run();
   } catch (error) {
-    if (error instanceof LastmileError) askers.set(error, asker);
+    if (error instanceof LastmileError) callerTypes.set(error, asker);
     throw error;
   }
 }
 
 /** Runs `run`, and marks any LastmileError from it as the failure of an operator, auditor or approver. */
 export function asOperator<T>(run: () => Promise<T>): Promise<T> {
-  return marked('operator', run);
+  return withCallerType('operator', run);
 }
 
 /** Runs `use` with a client for the control listener, then closes the client. */
@@ -176,7 +177,7 @@ function connectOptions(
   if (listener === 'control' && (profile.evidence ?? profile.onBehalfOf) !== undefined) {
     throw new CliError(EXIT.usage, `${profile.file}: \`evidence\` and \`onBehalfOf\` are for workloads`, {
       advice:
-        'operators, auditors and approvers are known by an X.509-SVID alone: name such a profile with --as',
+        'operators, auditors and approvers authenticate only with an X.509-SVID: select such a profile with --as',
     });
   }
   return {
@@ -197,7 +198,7 @@ function readProfile(context: CliContext, flags: ConnectionFlags, listener: 'tar
   const instance = resolve(context.cwd, flags.instance);
   const name = flags.as ?? context.env.LASTMILE_AS ?? defaultProfile(instance, listener);
   if (!/^[A-Za-z0-9_-]+$/.test(name))
-    throw new CliError(EXIT.usage, `\`${name}\` is not the name of a profile`);
+    throw new CliError(EXIT.usage, `\`${name}\` is not a valid profile name`);
   const file = join(instance, 'client', `${name}.json`);
   return checkedProfile(parseProfile(file, instance), file, instance);
 }
@@ -225,7 +226,7 @@ function parseProfile(file: string, instance: string): unknown {
   }
 }
 
-const NO_INSTANCE = `make an instance with ${lastmile`init`}, name one with --instance, or give all connection options`;
+const NO_INSTANCE = `create an instance with ${lastmile`init`}, select one with --instance, or give all connection options`;
 
 /**
  * Picks a profile if none was given. To avoid acting as the wrong workload, it picks one only if there is exactly one.
@@ -234,7 +235,7 @@ function defaultProfile(instance: string, listener: 'target' | 'control'): strin
   if (listener === 'control') return OPERATOR;
   const workloads = profileNames(instance).filter((name) => name !== OPERATOR && name !== AUDITOR);
   if (workloads.length === 1) return workloads[0]!;
-  throw new CliError(EXIT.usage, 'who are you? name a profile with --as', {
+  throw new CliError(EXIT.usage, 'no client profile selected: choose one with --as', {
     advice: workloads.length === 0 ? NO_INSTANCE : `profiles of this instance: ${workloads.join(', ')}`,
   });
 }

@@ -55,8 +55,8 @@ export function refuseGiven(command: Command, names: readonly string[], because:
   const warnOnly = WARN_ONLY[pathOf(command).join(' ')] ?? [];
   const refused = given.filter((option) => !warnOnly.includes(option.attributeName()));
   if (refused.length > 0)
-    throw new CliError(EXIT.usage, `${listed(refused)} would change nothing: ${because}`, {
-      advice: 'leave it out',
+    throw new CliError(EXIT.usage, `${listed(refused)} would have no effect: ${because}`, {
+      advice: 'remove it from the command',
     });
   listeners.get(rootOf(command))?.(`ignoring ${listed(given)}: ${because}`);
 }

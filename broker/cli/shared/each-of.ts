@@ -43,7 +43,12 @@ export async function eachOf<T, Found>(
       const at = outcomes.push(outcome) - 1;
       if (followUp !== undefined)
         followUps.push(async () => {
-          const found = await follow(isJson ? undefined : { stdout, stderr }, followUp, outcome, subject);
+          const found = await runFollowUp(
+            isJson ? undefined : { stdout, stderr },
+            followUp,
+            outcome,
+            subject,
+          );
           outcomes[at] = { ...outcome, [followUp.name]: found };
         });
       if (!isJson) await write(stdout, `${lineOf(outcome, subject)}\n`);
@@ -61,7 +66,7 @@ export async function eachOf<T, Found>(
 }
 
 /** Runs one follow-up query. Returns its result, or its error report, for `--json`. */
-async function follow<T, Found>(
+async function runFollowUp<T, Found>(
   printTo: Pick<CliContext, 'stdout' | 'stderr'> | undefined,
   { name, ask, textOf, later }: FollowUp<T, Found>,
   outcome: T,
@@ -80,7 +85,7 @@ async function follow<T, Found>(
     if (printTo !== undefined)
       await write(
         printTo.stderr,
-        `${printable(subject)}: done, but "${name}" could not be looked up (${why}); try ${later(subject)}\n`,
+        `${printable(subject)}: succeeded, but the "${name}" query failed (${why}); try ${later(subject)}\n`,
       );
     return reportJson(report);
   }

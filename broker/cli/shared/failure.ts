@@ -30,61 +30,64 @@ const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 /** The hint for each reason. Hints assume no knowledge of the policy or of the broker's internals. */
 export const ADVICE: Readonly<Record<LastmileReason, string>> = {
   SVID_MISSING:
-    'check the paths of the profile, or of --certificate, --private-key and --trust-bundle; with `workloadApi`, that the agent runs and has an entry for this process',
+    'check the paths in the client profile, or in --certificate, --private-key and --trust-bundle; with `workloadApi`, check that the agent is running and has an entry for this process',
   SVID_INVALID:
-    'compare the certificate with SPIFFE X509-SVID: one URI name, not a CA; the broker has the refusal in its log',
+    'check that the certificate is a valid X.509-SVID: it needs exactly one URI SAN and must not be a CA; the broker has logged the rejection',
   SVID_EXPIRED: `renew the X.509-SVID; in a development instance ${lastmile`init`} renews it`,
-  SVID_NOT_YET_VALID: 'set the clock of this machine, then try again',
-  SVID_UNTRUSTED: 'have the X.509-SVID issued by the CA of the trust bundle that the broker has',
+  SVID_NOT_YET_VALID: "correct this machine's clock, then try again",
+  SVID_UNTRUSTED: "use an X.509-SVID from a CA in the broker's trust bundle",
   SVID_FOREIGN_TRUST_DOMAIN: "use an X.509-SVID of the broker's trust domain",
-  CREDENTIAL_MISSING: 'attest first, and show the credential with each request',
+  CREDENTIAL_MISSING: 'attest first, and send the credential with each request',
   CREDENTIAL_INVALID: 'attest again',
   CREDENTIAL_EXPIRED: 'attest again, before half of its lifetime has passed',
   CREDENTIAL_REVOKED: 'attest again with fresh evidence',
   CREDENTIAL_WRONG_HOLDER: 'attest with this certificate',
-  EVIDENCE_INVALID: `correct what the message names; ${EXPLAIN}`,
-  EVIDENCE_UNTRUSTED: `ask the operator whether \`attestation\` in lastmile.yaml admits this issuer and these claims; ${EXPLAIN}`,
+  EVIDENCE_INVALID: `fix the problem that the message describes; ${EXPLAIN}`,
+  EVIDENCE_UNTRUSTED: `ask the operator whether \`attestation\` in lastmile.yaml accepts this issuer and these claims; ${EXPLAIN}`,
   EVIDENCE_EXPIRED: `fetch fresh evidence, and check the clock; ${EXPLAIN}`,
-  EVIDENCE_WRONG_AUDIENCE: `ask its issuer for the audience of this broker, and no other; ${EXPLAIN}`,
-  EVIDENCE_WRONG_HOLDER: 'show evidence that was issued to this workload',
+  EVIDENCE_WRONG_AUDIENCE: `request evidence whose only audience is this broker; ${EXPLAIN}`,
+  EVIDENCE_WRONG_HOLDER: 'send evidence that was issued to this workload',
   EVIDENCE_REPLAYED:
-    'use the same `key` in every command that shows this bearer token, or fetch a fresh one; if you never used it, tell your security team',
+    'use the same `key` in every command that sends this bearer token, or fetch a new token; if you have never used this one, report it to your security team',
   EVIDENCE_CHALLENGE_INVALID: 'get a new challenge',
-  EVIDENCE_UNVERIFIABLE: 'try again; the operator sees why in the status',
-  EVIDENCE_UNAVAILABLE: 'check `evidence` and `onBehalfOf` in the profile, and that their source is there',
+  EVIDENCE_UNVERIFIABLE: `try again; an operator can find the cause with ${lastmile`status`}`,
+  EVIDENCE_UNAVAILABLE:
+    'check `evidence` and `onBehalfOf` in the client profile, and that their sources are available',
   PROOF_MISSING: 'sign each request with that key',
   PROOF_INVALID: 'sign it with the key of the client certificate',
-  PROOF_MISMATCH: 'make a proof for this very request',
-  PROOF_EXPIRED: 'make a new proof, and check the clock',
-  PROOF_REPLAYED: 'make a new proof for each attempt',
-  CREDENTIAL_FROZEN: `an operator has frozen it, and sees with ${lastmile`freezes`} why`,
-  POLICY_DENIED: `ask the security team; ${commandName('policy explain')} tells them which rule is missing (a key that does not exist looks the same), and ${lastmile`keys mine`} tells you what you may use`,
+  PROOF_MISMATCH: 'create a proof for this exact request',
+  PROOF_EXPIRED: 'create a new proof, and check the clock',
+  PROOF_REPLAYED: 'create a new proof for each attempt',
+  CREDENTIAL_FROZEN: `an operator has frozen it, and can see the reason with ${lastmile`freezes`}`,
+  POLICY_DENIED: `ask the security team; ${commandName('policy explain')} shows them which rule is missing (a nonexistent key gives the same error), and ${lastmile`keys mine`} lists the keys that you may use`,
   APPROVAL_REQUIRED: 'more approvals are needed before this may run',
   RATE_LIMITED: 'try again later, or ask for a higher limit',
   REQUEST_INVALID: 'correct the request; `--help` has an example',
-  CONFLICT: 'look at what is in force, which the message says, and decide again',
-  CIPHERTEXT_REJECTED: 'check the key, the associated data, and that the file is whole',
-  BUSY: 'try again; if it lasts, the tokens have too few sessions for the load',
-  KEY_UNUSABLE: `an operator sees with ${lastmile`keys show KEY`} what is wrong with the key`,
-  OPERATION_UNSUPPORTED: 'no token of this key can do this; use another algorithm or key',
-  TOKEN_UNREACHABLE: `an operator sees with ${lastmile`tokens list`} which token is away`,
-  TOKEN_LOGIN_BLOCKED: `an operator sees with ${lastmile`tokens list`} which token it is, corrects the PIN where it is kept, then ${lastmile`tokens unblock TOKEN --reason '…'`}`,
-  AUDIT_UNAVAILABLE: `the broker cannot write its log, or a mandatory copy of it, and uses no key until it can; an operator sees with ${lastmile`status`} why`,
-  AUDIT_INCONSISTENT: 'the log is damaged or was cut; keep the directory as it is and call the security team',
-  STATE_UNAVAILABLE: `this broker is out of touch with what its cluster shares: try again, or at another broker; an operator sees with ${lastmile`status`} why`,
+  CONFLICT: 'review the current state, which the message describes, before you try again',
+  CIPHERTEXT_REJECTED: 'check the key and the associated data, and that the file is complete',
+  BUSY: 'try again; if this persists, the tokens have too few sessions for the load',
+  KEY_UNUSABLE: `an operator can diagnose the key with ${lastmile`keys show KEY`}`,
+  OPERATION_UNSUPPORTED: 'no token that holds this key supports the operation; use another algorithm or key',
+  TOKEN_UNREACHABLE: `an operator can find the unreachable token with ${lastmile`tokens list`}`,
+  TOKEN_LOGIN_BLOCKED: `an operator must find the token with ${lastmile`tokens list`}, correct its stored PIN, and run ${lastmile`tokens unblock TOKEN --reason '…'`}`,
+  AUDIT_UNAVAILABLE: `the broker cannot write to its audit log or to a mandatory sink, and uses no keys until it can; an operator can find the cause with ${lastmile`status`}`,
+  AUDIT_INCONSISTENT:
+    'the audit log is corrupt or truncated; leave its directory untouched and contact the security team',
+  STATE_UNAVAILABLE: `this broker cannot reach the cluster's shared state: try again, or use another broker; an operator can find the cause with ${lastmile`status`}`,
   DEADLINE_EXCEEDED: 'try again with a longer --timeout',
   CANCELLED: 'the call was cancelled',
   INTERNAL: "the cause is in the broker's log",
   BROKER_UNREACHABLE: `start it with ${lastmile`serve`}, or correct --target / --control`,
   BROKER_UNTRUSTED:
-    'do not go on before you know who answers there; compare --broker-id and --trust-bundle with the broker',
-  CONNECTION_LOST: `the broker may have done it before the connection broke: ${lastmile`audit query`} tells auditors`,
-  PROTOCOL_MISMATCH: 'use the same version of client and broker, and the port of the right listener',
+    'do not continue until you know which server is at that address; check that --broker-id and --trust-bundle match the broker',
+  CONNECTION_LOST: `the broker may have completed the request before the connection was lost: an auditor can check with ${lastmile`audit query`}`,
+  PROTOCOL_MISMATCH:
+    'use the same version for client and broker, and check that the port belongs to the correct listener',
   CLIENT_CLOSED: 'try again',
 };
 
 /** The operator's hint for an inconsistent audit log. It is also shown when that prevents the broker from starting. */
-export const INCONSISTENT_LOG = `keep the directory as it is, and find out how that came about; ${commandName('audit verify --directory')} names all that is wrong. Put back a whole copy of the log, or go on with what is there, on record: ${lastmile`audit accept --reason '…'`}`;
+export const INCONSISTENT_LOG = `leave the directory untouched and investigate the cause; ${commandName('audit verify --directory')} lists every problem. Restore a complete copy of the audit log, or accept its current state, which is audited: ${lastmile`audit accept --reason '…'`}`;
 
 /**
  * Hints that replace `ADVICE` for operators, auditors and approvers. They use no keys, and their errors already state
@@ -92,26 +95,26 @@ export const INCONSISTENT_LOG = `keep the directory as it is, and find out how t
  */
 const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   POLICY_DENIED:
-    'say with --as who you are: operators and auditors have a role in the policy, approvers are enrolled in it, and a workload is none of them',
-  REQUEST_INVALID: 'correct what it names; `--help` has an example',
-  KEY_UNUSABLE: `nothing was made or bound: mend the object as it says, or make another key with ${commandName('keys create')}`,
-  OPERATION_UNSUPPORTED: `${commandName('doctor')} finds out what a token can do; name another one with --token`,
+    'select your identity with --as: operators and auditors need a role in the policy, approvers must be enrolled in it, and a workload cannot be any of these',
+  REQUEST_INVALID: 'fix the problem that the message describes; `--help` has an example',
+  KEY_UNUSABLE: `no key was created or bound: fix the object as the message describes, or create another key with ${commandName('keys create')}`,
+  OPERATION_UNSUPPORTED: `${commandName('doctor')} tests what a token supports; select another token with --token`,
   AUDIT_INCONSISTENT: INCONSISTENT_LOG,
-  TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is away, and why`,
+  TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is unreachable, and why`,
 };
 
-const SIGN_AGAIN = `${lastmile`approvals approve ID`} signs as it has to be`;
-const ENROL = 'sign with a key that is enrolled, or have this one enrolled in the policy';
+const SIGN_AGAIN = `${lastmile`approvals approve ID`} signs in the required format`;
+const ENROL = 'sign with an enrolled key, or ask for this key to be enrolled in the policy';
 
 /** Hints for a rejected approver signature, by fault (see broker/approvals/signatures/vote-fault.ts). */
 const SIGNATURE_ADVICE: Readonly<Record<string, string>> = {
   method: ENROL,
   key: ENROL,
   certificate:
-    'sign with the private key alone: ssh-keygen takes a certificate that lies beside it (NAME-cert.pub), and ssh-agent may offer one',
+    'sign with the plain private key: ssh-keygen uses a certificate (NAME-cert.pub) if it finds one beside the key, and ssh-agent may offer one',
   namespace: SIGN_AGAIN,
-  document: `fetch the act again and sign it unchanged; ${SIGN_AGAIN}`,
-  page: "passkeys approve on the approvers' pages alone",
+  document: `fetch the approval request again and sign it unchanged; ${SIGN_AGAIN}`,
+  page: 'passkeys work only on the approval web pages',
 };
 
 function exitCodeOf(reason: LastmileReason): ExitCode {
@@ -153,10 +156,10 @@ export function reportOf(error: unknown): FailureReport | undefined {
     explain: asker === 'workload' ? explainCommand(error) : undefined,
     advice:
       keyOf === 'log'
-        ? `keys are used all the same, and no entry is missing: ${lastmile`status`} says what the key of the log lacks, and what to do`
+        ? `keys still work, and no audit entry is missing: ${lastmile`status`} shows the problem with the log key and how to fix it`
         : requestId === undefined
           ? (ofSignature ?? advise(reason, asker, retryAfter, approval, profile))
-          : `the same command with \`--request-id ${requestId}\` has its result, and uses up nothing twice`,
+          : `repeat the command with \`--request-id ${requestId}\` to get its result without being charged twice`,
   };
 }
 
@@ -169,25 +172,25 @@ function advise(
 ): string {
   if (retryAfter !== undefined) return `try again in ${retryAfter}`;
   if (reason === 'APPROVAL_REQUIRED' && approval !== undefined)
-    return `approvers see it with ${lastmile`approvals show ${approval}`}; when they have agreed, ask again for exactly this`;
+    return `approvers can review it with ${lastmile`approvals show ${approval}`}; once it is approved, repeat the identical request`;
   if (reason === 'KEY_UNUSABLE' && profile !== undefined)
-    return `it is the certificate profile, not the key: an operator puts a certificate of the issuer that is valid and carries its key into the policy, and ${lastmile`status`} says which one ends when`;
+    return `the problem is in the certificate profile: an operator must add a valid issuer certificate for this key to the policy; ${lastmile`status`} shows when each one expires`;
   if (reason === 'POLICY_DENIED' && asker === 'operator-as-workload')
-    return 'operators and auditors use no keys: name a workload with --as';
+    return 'operators and auditors cannot use keys: select a workload with --as';
   return (asker === 'operator' ? OPERATORS_ADVICE[reason] : undefined) ?? ADVICE[reason];
 }
 
-const DONE: Readonly<
+const PERFORMED_TEXT: Readonly<
   Record<LastmileError['performed'], { readonly use: string; readonly command: string } | undefined>
 > = {
   no: undefined,
   unknown: {
-    use: 'whether the key was used is not known',
-    command: `whether it was done is not known: ${lastmile`audit query`} tells how it ended`,
+    use: 'the key may or may not have been used',
+    command: `the outcome is unknown: check it with ${lastmile`audit query`}`,
   },
   yes: {
     use: 'the key was used, and the result was withheld',
-    command: 'it was done all the same',
+    command: 'the command took effect despite this error',
   },
 };
 
@@ -199,7 +202,7 @@ export function reportJson({ exitCode: _, isOperators: __, ...error }: FailureRe
 /** Formats the report as an `error: REASON: message` line, followed by lines for the outcome and the hint. */
 export function formatReport(report: FailureReport): string {
   const lines = [`error: ${report.reason === undefined ? '' : `${report.reason}: `}${report.message}`];
-  const done = report.performed === undefined ? undefined : DONE[report.performed];
+  const done = report.performed === undefined ? undefined : PERFORMED_TEXT[report.performed];
   if (done !== undefined) lines.push(report.isOperators === true ? done.command : done.use);
   if (report.advice !== undefined) lines.push(`next: ${report.advice}`);
   if (report.explain !== undefined) lines.push(`  ${report.explain}`);

@@ -97,15 +97,15 @@ export function identityOf(profile: Profile): IdentityOptions {
       return { ...shown, svid: { workloadApi, spiffeId } };
     throw new CliError(
       EXIT.usage,
-      `${profile.file}: workloadApi: the agent gives certificate, key and trust bundle`,
-      { advice: 'name no files for them, or leave out `workloadApi`' },
+      `${profile.file}: workloadApi: the agent supplies the certificate, key and trust bundle`,
+      { advice: 'remove those file paths, or remove `workloadApi`' },
     );
   }
   if (certificate !== undefined || evidence === undefined) {
     const certificateFile = needed(
       profile,
       'certificate',
-      'say who you are with `certificate`, `workloadApi` or `evidence`',
+      'set `certificate`, `workloadApi` or `evidence` to identify the client',
     );
     return {
       ...shown,
@@ -121,7 +121,7 @@ export function identityOf(profile: Profile): IdentityOptions {
     needed(
       profile,
       'key',
-      'the broker accepts a bearer token with one key only, so all commands must share one: name a file for it, which the first command creates',
+      'the broker binds a bearer token to one key, so all commands must share that key: set a path for it, and the first command will create the file',
     );
   return { ...shown, selfSigned: { keyFile: key, trustBundleFile: needed(profile, 'trustBundle') } };
 }

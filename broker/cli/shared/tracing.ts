@@ -30,7 +30,7 @@ export async function inTrace<T>(
   sdk.start();
   return await openTelemetry.trace.getTracer('lastmile').startActiveSpan(name, async (span) => {
     if (!span.isRecording())
-      throw new CliError(EXIT.usage, '--trace would change nothing: the environment turns tracing off', {
+      throw new CliError(EXIT.usage, '--trace would have no effect: the environment disables tracing', {
         advice: 'unset OTEL_SDK_DISABLED, OTEL_TRACES_EXPORTER and OTEL_TRACES_SAMPLER',
       });
     try {
@@ -43,7 +43,7 @@ export async function inTrace<T>(
         .catch((error: NodeJS.ErrnoException) =>
           write(
             context.stderr,
-            `this command's own spans were not sent: ${error.code ?? error.name}; name the collector in OTEL_EXPORTER_OTLP_ENDPOINT\n`,
+            `could not export this command's spans: ${error.code ?? error.name}; set OTEL_EXPORTER_OTLP_ENDPOINT to the collector\n`,
           ),
         );
     }

@@ -19,16 +19,16 @@ export interface Outcome extends GetReadmissionResponse__Output {
   readonly rotations: readonly Rotation__Output[];
 }
 
-const NAMED = 16;
+const MAX_LISTED = 16;
 
 /** Returns the active versions that the token lacks and that no running or queued rotation will replace. */
 export function shortKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
-  const isOnItsWay = ({ key, version }: Missing): boolean =>
+  const isBeingRotated = ({ key, version }: Missing): boolean =>
     !toReplace.includes(key) &&
     rotations.some(
       (one) => one.key === key && (one.version > version || one.step === 'queued') && !one.paused,
     );
-  return missing.filter((one) => one.inUse && !isOnItsWay(one));
+  return missing.filter((one) => one.inUse && !isBeingRotated(one));
 }
 
 export function outcomeLines(outcome: Outcome): readonly string[] {
@@ -48,44 +48,44 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   );
   waiting.delete('');
   return [
-    `token ${token} (${found}) is ${state === 'draining' ? 'still drained' : state}; key versions proven on it: ${proven}`,
+    `token ${token} (${found}) is ${state === 'draining' ? 'still drained' : state}; key versions that passed the self-test: ${proven}`,
     ...line('bound again', outcome.bound),
     ...outcome.refused,
     ...line('rotated', outcome.replaced),
     ...outcome.failed.map(({ key, why }) => `${key}: ${why}`),
     ...line(
-      `in use without ${token} until the next version takes over`,
+      `missing from ${token} until the next version is activated`,
       ids('rotating'),
-      `${lastmile`keys rotation list`} says when`,
+      `${lastmile`keys rotation list`} shows when`,
     ),
-    ...line(`in use without ${token}, and not replaced`, ids('short')),
+    ...line(`active, missing from ${token}, and not being rotated`, ids('short')),
     ...[...waiting].flatMap(([why, all]) =>
       line(
-        'rotations that wait',
+        'waiting rotations',
         all.map(({ key }) => key),
         why,
       ),
     ),
     ...line(
-      'not brought back, and decrypting on their other tokens alone',
+      'not restored, and can decrypt only on their other tokens',
       ids('decrypting'),
-      `${commandName('re-encrypt')} moves their ciphertexts to the version in use`,
+      `${commandName('re-encrypt')} moves their ciphertexts to the active version`,
     ),
-    ...line('not brought back, and on their other tokens alone for whoever names them', ids('other')),
+    ...line('not restored, and available to pinned requests only on their other tokens', ids('other')),
     ...line(
       'LOST, on no token',
       ids('lost'),
-      `their ciphertexts and MACs need a restore of the token and ${commandName('keys bind')}; their signatures still verify`,
+      `to recover their ciphertexts and MACs, restore the token and run ${commandName('keys bind')}; their signatures still verify`,
     ),
     ...(groups.log ?? []).map(
       ({ key }) =>
-        `the key of the log is LOST, and the log is not signed: restore the token and run this again, or ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and give the new verifier key to whoever verifies the log (deploy/runbooks/log-key-lost.md)`,
+        `the log key is LOST, so the audit log is not being signed: restore the token and run this command again, or run ${lastmile`keys create ${key} --purpose sign --algorithm Ed25519`} and distribute the new verifier key (docs/runbooks/log-key-lost.md)`,
     ),
     ...outcome.formerSerials.map(
       (serial) =>
-        `if the device with serial ${serial} is wiped or gone for good: ${lastmile`keys take-off ${serial} --reason '…'`}`,
+        `if the device with serial ${serial} was wiped or decommissioned, run ${lastmile`keys take-off ${serial} --reason '…'`}`,
     ),
-    ...(missing.some(({ inUse }) => inUse) ? [] : [`no version in use lacks its replica on ${token}`]),
+    ...(missing.some(({ inUse }) => inUse) ? [] : [`no active version is missing from ${token}`]),
   ];
 }
 
@@ -99,8 +99,11 @@ function isStillNeeded({ state, purpose }: Missing): boolean {
 }
 
 /** Returns one labelled line, or no line if `names` is empty. */
-function line(what: string, names: readonly string[], advice?: string): readonly string[] {
+function line(label: string, names: readonly string[], advice?: string): readonly string[] {
   if (names.length === 0) return [];
-  const rest = names.length > NAMED ? ` and ${names.length - NAMED} more (--json has all)` : '';
-  return [`${what}: ${names.slice(0, NAMED).join(', ')}${rest}${advice === undefined ? '' : `; ${advice}`}`];
+  const rest =
+    names.length > MAX_LISTED ? ` and ${names.length - MAX_LISTED} more (use --json to list all)` : '';
+  return [
+    `${label}: ${names.slice(0, MAX_LISTED).join(', ')}${rest}${advice === undefined ? '' : `; ${advice}`}`,
+  ];
 }

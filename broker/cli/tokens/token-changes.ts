@@ -24,10 +24,10 @@ interface Flags extends ConnectionFlags {
   readonly trial: number;
 }
 
-const LOOK_AGAIN_MS = 100;
+const POLL_MS = 100;
 
 export function addTokenChanges(tokens: Command, context: CliContext): void {
-  const verb = (
+  const addCommand = (
     name: string,
     description: string,
     example: string,
@@ -37,17 +37,17 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
     const command = tokens
       .command(name)
       .description(description)
-      .argument('<token...>', 'names in lastmile.yaml, or serials')
-      .requiredOption('--reason <text>', 'goes into the log')
+      .argument('<token...>', 'token names from lastmile.yaml, or serial numbers')
+      .requiredOption('--reason <text>', 'reason to record in the audit log')
       .addHelpText('after', example)
       .action((words: readonly string[], flags: Flags) =>
         atControl(context, flags, (client) => run(client, words, flags)),
       );
     withConnection(option === undefined ? command : command.addOption(option), context);
   };
-  verb(
+  addCommand(
     'change-pin',
-    'Changes the PIN at each token to the one that `next_pin` in lastmile.yaml leads to, and replaces its worker. The token serves meanwhile. After an interruption the broker goes on by itself.',
+    "Change a token's PIN to its `next_pin` from lastmile.yaml. The token's worker is replaced, and the token keeps serving throughout. If the command is interrupted, the broker completes the change.",
     '\nExample:\n  lastmile tokens change-pin a b --others-hold --reason "an administrator has left"\n',
     async (client, words, flags) => {
       let isBehind = false;
@@ -57,45 +57,46 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
         return changed;
       };
       await eachOf(context, flags.json === true, words, change, changedLines);
-      if (isBehind) throw new CliError(EXIT.incomplete, 'not every broker has taken the new PIN yet');
+      if (isBehind) throw new CliError(EXIT.incomplete, 'not every broker has switched to the new PIN yet');
     },
     new Option(
       '--others-hold',
-      'every other broker that has this PIN holds its logins, or there is none; default is to ask. In a cluster: go on without brokers that are silent',
+      'confirm without a prompt that every other broker that uses this PIN has its logins on hold; in a cluster, proceed without unresponsive brokers',
     ),
   );
-  verb(
+  addCommand(
     'hold',
-    'Lets no worker log in to these tokens, also after a restart, while their PIN is changed elsewhere. Workers that are logged in go on serving.',
+    'Put logins to a token on hold while its PIN is changed elsewhere. The hold survives restarts. Workers that are already logged in keep serving.',
     '\nExample:\n  lastmile tokens hold b --reason "the other broker changes the PIN"\n',
     (client, words, { json, reason }) =>
       eachOf(
         context,
         json === true,
         words,
-        async (token) => pinEnded(client, await client.admin('HoldLogins', { token, reason })),
+        async (token) => waitForPinChange(client, await client.admin('HoldLogins', { token, reason })),
         ({ token, pinAdvice }) => printable(`${token}: ${pinAdvice}`),
       ),
   );
-  verb(
+  addCommand(
     'release',
-    'Says which PIN these tokens have now, and ends a hold or a change of the PIN that waits. A fresh worker tries that PIN once, and takes over if it is right.',
+    'End a login hold or a pending PIN change by stating which PIN is current. A new worker tries that PIN once, and takes over if the login succeeds.',
     '\nExample:\n  lastmile tokens release b --use pin --reason "the PIN was not changed after all"\n',
     (client, words, { json, reason, use }) =>
       eachOf(
         context,
         json === true,
         words,
-        async (token) => pinEnded(client, await client.admin('ReleaseLogins', { token, reason, use })),
-        (change) => pinLine(`\`${use}\` is right`, change),
+        async (token) =>
+          waitForPinChange(client, await client.admin('ReleaseLogins', { token, reason, use })),
+        (change) => pinLine(`\`${use}\` is correct`, change),
       ),
-    new Option('--use <setting>', 'the setting in lastmile.yaml that leads to the right PIN')
+    new Option('--use <setting>', 'setting in lastmile.yaml that refers to the current PIN')
       .choices(['pin', 'next_pin'])
       .makeOptionMandatory(),
   );
-  verb(
+  addCommand(
     'swap-module',
-    'Loads the PKCS#11 module file again, for these tokens and all others that use the same file, one after the other. A fresh worker proves every key and takes over without a gap. If it fails, the old one goes on, and the remaining tokens are left alone.',
+    'Reload the PKCS#11 module without downtime. Applies to these tokens and all others that use the same file, one at a time. A new worker self-tests every key and then takes over. If it fails, the old worker keeps serving and the remaining tokens are not changed.',
     '\nExample:\n  lastmile tokens swap-module a --trial 1s --reason "client library 10.7"\n',
     async (client, words, { json, reason, trial }) => {
       const { tokens: all } = await client.admin('SwapModule', {
@@ -105,15 +106,18 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
       });
       if (json !== true) await write(context.stdout, `swapping the module of ${printable(all.join(', '))}\n`);
       const ended = async (token: string): Promise<TokenChange__Output> => {
-        const change = await follow(client, token, 'swapPending');
+        const change = await pollWhile(client, token, 'swapPending');
         if (change.swapProblem !== '') throw new CliError(EXIT.failed, change.swapProblem);
         return change;
       };
       await eachOf(context, json === true, all, ended, ({ token, moduleSha256 }) =>
-        printable(`${token}: serves with module sha256:${moduleSha256}`),
+        printable(`${token}: serving with module sha256:${moduleSha256}`),
       );
     },
-    new Option('--trial <duration>', 'how long the old worker stands by after each swap, as 30s or 5m')
+    new Option(
+      '--trial <duration>',
+      'how long to keep the old worker on standby after each swap, such as 30s or 5m',
+    )
       .argParser(delay)
       .default(30, '30s'),
   );
@@ -125,7 +129,10 @@ async function changePin(
   token: string,
   { reason, othersHold = false }: Flags,
 ) {
-  const change = await pinEnded(client, await client.admin('ChangePin', { token, reason, othersHold }));
+  const change = await waitForPinChange(
+    client,
+    await client.admin('ChangePin', { token, reason, othersHold }),
+  );
   if (change.pinStep !== 'waiting') return change;
   await confirm(context, {
     isAgreed: false,
@@ -135,32 +142,29 @@ async function changePin(
     otherwise: `the PIN of token ${change.token} is not changed yet`,
     advice: change.pinAdvice,
   });
-  return await pinEnded(client, await client.admin('ChangePin', { token, reason, othersHold: true }));
+  return await waitForPinChange(client, await client.admin('ChangePin', { token, reason, othersHold: true }));
 }
 
-async function pinEnded(
+async function waitForPinChange(
   client: ControlClient,
   { token }: { readonly token: string },
 ): Promise<TokenChange__Output> {
-  const change = await follow(client, token, 'pinRunning');
+  const change = await pollWhile(client, token, 'pinRunning');
   if (change.pinProblem !== '') throw new CliError(EXIT.failed, `token ${token}: ${change.pinProblem}`);
   // If the broker restarted during the change, it no longer has the error to report.
   if (!change.held && change.pinStep !== 'done' && change.pinStep !== 'waiting')
-    throw new CliError(
-      EXIT.failed,
-      `token ${token}: the change has not come to its end; see ${lastmile`status`}`,
-    );
-  return change.othersRunning && !change.held ? await follow(client, token, 'othersRunning') : change;
+    throw new CliError(EXIT.failed, `token ${token}: the PIN change did not finish; see ${lastmile`status`}`);
+  return change.othersRunning && !change.held ? await pollWhile(client, token, 'othersRunning') : change;
 }
 
-async function follow(
+async function pollWhile(
   client: ControlClient,
   name: string,
   busy: 'pinRunning' | 'othersRunning' | 'swapPending',
 ) {
-  for (; ; await pause(LOOK_AGAIN_MS)) {
+  for (; ; await pause(POLL_MS)) {
     const change = (await client.admin('ListTokenChanges', {})).tokens.find(({ token }) => token === name);
-    if (change === undefined) throw new CliError(EXIT.failed, `token ${name} was removed meanwhile`);
+    if (change === undefined) throw new CliError(EXIT.failed, `token ${name} was removed during the change`);
     if (!change[busy]) return change;
   }
 }
@@ -168,13 +172,13 @@ async function follow(
 function changedLines(change: TokenChange__Output): string {
   const line = pinLine('the PIN is changed', change);
   const release = lastmileLine`tokens release ${change.serial} --use next_pin --reason '…'`;
-  return change.inCluster ? line : `${line}\n  at every other broker: ${printable(release)}`;
+  return change.inCluster ? line : `${line}\n  on every other broker, run: ${printable(release)}`;
 }
 
 function pinLine(what: string, { token, pinAdvice, inCluster, othersBehind }: TokenChange__Output): string {
-  const others = othersBehind.map((line) => `not yet at ${line}`);
-  const where = inCluster && others.length === 0 ? '; no other broker is behind' : '';
-  const lines = [`${token}: ${what}, and a fresh worker has logged in with it${where}`, pinAdvice, ...others];
+  const others = othersBehind.map((line) => `not yet applied on ${line}`);
+  const where = inCluster && others.length === 0 ? '; all other brokers are up to date' : '';
+  const lines = [`${token}: ${what}, and a new worker has logged in with it${where}`, pinAdvice, ...others];
   return lines
     .filter((line) => line !== '')
     .map((line) => printable(line))

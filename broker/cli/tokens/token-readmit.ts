@@ -30,7 +30,7 @@ interface Run {
   readonly flags: ReadmitFlags;
 }
 
-const LOOK_AGAIN_MS = 200;
+const POLL_MS = 200;
 /** How long a token may stay down before the command fails. It exceeds the broker's reconnect interval. */
 const DOWN_MS = 10_000;
 /** Five minutes at the default `--timeout`. Key generation queues behind the work of all earlier rotations. */
@@ -40,22 +40,22 @@ export function addReadmit(tokens: Command, context: CliContext): void {
   const command = tokens
     .command('readmit')
     .description(
-      'Brings a token back after maintenance or an exchange. Compares serial, firmware and mode with what they were, and asks before a device that differs gets the PIN. Then proves its keys, binds what a restore has brought, ends its drain, and rotates the keys that it has lost. Can be run again at any point.',
+      "Return a token to service after maintenance or replacement. Compares its serial number, firmware and mode with the recorded values, and asks before sending the PIN to a device that differs. It then self-tests the token's keys, binds restored keys, ends the drain, and rotates the keys that the token has lost. It is safe to run again at any point.",
     )
-    .argument('<token>', 'its name in lastmile.yaml')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<token>', 'token name from lastmile.yaml')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .option(
       '--accept <serial/firmware/mode>',
-      'the device that may get the PIN, as a run without this option shows it',
+      'allow the PIN to be sent to this device, as printed by a run without this option',
     )
-    .option('--no-replace', 'stop after proving and binding: end no drain, rotate nothing')
+    .option('--no-replace', 'only self-test and bind keys; do not end the drain or rotate keys')
     .option(
       '--overlap <duration>',
-      'between the making of a new version and its use, as 15m or 8h; default as for any rotation; a published key gets at least its maxAge',
+      'time between creating a new version and activating it, such as 15m or 8h (default: as for `keys rotate`); at least maxAge for a published key',
       delay,
     )
-    .option('--keep <duration>', 'how long the version before stays active for who names it', delay)
-    .option('--no-wait', 'use new versions after the overlap, whoever does not know them')
+    .option('--keep <duration>', 'how long the previous version stays active for requests that pin it', delay)
+    .option('--no-wait', 'activate new versions after the overlap even if workloads have not fetched them')
     .addHelpText(
       'after',
       "\nExample:\n  lastmile tokens readmit b --overlap 1h --reason 'firmware updated, ticket 4711'\n",
@@ -65,8 +65,8 @@ export function addReadmit(tokens: Command, context: CliContext): void {
       const lines = outcomeLines(outcome).map((line) => `${printable(line)}\n`);
       await write(context.stdout, flags.json === true ? json(outcome) : lines.join(''));
       if (outcome.failed.length > 0 || (flags.replace && shortKeys(outcome).length > 0))
-        throw new CliError(EXIT.failed, `not every key of token ${printable(token)} is brought back`, {
-          advice: 'see to what is named above, and run the same command again',
+        throw new CliError(EXIT.failed, `not all keys of token ${printable(token)} were restored`, {
+          advice: 'fix the problems listed above, then run the same command again',
         });
     });
   withConnection(command, context);
@@ -78,24 +78,24 @@ async function readmit(run: Run): Promise<Outcome> {
   const [bound, refused, replaced]: [string[], string[], string[]] = [[], [], []];
   const failed: { key: string; why: string }[] = [];
   for (const { key, version } of (await logIn(run)).missing) {
-    const error = await refusalOf(run, () => client.admin('BindKeyVersion', { key, version, token, reason }));
+    const error = await tryStep(run, () => client.admin('BindKeyVersion', { key, version, token, reason }));
     if (error === undefined) bound.push(`${key}@${version}`);
     else if (error.reason !== 'KEY_UNUSABLE') failed.push({ key, why: error.message });
     else if (error.metadata['found'] !== 'nothing') refused.push(error.message);
   }
   if (flags.replace) {
-    const { state, toReplace } = await settled(run);
+    const { state, toReplace } = await waitUntilSettled(run);
     if (state === 'draining') await client.admin('UndrainToken', { token, reason });
     // Do not replace a key whose binding failed. It may still be on the token, or its binding may be awaiting approval.
     const keys = toReplace.filter((key) => !failed.some((one) => one.key === key));
-    if (keys.length > 0) await write(context.stderr, `keys that get a new version: ${keys.length}\n`);
+    if (keys.length > 0) await write(context.stderr, `keys to rotate: ${keys.length}\n`);
     const terms = {
       ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
       ...(keep === undefined ? {} : { keepSeconds: keep }),
       noWait: !flags.wait,
     };
     for (const key of keys) {
-      const error = await refusalOf(run, () => client.admin('ReplenishKey', { key, reason, ...terms }));
+      const error = await tryStep(run, () => client.admin('ReplenishKey', { key, reason, ...terms }));
       if (error === undefined) replaced.push(key);
       else failed.push({ key, why: error.message });
     }
@@ -103,7 +103,7 @@ async function readmit(run: Run): Promise<Outcome> {
   // List rotations first. In the other order, one that ends between the two calls would leave its key reported as
   // missing.
   const { rotations } = await client.admin('ListRotations', {});
-  return { token, ...(await settled(run)), bound, refused, replaced, failed, rotations };
+  return { token, ...(await waitUntilSettled(run)), bound, refused, replaced, failed, rotations };
 }
 
 /**
@@ -123,21 +123,21 @@ async function logIn(run: Run): Promise<Readmission> {
         const { state, proving } = await client.admin('GetReadmission', { token });
         if (state !== 'starting' && !proving) throw error;
       });
-    return settled(run, accept === '');
+    return waitUntilSettled(run, accept === '');
   };
   const { known, found, needsAcceptance } = await ask('');
-  const advice = printable(`if it is the device that you have put there, add --accept ${found}`);
+  const advice = printable(`if this is the device that you installed, add --accept ${found}`);
   if (needsAcceptance) {
     const lines = [
-      `token ${token} has changed, and has not been sent the PIN (serial/firmware/mode):`,
-      `  it was  ${known}`,
-      `  it is   ${found}`,
+      `token ${token} has changed, so the PIN was not sent (serial/firmware/mode):`,
+      `  expected  ${known}`,
+      `  found     ${found}`,
     ];
     await write(context.stderr, lines.map((line) => `${printable(line)}\n`).join(''));
     const isAgreed = flags.accept !== undefined;
     await confirm(context, { isAgreed, question: 'Send it the PIN?', otherwise: 'not readmitted', advice });
   }
-  const now = await (needsAcceptance ? ask(flags.accept ?? found) : settled(run));
+  const now = await (needsAcceptance ? ask(flags.accept ?? found) : waitUntilSettled(run));
   if (flags.accept !== undefined && flags.accept !== now.found)
     throw new CliError(EXIT.failed, printable(`token ${token} is ${now.found}, not ${flags.accept}`));
   return now;
@@ -148,18 +148,18 @@ async function logIn(run: Run): Promise<Readmission> {
  *
  * @throws CliError if the token is blocked for another reason, or stays down
  */
-async function settled({ client, token }: Run, mayDiffer = false): Promise<Readmission> {
-  for (const since = performance.now(); ; await pause(LOOK_AGAIN_MS)) {
+async function waitUntilSettled({ client, token }: Run, mayDiffer = false): Promise<Readmission> {
+  for (const since = performance.now(); ; await pause(POLL_MS)) {
     const now = await client.admin('GetReadmission', { token });
     const { state } = now;
     if (mayDiffer && now.needsAcceptance) return now;
     if (state === 'blocked' || (state === 'down' && performance.now() - since > DOWN_MS))
-      throw notBack(token, now);
+      throw unavailableError(token, now);
     if (state !== 'starting' && state !== 'down' && !now.proving) return now;
   }
 }
 
-function notBack(token: string, { state, advice }: Readmission): CliError {
+function unavailableError(token: string, { state, advice }: Readmission): CliError {
   return new CliError(EXIT.failed, printable(`token ${token} is ${state}: ${advice}`), {
     advice: `${lastmile`tokens status ${token}`} shows more`,
   });
@@ -171,14 +171,14 @@ function notBack(token: string, { state, advice }: Readmission): CliError {
  *
  * @throws if the broker or the token is unavailable, which would fail every other key too
  */
-async function refusalOf(run: Run, step: () => Promise<unknown>): Promise<LastmileError | undefined> {
+async function tryStep(run: Run, step: () => Promise<unknown>): Promise<LastmileError | undefined> {
   for (let tries = 1; ; tries++) {
     try {
       await step();
       return undefined;
     } catch (error) {
       if (!(error instanceof LastmileError)) throw error;
-      if (error.reason !== 'KEY_UNUSABLE') await settled(run);
+      if (error.reason !== 'KEY_UNUSABLE') await waitUntilSettled(run);
       if (error.reason !== 'DEADLINE_EXCEEDED' || tries === MAX_TRIES) return error;
     }
   }

@@ -23,13 +23,13 @@ interface DrainFlags extends ReasonFlags {
   readonly wait?: boolean;
 }
 
-const LOOK_AGAIN_MS = 200;
+const POLL_MS = 200;
 
 export function addTokens(program: Command, context: CliContext): void {
-  const tokens = program.command('tokens').description('PKCS#11 tokens. For operators.');
+  const tokens = program.command('tokens').description('Manage PKCS#11 tokens. For operators.');
   const list = tokens
     .command('list')
-    .description('All tokens, their state, and what to do about it.')
+    .description('List all tokens with their state and any action needed.')
     .addHelpText('after', '\nExample:\n  lastmile tokens list\n')
     .action(async (flags: ConnectionFlags) => {
       const { tokens: all } = await atControl(context, flags, (client) => client.admin('ListTokens', {}));
@@ -38,12 +38,12 @@ export function addTokens(program: Command, context: CliContext): void {
   withConnection(list, context);
   const status = tokens
     .command('status')
-    .description('What is known of one token, or of each: its state, its worker, its load, its errors.')
-    .argument('[token]', 'its name in lastmile.yaml')
+    .description('Show the state, worker, load and errors of one token or all tokens.')
+    .argument('[token]', 'token name from lastmile.yaml')
     .addHelpText('after', '\nExample:\n  lastmile tokens status a\n')
     .action(async (token: string | undefined, flags: ConnectionFlags) => {
       const { tokens: all } = await atControl(context, flags, (client) => client.admin('ListTokens', {}));
-      const wanted = token === undefined ? all : [named(all, token)];
+      const wanted = token === undefined ? all : [findToken(all, token)];
       await write(
         context.stdout,
         flags.json === true ? json(wanted) : wanted.map((one) => tokenDetails(one)).join('\n'),
@@ -53,34 +53,35 @@ export function addTokens(program: Command, context: CliContext): void {
   const drain = tokens
     .command('drain')
     .description(
-      'Takes a token out of service, also when the broker restarts, until `undrain`: it finishes what it has.',
+      'Take a token out of service until `undrain`. Operations in flight finish first. The drain survives restarts.',
     )
-    .argument('<token>', 'its name in lastmile.yaml')
-    .requiredOption('--reason <text>', 'goes into the log')
-    .option('--wait', 'until it has nothing left to do')
+    .argument('<token>', 'token name from lastmile.yaml')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
+    .option('--wait', 'wait until all operations in flight have finished')
     .option(
       '--stranded <number>',
-      'leave as many keys without a token as have no other one that serves',
+      'confirm that this many keys will be left without a serving token',
       positiveInteger,
     )
     .addHelpText(
       'after',
-      '\nExample:\n  lastmile tokens drain a --wait --reason "firmware update, ticket 4711"\n\nSays first how much of the capacity goes, and which keys have no other token. Where there are any it is refused without --stranded.\n',
+      '\nExample:\n  lastmile tokens drain a --wait --reason "firmware update, ticket 4711"\n\nThe command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded.\n',
     )
     .action(async (token: string, flags: DrainFlags) => {
       const { log, inFlight } = await atControl(context, flags, async (client) => {
-        const before = named((await client.admin('ListTokens', {})).tokens, token);
+        const before = findToken((await client.admin('ListTokens', {})).tokens, token);
         await write(context.stderr, `${lossText(before)}\n`);
-        const stranded = flags.stranded ?? (await agreedToStrand(context, before));
+        const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
         const drained = await client.admin('DrainToken', { token, reason: flags.reason, stranded });
         let left = drained.inFlight;
         while (flags.wait === true && left > 0) {
-          await pause(LOOK_AGAIN_MS);
-          left = named((await client.admin('ListTokens', {})).tokens, token).inFlight;
+          await pause(POLL_MS);
+          left = findToken((await client.admin('ListTokens', {})).tokens, token).inFlight;
         }
         return { log: drained.log, inFlight: left };
       });
-      const left = inFlight === 0 ? 'it has nothing left to do' : `it still has ${inFlight} operations`;
+      const left =
+        inFlight === 0 ? 'no operations are in flight' : `${inFlight} operations are still in flight`;
       await write(
         context.stdout,
         flags.json === true
@@ -91,9 +92,9 @@ export function addTokens(program: Command, context: CliContext): void {
   withConnection(drain, context);
   const undrain = tokens
     .command('undrain')
-    .description('Brings a token that was drained back into service.')
-    .argument('<token>', 'its name in lastmile.yaml')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .description('Return a drained token to service.')
+    .argument('<token>', 'token name from lastmile.yaml')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile tokens undrain a --reason "firmware updated, ticket 4711"\n',
@@ -109,10 +110,10 @@ export function addTokens(program: Command, context: CliContext): void {
   const unblock = tokens
     .command('unblock')
     .description(
-      'Lets the broker try the PIN of a token once more. Correct the PIN first: tokens count failures and then lock. A token that is another than the known one needs `tokens accept` instead.',
+      "Allow the broker one more attempt with a token's PIN. Correct the PIN first, because tokens lock after repeated failures. If the device itself has changed, use `tokens accept` instead.",
     )
-    .argument('<token>', 'its name in lastmile.yaml')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<token>', 'token name from lastmile.yaml')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile tokens unblock a --reason "PIN file corrected, ticket 4711"\n',
@@ -134,10 +135,10 @@ function addAccept(tokens: Command, context: CliContext): void {
   const accept = tokens
     .command('accept')
     .description(
-      `Says that another token is the one meant from now on: a label stands for one serial, and another that appears under it gets no PIN until then. Keys that were on the one before are not on this one: ${commandName('keys list')} shows which have lost a replica.`,
+      `Accept a different device under a token's label. The broker binds each label to one serial number, and sends no PIN to another device until you accept it. The new device does not have the old one's keys: ${commandName('keys list')} shows which keys have lost a replica.`,
     )
-    .argument('<token=serial...>', 'name in lastmile.yaml and serial of the token that is there now')
-    .requiredOption('--reason <text>', 'goes into the log')
+    .argument('<token=serial...>', 'token name from lastmile.yaml, and the serial number of the new device')
+    .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile tokens accept a=5d0c8b1f77e02d3a b=91aa03c4f6b27e58 --reason "firmware updated, both initialised again, ticket 4711"\n',
@@ -155,13 +156,13 @@ function addAccept(tokens: Command, context: CliContext): void {
             return { token, serial, log };
           },
           ({ token, serial }) =>
-            `${printable(token)} is the token with serial ${printable(serial)} from now on`,
+            `${printable(token)} now refers to the token with serial ${printable(serial)}`,
         ),
       );
       if (flags.json !== true)
         await write(
           context.stdout,
-          `${lastmile`tokens list`} shows their state, ${lastmile`keys list`} which keys have lost a replica\n`,
+          `${lastmile`tokens list`} shows their state, and ${lastmile`keys list`} shows which keys have lost a replica\n`,
         );
     });
   withConnection(accept, context);
@@ -215,39 +216,42 @@ export function tokenTable(tokens: readonly TokenStatus__Output[]): string {
 
 /** Returns `no` only for known hardware. Older brokers omit `custody`, and report unknown modules as not software. */
 function softwareOf({ custody }: TokenStatus__Output): string {
-  return custody === 'software' ? 'yes' : custody === 'hardware' ? 'no' : 'not known';
+  return custody === 'software' ? 'yes' : custody === 'hardware' ? 'no' : 'unknown';
 }
 
 /** Older brokers leave `mode` empty. */
 function modeOf({ mode }: TokenStatus__Output): string {
-  return mode === 'fips' ? 'fips' : 'not known';
+  return mode === 'fips' ? 'fips' : 'unknown';
 }
 
 function lossText({ name, state, capacityPercent, soleKeys }: TokenStatus__Output): string {
   // Check `soleKeys` even if the token is not serving: it may be the last one of some keys that is not drained.
   if (state !== 'ready' && state !== 'degraded' && soleKeys.length === 0)
-    return printable(`${name} is ${state}, and nothing more goes with it`);
+    return printable(`${name} is ${state}, so draining it removes no capacity`);
   const keys =
     soleKeys.length === 0
-      ? 'every key on it has another token that serves'
-      : `${soleKeys.length} ${soleKeys.length === 1 ? 'key has' : 'keys have'} no other token that serves: ${soleKeys.join(', ')}`;
-  return printable(`with ${name} goes ${capacityPercent} % of the capacity; ${keys}`);
+      ? 'every key on it has another serving token'
+      : `${soleKeys.length} ${soleKeys.length === 1 ? 'key has' : 'keys have'} no other serving token: ${soleKeys.join(', ')}`;
+  return printable(`draining ${name} removes ${capacityPercent} % of capacity; ${keys}`);
 }
 
 /** Returns the number of keys that the user confirms may be left without a token, or 0 if there was no prompt. */
-async function agreedToStrand(context: CliContext, { name, soleKeys }: TokenStatus__Output): Promise<number> {
+async function confirmStrandedKeys(
+  context: CliContext,
+  { name, soleKeys }: TokenStatus__Output,
+): Promise<number> {
   // Without a terminal, let the broker reject the drain. Its error gives the number for `--stranded`.
   if (soleKeys.length === 0 || context.stdin.isTTY !== true) return 0;
   await confirm(context, {
     isAgreed: false,
-    question: `Drain ${printable(name)}, and leave them without a token?`,
+    question: `Drain ${printable(name)}, and leave these keys without a token?`,
     otherwise: 'not drained',
     advice: `add --stranded ${soleKeys.length}`,
   });
   return soleKeys.length;
 }
 
-function named(tokens: readonly TokenStatus__Output[], name: string): TokenStatus__Output {
+function findToken(tokens: readonly TokenStatus__Output[], name: string): TokenStatus__Output {
   const token = tokens.find((candidate) => candidate.name === name);
   if (token === undefined) throw new CliError(EXIT.usage, `there is no token ${printable(name)}`);
   return token;
@@ -256,16 +260,16 @@ function named(tokens: readonly TokenStatus__Output[], name: string): TokenStatu
 function tokenDetails(t: TokenStatus__Output): string {
   const pin = [
     ...(t.pinLocked ? ['locked'] : []),
-    ...(t.pinFinalTry ? ['one try left before it locks'] : []),
-    ...(t.pinCountLow ? ['a wrong one was tried since the last good one'] : []),
+    ...(t.pinFinalTry ? ['one attempt left before it locks'] : []),
+    ...(t.pinCountLow ? ['a login has failed since the last successful one'] : []),
   ];
   return fields([
     ['token', t.name],
     ['state', t.state],
-    ['advice', t.advice],
+    ['hint', t.advice],
     ['serial', t.serial],
-    ['meant is serial', t.knownSerial === t.serial ? '' : t.knownSerial],
-    ['same label have', t.namesakes.join(', ')],
+    ['expected serial', t.knownSerial === t.serial ? '' : t.knownSerial],
+    ['others with this label', t.namesakes.join(', ')],
     ['label', t.label],
     ['model', t.model],
     ['firmware', t.firmware],
@@ -274,9 +278,9 @@ function tokenDetails(t: TokenStatus__Output): string {
     ['worker', t.workerPid === 0 ? 'none' : `process ${t.workerPid}, ${t.restarts} restarts`],
     ['sessions in use', `${t.sessionsInUse} of ${t.sessionsLimit}`],
     ['operations in flight', t.inFlight],
-    ['part of the capacity', `${t.capacityPercent} %`],
-    ['no other token serves', t.soleKeys.join(', ')],
-    ['an operation takes', t.serviceMicros === 0 ? '' : `${(t.serviceMicros / 1000).toFixed(2)} ms`],
+    ['share of capacity', `${t.capacityPercent} %`],
+    ['only serving token for', t.soleKeys.join(', ')],
+    ['operation latency', t.serviceMicros === 0 ? '' : `${(t.serviceMicros / 1000).toFixed(2)} ms`],
     ['circuit', t.circuit],
     [
       'errors',

@@ -25,19 +25,19 @@ export function addDecrypt(program: Command, context: CliContext): void {
   const command = program
     .command('decrypt')
     .description(
-      `Decrypts what ${commandName('encrypt')} made. A file given with --out appears only when all of it has been verified; on standard output a large file appears as it is verified, and exit code 4 says that its end was missing or damaged.`,
+      `Decrypt the output of ${commandName('encrypt')}. With --out, the file is created only after all of it is authenticated. On standard output, a large file is streamed as each part is authenticated, and exit code 4 means that the rest was missing or corrupt.`,
     )
     .argument('<key>', 'key name, such as payments/data')
-    .argument('[file]', 'the ciphertext; - or nothing is standard input')
-    .option('--associated-data <text>', 'the same as when it was encrypted')
-    .option('--out <file>', 'where the plaintext goes, readable by its owner alone; default standard output')
+    .argument('[file]', 'file to decrypt (default or -: standard input)')
+    .option('--associated-data <text>', 'associated data that was used for encryption')
+    .option('--out <file>', 'output file, readable only by its owner (default: standard output)')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags) => {
       if (flags.json === true && (flags.out === undefined || flags.out === '-')) {
-        throw new CliError(EXIT.usage, '--json needs --out: the plaintext goes elsewhere');
+        throw new CliError(EXIT.usage, '--json needs --out, because the JSON does not include the plaintext');
       }
       const bytes = await asWorkload(context, flags, (client) =>
         writeOutput(
@@ -78,7 +78,7 @@ async function* decrypted(
     if (ciphertext.length > MAX_CIPHERTEXT_BYTES) {
       throw new CliError(
         EXIT.unverified,
-        `the input is not what ${commandName('encrypt')} makes: too long, and not an envelope`,
+        `the input was not produced by ${commandName('encrypt')}: it is not an envelope, and is too long for a direct ciphertext`,
       );
     }
     yield await opened({ key, ciphertext, associatedData });

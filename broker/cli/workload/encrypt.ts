@@ -34,13 +34,13 @@ export function addEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('encrypt')
     .description(
-      `Encrypts FILE (or standard input) under KEY. Up to 64 KiB the token encrypts; above, a data key made and wrapped by the token is used here (lastmile-envelope-v2). ${commandName('decrypt')} opens both.`,
+      `Encrypt a file or standard input. The token encrypts up to 64 KiB directly. Larger input is encrypted locally with a data key that the token generates and wraps (lastmile-envelope-v2). ${commandName('decrypt')} reads both formats.`,
     )
     .argument('<key>', 'key name, such as payments/data')
-    .argument('[file]', 'what to encrypt; - or nothing is standard input')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--associated-data <text>', 'bound to the ciphertext, not stored in it; decrypt needs the same')
-    .option('--out <file>', 'where the ciphertext goes; default standard output')
+    .argument('[file]', 'file to encrypt (default or -: standard input)')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--associated-data <text>', 'data to authenticate but not store; decryption needs the same value')
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile encrypt payments/data report.pdf --as payments --out report.pdf.lm\n  lastmile decrypt payments/data report.pdf.lm --as payments --out report.pdf\n',
@@ -48,12 +48,12 @@ export function addEncrypt(program: Command, context: CliContext): void {
     .action(async (key: string, file: string | undefined, flags: Flags) => {
       const toStdout = flags.out === undefined || flags.out === '-';
       if (flags.json === true && toStdout)
-        throw new CliError(EXIT.usage, '--json needs --out: the ciphertext goes elsewhere');
-      if (toStdout && context.stdout.isTTY === true) {
         throw new CliError(
           EXIT.usage,
-          'a ciphertext is no text for a terminal: name a file with --out, or pipe it',
+          '--json needs --out, because the JSON does not include the ciphertext',
         );
+      if (toStdout && context.stdout.isTTY === true) {
+        throw new CliError(EXIT.usage, 'cannot write binary ciphertext to a terminal: use --out or a pipe');
       }
       const sealed = await asWorkload(context, flags, (client) =>
         encryptTo(context, client, key, openInput(context, file), flags),

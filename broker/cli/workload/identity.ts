@@ -11,7 +11,7 @@ import { fields, json, table, write } from '../shared/output.ts';
 /**
  * Sends a proof unless the profile forbids it. Other commands add one on demand, so it must not be reported as missing.
  */
-function proving({ proof }: ConnectOptions): Partial<ConnectOptions> {
+function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
   return { proof: proof === 'never' ? proof : 'always' };
 }
 
@@ -19,9 +19,12 @@ export function addAttest(program: Command, context: CliContext): void {
   const command = program
     .command('attest')
     .description(
-      "Sends the profile's evidence to the broker and prints the attestation result. The credential is neither printed nor kept: every other command attests by itself.",
+      "Send the client profile's evidence to the broker and print the attestation result. The credential is not printed or stored, because every other command attests automatically.",
     )
-    .option('--explain', 'also print the claims of each JWT sent, even if it is refused, and the rules')
+    .option(
+      '--explain',
+      'also print the matching rules, and the claims of each JWT sent even if it is rejected',
+    )
     .addHelpText('after', '\nExample:\n  lastmile attest --as payments --explain\n')
     .action(async (flags: ConnectionFlags & { readonly explain?: boolean }) => {
       const isExplained = flags.explain === true;
@@ -34,7 +37,7 @@ export function addAttest(program: Command, context: CliContext): void {
           flags,
           (client) => client.identity(),
           (options) => ({
-            ...proving(options),
+            ...withProof(options),
             evidence: options.evidence ?? [],
             onEvidence: (jwt) => isExplained && sent.set(`${jwt.of} ${jwt.source}`, jwt),
           }),
@@ -58,20 +61,20 @@ export function addAttest(program: Command, context: CliContext): void {
 }
 
 export function addIdentity(program: Command, context: CliContext): void {
-  const identity = program.command('identity').description('who you are to the broker');
+  const identity = program.command('identity').description('Show how the broker identifies you.');
   defineShow(identity.command('show'), context, 'identity show');
   defineShow(program.command('whoami'), context, 'whoami');
 }
 
 function defineShow(command: Command, context: CliContext, path: string): void {
   command
-    .summary('what the broker sees of you, and which rules apply')
+    .summary('show your identity and the rules that apply to it')
     .description(
-      'Prints your SPIFFE ID, the evidence it rests on, the claims that rules see, and the allow rules that name you, each with what you lack for it.',
+      'Show your identity and the rules that apply to it. Prints your SPIFFE ID, its evidence, the claims that rules can inspect, and each matching allow rule with any requirements that you do not meet.',
     )
     .addHelpText('after', `\nExample:\n  lastmile ${path} --as payments\n`)
     .action(async (flags: ConnectionFlags) => {
-      const identity = await asWorkload(context, flags, (client) => client.identity(), proving);
+      const identity = await asWorkload(context, flags, (client) => client.identity(), withProof);
       await write(
         context.stdout,
         flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),
@@ -106,14 +109,14 @@ function identityTexts(identity: Identity, inDetail: boolean): string[] {
     ['proof', identity.proven ? "this request was signed with the workload's key" : undefined],
   ]);
   if (!inDetail) return [who];
-  if (rules.length === 0) return [who, 'no allow rule names this workload: it can use no key\n'];
+  if (rules.length === 0) return [who, 'no allow rule matches this workload, so it cannot use any key\n'];
   const rows = rules.map(({ id, keys, operations, missing }) => [
     id,
     keys.join(' '),
     operations.join(' '),
     missing.join('; ') || '-',
   ]);
-  return [who, table(['RULE', 'KEYS', 'OPERATIONS', 'YOU LACK'], rows)];
+  return [who, table(['RULE', 'KEYS', 'OPERATIONS', 'MISSING'], rows)];
 }
 
 function evidenceLines({

@@ -27,14 +27,14 @@ export function addMac(program: Command, context: CliContext): void {
   const command = program
     .command('mac')
     .description(
-      'Computes the HMAC of FILE (or standard input), up to 1 MiB, or verifies one. Exit code 4 when it does not fit.',
+      'Compute or verify the HMAC of a file or standard input. The input limit is 1 MiB. Exits with code 4 if verification fails.',
     )
     .argument('<key>', 'key name, such as payments/webhook')
-    .argument('[file]', 'the message; - or nothing is standard input')
-    .option('--algorithm <name>', 'HS256, HS384 or HS512; needed where the key has several')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--verify <file>', 'verify the binary MAC in this file instead of making one')
-    .option('--out <file>', 'where the MAC goes; default standard output')
+    .argument('[file]', 'file that contains the message (default or -: standard input)')
+    .option('--algorithm <name>', 'HS256, HS384 or HS512; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--verify <file>', 'verify the binary MAC in this file instead of computing one')
+    .option('--out <file>', 'output file (default: standard output)')
     .addOption(encodingOption())
     .addHelpText(
       'after',
@@ -42,14 +42,14 @@ export function addMac(program: Command, context: CliContext): void {
     )
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], 'JSON has bytes in base64');
+        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
       if (flags.verify !== undefined)
-        refuseGiven(asGiven, ['out', 'encoding'], 'a verification has no result but its exit code');
+        refuseGiven(asGiven, ['out', 'encoding'], 'verification produces no MAC to write');
       const source = openInput(context, file);
       const message = await source.read(MAX_MESSAGE_BYTES + 1);
       if (message.length > MAX_MESSAGE_BYTES) {
-        throw new CliError(EXIT.usage, 'the input is above 1 MiB', {
-          advice: 'compute a digest of it, and the MAC of that',
+        throw new CliError(EXIT.usage, 'the input is larger than 1 MiB', {
+          advice: 'hash the input, and compute the MAC of the digest',
         });
       }
       const input = {
@@ -60,7 +60,7 @@ export function addMac(program: Command, context: CliContext): void {
       };
       if (flags.verify !== undefined) {
         if (flags.waitForApproval !== undefined || flags.emergency === true)
-          throw new CliError(EXIT.usage, 'nobody is asked to approve a verification');
+          throw new CliError(EXIT.usage, 'approval options do not apply to verification');
         const mac = await readWhole(context, flags.verify, MAX_MAC_BYTES);
         const verified = await asWorkload(context, flags, (client) =>
           askFor(context, flags, (options) => client.verifyMac({ ...input, mac }, options)).catch(
@@ -69,7 +69,7 @@ export function addMac(program: Command, context: CliContext): void {
         );
         if (flags.json === true) await write(context.stdout, json({ key, ...verified }));
         if (!verified.valid)
-          throw new CliError(EXIT.unverified, `the MAC is not one of \`${key}\` over this input`);
+          throw new CliError(EXIT.unverified, `the MAC is not valid for \`${key}\` and this input`);
         if (flags.json !== true)
           await write(context.stdout, `valid, by ${key} version ${verified.version}\n`);
         return;

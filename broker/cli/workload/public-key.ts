@@ -22,42 +22,42 @@ export function addPublicKey(program: Command, context: CliContext): void {
   const command = program
     .command('public-key')
     .description(
-      'Print the public key of a key that you may use. A key that the tokens cannot replicate (Ed25519) differs per token, and each of them signs: give verifiers all of them, with --format jwks or --all.',
+      'Print the public key of a key that you may use. A key that the tokens cannot replicate (Ed25519) is different on each token, and any of them may sign. Give verifiers all of them with --format jwks or --all.',
     )
     .argument('<key>', 'key name, such as payments/jwt')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
     .addOption(
       new Option(
         '--format <name>',
-        'pem, jwk, or jwks: the whole set, where the key is another on each token',
+        'output format; jwks includes every public key if the key differs per token',
       )
         .choices(['pem', 'jwk', 'jwks'])
         .default('pem'),
     )
-    .option('--all', 'with pem: each of them, one block after the other')
+    .option('--all', "with --format pem: print every token's public key as a separate block")
     .option(
       '--with-next',
-      'with jwks: also the version that will be used next; a rotation waits until you have it',
+      'with --format jwks: include the next version; a rotation waits until you have fetched it',
     )
     .option(
       '--accepts <algorithm>',
-      'tell operators that your verifier takes it; repeat for several',
+      'report to operators that your verifier accepts this algorithm (repeatable)',
       collect,
       [],
     )
-    .option('--out <file>', 'where it goes; default standard output')
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
       '\nExamples:\n  lastmile public-key payments/jwt --as payments --out key.pem\n  lastmile public-key payments/jwt --as payments --format jwks --with-next --accepts ES256 --accepts ES384\n',
     )
     .action(async (key: string, flags: Flags, asGiven: Command) => {
       const isAllForms = flags.json === true && flags.out === undefined;
-      if (isAllForms) refuseGiven(asGiven, ['format'], '--json prints every form');
+      if (isAllForms) refuseGiven(asGiven, ['format'], '--json prints every format');
       else if (flags.format !== 'jwks')
-        refuseGiven(asGiven, ['withNext'], 'only --format jwks has room for two versions');
+        refuseGiven(asGiven, ['withNext'], 'only --format jwks can hold two versions');
       if (flags.all === true && flags.format === 'jwk' && !isAllForms)
-        throw new CliError(EXIT.usage, '--format jwk has room for one key', {
-          advice: '--format jwks is the set of all',
+        throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
+          advice: 'use --format jwks to get all keys',
         });
       const { accepts, withNext = false } = flags;
       const all = flags.all === true || (flags.format === 'jwks' && !isAllForms);

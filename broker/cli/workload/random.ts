@@ -20,14 +20,16 @@ const OWNER_ONLY = 0o600;
 export function addRandom(program: Command, context: CliContext): void {
   const command = program
     .command('random')
-    .description("Random bytes of a token's generator, mixed with the operating system's.")
-    .argument('<bytes>', 'how many, 1 to 1024', positiveInteger)
-    .option('--out <file>', 'where they go; default standard output')
+    .description(
+      "Generate random bytes. The output of a token's generator is mixed with the operating system's.",
+    )
+    .argument('<bytes>', 'number of bytes, 1 to 1024', positiveInteger)
+    .option('--out <file>', 'output file (default: standard output)')
     .addOption(encodingOption())
     .addHelpText('after', '\nExample:\n  lastmile random 32 --as payments --encoding hex\n')
     .action(async (length: number, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], 'JSON has bytes in base64');
+        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
       const result = await asWorkload(context, flags, (client) =>
         askFor(context, flags, (options) => client.generateRandom(length, options)),
       );

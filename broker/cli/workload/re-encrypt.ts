@@ -40,7 +40,7 @@ type Outcome = Exclude<keyof Counts, 'failed' | 'skipped'>;
 
 /** The size limit for a direct ciphertext: 64 KiB of plaintext, plus room for its header. */
 const MAX_CIPHERTEXT_BYTES = 128 * 1024;
-const AT_ONCE = 16;
+const CONCURRENCY = 16;
 const PROGRESS_EVERY = 1000;
 const SKIPPED = {
   link: 'a symbolic link whose target is missing or outside the given paths',
@@ -51,11 +51,11 @@ export function addReEncrypt(program: Command, context: CliContext): void {
   const command = program
     .command('re-encrypt')
     .description(
-      `Encrypts files that ${commandName('encrypt')} made anew, in place, where their key has a newer active version. What is in them is not seen here. Of a directory, all files below it; others than ciphertexts are left alone. Exit code 5 if a symbolic link leads out of the given paths. Run it again after an interruption: what is done is not done twice.`,
+      `Re-encrypt files in place with the active version of their key. Works on the output of ${commandName('encrypt')}, and never receives the plaintext. Directories are searched recursively, and other files are ignored. Exits with code 5 if a symbolic link points outside the given paths. It is safe to run again after an interruption: finished files are skipped.`,
     )
-    .argument('<path...>', 'files and directories')
-    .option('--key <name>', 'only what is encrypted with this key')
-    .option('--associated-data <text>', 'the same as when they were encrypted')
+    .argument('<path...>', 'files and directories to re-encrypt')
+    .option('--key <name>', 're-encrypt only files that use this key')
+    .option('--associated-data <text>', 'associated data that was used for encryption')
     .addHelpText('after', '\nExample:\n  lastmile re-encrypt archive/ --key payments/data --as payments\n')
     .action(async (paths: readonly string[], flags: Flags) => {
       const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0, skipped: 0 };
@@ -76,7 +76,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
             await count(context, counts, found.path, () => reEncrypt(context, client, active, found, flags));
           }
         };
-        await Promise.all(Array.from({ length: AT_ONCE }, worker));
+        await Promise.all(Array.from({ length: CONCURRENCY }, worker));
       });
       const { reEncrypted, upToDate, others, failed, skipped } = counts;
       if (reEncrypted > 0 && !(await canCopyAttributes()))
@@ -88,9 +88,9 @@ export function addReEncrypt(program: Command, context: CliContext): void {
         context.stdout,
         flags.json === true
           ? json(counts)
-          : `${reEncrypted} encrypted anew, ${upToDate} were under the active version, ${others} left alone${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
+          : `${reEncrypted} re-encrypted, ${upToDate} already up to date, ${others} ignored${skipped > 0 ? `, ${skipped} skipped` : ''}\n`,
       );
-      if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be encrypted anew`);
+      if (failed > 0) throw new CliError(EXIT.failed, `${failed} could not be re-encrypted`);
       if (links > 0)
         throw new CliError(EXIT.incomplete, `symbolic links that were not followed: ${links}`, {
           advice: 'files behind them may still use an old key version: add each link as an argument',
@@ -117,12 +117,13 @@ async function count(
     await write(stderr, `${printable(file)}: ${formatReport(report)}`);
   }
   const { reEncrypted, upToDate, others, failed } = counts;
-  const looked = reEncrypted + upToDate + others + failed;
-  if (looked % PROGRESS_EVERY === 0) await write(stderr, `${looked} files, ${reEncrypted} encrypted anew\n`);
+  const processed = reEncrypted + upToDate + others + failed;
+  if (processed % PROGRESS_EVERY === 0)
+    await write(stderr, `${processed} files, ${reEncrypted} re-encrypted\n`);
 }
 
 /** A file to process, or a directory that could not be read. Entries that disappear during the scan are ignored. */
-interface Found {
+interface FoundPath {
   readonly path: string;
   readonly problem?: unknown;
   readonly skip?: keyof typeof SKIPPED;
@@ -130,7 +131,7 @@ interface Found {
   readonly isSpecial?: boolean;
 }
 
-async function* filesIn({ cwd }: CliContext, paths: readonly string[]): AsyncGenerator<Found, undefined> {
+async function* filesIn({ cwd }: CliContext, paths: readonly string[]): AsyncGenerator<FoundPath, undefined> {
   const roots = new Set<string>();
   for (const path of paths) {
     // Resolve links in arguments, so that the atomic rename replaces the target file and leaves the link intact.
@@ -153,7 +154,7 @@ function isWithin(path: string, roots: ReadonlySet<string>): boolean {
 }
 
 /** Walks a directory without following symbolic links, which any user with write access could point at any file. */
-async function* filesBelow(directory: string, roots: ReadonlySet<string>): AsyncGenerator<Found> {
+async function* filesBelow(directory: string, roots: ReadonlySet<string>): AsyncGenerator<FoundPath> {
   let entries: Dirent[];
   try {
     entries = await readdir(directory, { withFileTypes: true });
@@ -176,7 +177,7 @@ async function reEncrypt(
   context: CliContext,
   client: LastmileClient,
   active: ReadonlyMap<string, number>,
-  { path, problem, isSpecial }: Found,
+  { path, problem, isSpecial }: FoundPath,
   flags: Flags,
 ): Promise<Outcome> {
   if (problem !== undefined) throw problem;

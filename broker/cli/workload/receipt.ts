@@ -25,12 +25,14 @@ export function addReceipt(program: Command, context: CliContext): void {
   const command = program
     .command('receipt')
     .description(
-      `The receipt (c2sp.org/tlog-proof@v1) of one of the caller's own entries, with the cosignatures of the log's witnesses. With --verifier-key it is checked here, with --witness-policy they are too; exit code 4 when it does not hold. For auditors there is ${commandName('audit show')}.`,
+      `Get the receipt for one of your own audit entries. The receipt (c2sp.org/tlog-proof@v1) includes the witnesses' cosignatures. --verifier-key verifies it locally, and --witness-policy also verifies the cosignatures. Exits with code 4 if verification fails. Auditors use ${commandName('audit show')} instead.`,
     )
-    .argument('<leaf>', 'index of the entry, as the result of an operation says it', count)
-    .option('--out <file>', 'where the receipt goes; default standard output')
-    .option('--entry <file>', 'write the exact bytes of the entry here')
-    .addOption(verifierKeyOption("the log's key (C2SP signed note) or @FILE, from somebody you trust"))
+    .argument('<leaf>', "leaf index of the entry, from the operation's result", count)
+    .option('--out <file>', 'output file (default: standard output)')
+    .option('--entry <file>', "write the entry's exact bytes to this file")
+    .addOption(
+      verifierKeyOption("the audit log's verifier key (C2SP signed note) or @FILE, from a trusted source"),
+    )
     .addOption(witnessPolicyOption())
     .addHelpText(
       'after',
@@ -41,7 +43,7 @@ export function addReceipt(program: Command, context: CliContext): void {
       if (witnessPolicy !== undefined && verifierKeys === undefined)
         throw new CliError(
           EXIT.usage,
-          'witnesses cosign many logs, and nothing says which one this has to be',
+          'a witness policy needs a verifier key, because witnesses cosign many logs',
           { advice: 'give --verifier-key, or add a log line to the witness policy' },
         );
       const receiptOf = await asWorkload(context, flags, (client) => client.getReceipt(leafIndex));
@@ -55,9 +57,9 @@ export function addReceipt(program: Command, context: CliContext): void {
         if (entry.length === 0)
           throw new CliError(
             EXIT.failed,
-            `entry ${leafIndex} is for auditors: --entry has nothing to write`,
+            `only auditors may read entry ${leafIndex}, so --entry cannot write it`,
             {
-              advice: `${lastmile`audit show ${leafIndex}`} has it, with its receipt; without --entry the receipt alone is given`,
+              advice: `an auditor can get it and its receipt with ${lastmile`audit show ${leafIndex}`}; omit --entry to get only the receipt`,
             },
           );
         await writeOutput(context, flags.entry, [entry]);
@@ -93,7 +95,7 @@ export function checkReceiptWitnesses(
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;
     throw new CliError(EXIT.unverified, `the receipt lacks a quorum of witnesses: ${cause.message}`, {
-      advice: `ask again later; ${lastmile`status`} tells operators which witnesses cosign`,
+      advice: `try again later; an operator can see which witnesses are cosigning with ${lastmile`status`}`,
       cause,
     });
   }
@@ -113,12 +115,13 @@ export function checkReceipt(
   try {
     const proof = parseTlogProof(receipt);
     const head = verifyTlogProofOfLeaf(proof, leaf, verifierKeys.map(parseVerifierKey));
-    if (proof.leafIndex !== leafIndex) throw new TlogError(`the proof is of entry ${proof.leafIndex}`);
+    if (proof.leafIndex !== leafIndex) throw new TlogError(`the proof is for entry ${proof.leafIndex}`);
     return head.treeSize;
   } catch (error) {
     if (!(error instanceof TlogError)) throw error;
-    throw new CliError(EXIT.unverified, `the receipt of entry ${leafIndex} does not hold: ${error.message}`, {
-      advice: 'keep it as it is and show it to the security team; compare the verifier key first',
+    throw new CliError(EXIT.unverified, `the receipt for entry ${leafIndex} is invalid: ${error.message}`, {
+      advice:
+        'check the verifier key first; if it is correct, keep the receipt unchanged and give it to the security team',
       cause: error,
     });
   }

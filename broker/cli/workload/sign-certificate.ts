@@ -39,26 +39,34 @@ export function addSignCertificate(program: Command, context: CliContext): void 
   const command = program
     .command('sign-certificate')
     .description(
-      'Signs a certificate for a CSR (PKCS#10, PEM or DER), within a profile of the policy. Some profiles take a bare --public-key with names, or certify the signing key itself with --self.',
+      "Issue an X.509 certificate from a CSR, under one of the policy's certificate profiles. Some profiles also accept a bare --public-key with names, or a self-signed certificate with --self.",
     )
     .argument('<key>', 'key name of the issuer, such as ca/workloads')
-    .argument('[csr]', 'the CSR')
-    .requiredOption('--profile <id>', "of the policy's `certificateProfiles`")
-    .option('--lifetime <duration>', "such as 24h; default the profile's", seconds)
-    .option('--public-key <file>', 'instead of a CSR: SubjectPublicKeyInfo, PEM or DER')
-    .option('--self', 'instead of a CSR: the key that signs, for a self-signed certificate')
-    .option('--kid <kid>', 'with --self: which key, where it is another on each of its tokens')
-    .option('--subject <type=value>', 'with a bare key, such as CN=api; may be repeated', attribute, [])
-    .addOption(names('--dns <name>'))
-    .addOption(names('--uri <uri>'))
-    .addOption(names('--email <address>'))
-    .addOption(names('--ip <address>'))
-    .option('--algorithm <name>', 'JOSE name; needed where the key has several')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--out <file>', 'where the certificate goes, PEM; default standard output')
+    .argument('[csr]', 'CSR file (PKCS#10, PEM or DER)')
+    .requiredOption('--profile <id>', "ID of a profile in the policy's `certificateProfiles`")
+    .option('--lifetime <duration>', "validity period, such as 24h (default: the profile's)", seconds)
+    .option(
+      '--public-key <file>',
+      'certify this public key (SubjectPublicKeyInfo, PEM or DER) instead of a CSR',
+    )
+    .option('--self', 'issue a self-signed certificate for the signing key instead of using a CSR')
+    .option('--kid <kid>', 'with --self: the public key to certify, if the key differs per token')
+    .option(
+      '--subject <type=value>',
+      'subject attribute, such as CN=api, when there is no CSR (repeatable)',
+      attribute,
+      [],
+    )
+    .addOption(sanOption('--dns <name>'))
+    .addOption(sanOption('--uri <uri>'))
+    .addOption(sanOption('--email <address>'))
+    .addOption(sanOption('--ip <address>'))
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--out <file>', 'output file for the PEM certificate (default: standard output)')
     .addHelpText(
       'after',
-      '\nExample:\n  lastmile sign-certificate payments/ca --self --profile root --subject CN=payments-ca --as payments --out ca.pem\n\nOnce the policy has a profile whose issuer is what ca.pem says:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem\n',
+      '\nExample:\n  lastmile sign-certificate payments/ca --self --profile root --subject CN=payments-ca --as payments --out ca.pem\n\nAfter you add a certificate profile with ca.pem as its issuer to the policy:\n  lastmile sign-certificate payments/ca api.csr --profile web-server --as payments --out api.pem\n',
     )
     .action(async (key: string, csr: string | undefined, flags: Flags) => {
       const applicant = await applicantOf(context, csr, flags);
@@ -91,12 +99,12 @@ async function applicantOf(
     throw new CliError(EXIT.usage, 'give one of: a CSR, --public-key FILE, --self');
   }
   if (flags.kid !== undefined && flags.self !== true)
-    throw new CliError(EXIT.usage, '--kid says which key certifies itself: it goes with --self');
+    throw new CliError(EXIT.usage, '--kid selects the key to self-sign, so it requires --self');
   const { subject, dns, uri, email, ip } = flags;
   if (csr !== undefined) {
     if ([subject, dns, uri, email, ip].some((list) => list.length > 0)) {
-      throw new CliError(EXIT.usage, 'a CSR says itself which names it is for', {
-        advice: 'make the CSR with them, as `openssl req -addext subjectAltName=…` does',
+      throw new CliError(EXIT.usage, 'name options cannot be used with a CSR, which contains its own names', {
+        advice: 'add the names to the CSR, for example with `openssl req -addext subjectAltName=…`',
       });
     }
     return { csr: await pemOrDer(context, csr, 'CERTIFICATE REQUEST') };
@@ -119,14 +127,20 @@ async function pemOrDer(context: CliContext, file: string, label: string): Promi
   if (content[0] === 0x30) return content;
   const { length } = derItems(content, file).filter((item) => item.label?.endsWith(label));
   if (length > 1)
-    throw new CliError(EXIT.usage, `${file} has ${length} ${label} blocks, and one certificate is issued`, {
-      advice: 'save each block in a file of its own',
-    });
+    throw new CliError(
+      EXIT.usage,
+      `${file} has ${length} ${label} blocks, but the command issues only one certificate`,
+      {
+        advice: 'save each block in a file of its own',
+      },
+    );
   return decodeText(content, file).replaceAll(/^[ \t]*#.*/gm, '');
 }
 
-function names(flags: string): Option {
-  return new Option(flags, 'with a bare key: a name; may be repeated').argParser(collect).default([], 'none');
+function sanOption(flags: string): Option {
+  return new Option(flags, 'subject alternative name, when there is no CSR (repeatable)')
+    .argParser(collect)
+    .default([], 'none');
 }
 
 function attribute(text: string, previous: readonly Attribute[]): Attribute[] {

@@ -21,14 +21,14 @@ export function addSignDsse(program: Command, context: CliContext): void {
   const command = program
     .command('sign-dsse')
     .description(
-      'Signs FILE (or standard input) as the payload of a DSSE envelope. Of in-toto statements, rules look at predicate type and subjects.',
+      'Sign a file or standard input as the payload of a DSSE envelope. For in-toto statements, rules can inspect the predicate type and subjects.',
     )
     .argument('<key>', 'key name, such as payments/statements')
-    .argument('[file]', 'payload; - or nothing is standard input')
+    .argument('[file]', 'payload file (default or -: standard input)')
     .option('--payload-type <type>', 'media type of the payload', 'application/vnd.in-toto+json')
-    .option('--algorithm <name>', 'JOSE name; needed where the key has several')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--out <file>', 'where the envelope goes; default standard output')
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile sign-dsse payments/statements statement.json --as payments --out statement.dsse.json\n',

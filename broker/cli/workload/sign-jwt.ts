@@ -37,24 +37,24 @@ export function addSignJwt(program: Command, context: CliContext): void {
   const command = program
     .command('sign-jwt')
     .description(
-      'Signs a JWT of the claims in FILE (or standard input), a JSON object. The broker writes header, `iat`, `exp` and `jti`, and `nbf` where it is asked for; rules look at the claims.',
+      'Sign a JSON object of claims as a JWT. The broker adds the header, `iat`, `exp`, `jti` and, if requested, `nbf`. Rules can inspect the claims.',
     )
     .argument('<key>', 'key name, such as payments/jwt')
-    .argument('[file]', 'claims; - or nothing is standard input')
-    .requiredOption('--lifetime <duration>', 'from `iat` to `exp`, such as 15m', seconds)
-    .option('--type <typ>', 'header parameter `typ`, such as at+jwt; default JWT')
+    .argument('[file]', 'JSON file of claims (default or -: standard input)')
+    .requiredOption('--lifetime <duration>', 'time from `iat` to `exp`, such as 15m', seconds)
+    .option('--type <typ>', '`typ` header parameter, such as at+jwt (default: JWT)')
     .addOption(
       new Option(
         '--not-before <when>',
-        'whether there is `nbf`, the moment of signing; default: as the policy says, otherwise none',
+        "whether to set `nbf` to the signing time (default: the policy's setting, or none)",
       ).choices(['now', 'none']),
     )
-    .option('--algorithm <name>', 'JOSE name; needed where the key has several')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--out <file>', 'where the JWT goes; default standard output')
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--out <file>', 'output file (default: standard output)')
     .addHelpText(
       'after',
-      '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n\nWhere a rule counts uses, name the request, so that a lost answer can be had again:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
+      '\nExamples:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments\n  echo \'{"aud":"https://bank.example"}\' | lastmile sign-jwt payments/statements --lifetime 15m --as payments\n\nIf a rule limits uses, set --request-id to make retries idempotent:\n  lastmile sign-jwt payments/statements claims.json --lifetime 15m --as payments --request-id 7d444840-9dc0-11d1-b245-5ffdce74fad2\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags) => {
       const claims = await readClaims(context, file);

@@ -28,24 +28,27 @@ export function addSign(program: Command, context: CliContext): void {
   const command = program
     .command('sign')
     .description(
-      'Signs FILE (or standard input) with KEY. Above 1 MiB the digest is computed here and signed.',
+      'Sign a file or standard input. Input larger than 1 MiB is hashed locally, and the broker signs the digest.',
     )
     .argument('<key>', 'key name, such as payments/jwt')
-    .argument('[file]', 'what to sign; - or nothing is standard input')
-    .option('--algorithm <name>', 'JOSE name; needed where the key has several')
-    .option('--key-version <n>', 'pin a version', positiveInteger)
-    .option('--digest', 'the input is the digest')
-    .option('--der', 'ECDSA signature as DER, as openssl wants it; default r‖s')
-    .option('--out <file>', 'where the signature goes; default standard output')
+    .argument('[file]', 'file to sign (default or -: standard input)')
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version to use (default: the active version)', positiveInteger)
+    .option('--digest', 'treat the input as a precomputed digest')
+    .option('--der', 'encode an ECDSA signature as DER, which openssl expects (default: r‖s)')
+    .option('--out <file>', 'output file (default: standard output)')
     .addOption(encodingOption())
-    .option('--trace', 'begin an OpenTelemetry trace, sent to OTEL_EXPORTER_OTLP_ENDPOINT, and print its id')
+    .option(
+      '--trace',
+      'start an OpenTelemetry trace, export it to OTEL_EXPORTER_OTLP_ENDPOINT and print its ID',
+    )
     .addHelpText(
       'after',
       '\nExample:\n  lastmile sign payments/jwt README.md --as payments --der --out README.sig\n  openssl dgst -sha256 -verify key.pem -signature README.sig README.md\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], 'JSON has bytes in base64');
+        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
       const sign = async (client: LastmileClient): Promise<void> => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);

@@ -23,14 +23,16 @@ const MAX_SIGNATURE_BYTES = 5120;
 export function addVerify(program: Command, context: CliContext): void {
   const command = program
     .command('verify')
-    .description('Verifies a signature of FILE (or standard input). Exit code 4 when it does not verify.')
+    .description(
+      'Verify the signature of a file or standard input. Exits with code 4 if the signature is invalid.',
+    )
     .argument('<key>', 'key name, such as payments/jwt')
-    .argument('[file]', 'what was signed; - or nothing is standard input')
-    .requiredOption('--signature <file>', 'the signature, binary')
-    .option('--algorithm <name>', 'JOSE name; needed where the key has several')
-    .option('--key-version <n>', 'the version that signed; default the active one', positiveInteger)
-    .option('--digest', 'the input is the digest')
-    .option('--der', 'the ECDSA signature is DER')
+    .argument('[file]', 'signed file (default or -: standard input)')
+    .requiredOption('--signature <file>', 'file that contains the binary signature')
+    .option('--algorithm <name>', 'JOSE algorithm name; required if the key has several')
+    .option('--key-version <n>', 'key version that signed (default: the active version)', positiveInteger)
+    .option('--digest', 'treat the input as a precomputed digest')
+    .option('--der', 'read an ECDSA signature as DER')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile verify payments/jwt README.md --signature README.sig --der --as payments\n',
@@ -53,10 +55,10 @@ export function addVerify(program: Command, context: CliContext): void {
       if (!verified.valid) {
         throw new CliError(
           EXIT.unverified,
-          `the signature is not one of \`${key}\` (version ${verified.version}) over this input`,
+          `the signature is not valid for \`${key}\` (version ${verified.version}) and this input`,
           {
             advice:
-              'an ECDSA signature from openssl needs --der; one of an older version needs --key-version',
+              'use --der for an ECDSA signature from openssl, and --key-version for a signature from an older version',
           },
         );
       }
