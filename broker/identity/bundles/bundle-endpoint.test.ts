@@ -51,7 +51,7 @@ test('unknown JWT keys cause one fetch in 10 seconds', async () => {
 });
 
 test.each([
-  ['a lower sequence number', bundleJson([b], 4), 'is 4, and 5 is in force'],
+  ['a lower sequence number', bundleJson([b], 4), 'is 4, but the current one is 5'],
   ['no sequence number any more', bundleJson([b]), 'is missing'],
   ['a new key under the old sequence number', bundleJson([a, b], 5), 'new authorities'],
   ['an empty answer', '', 'not JSON'],

@@ -189,7 +189,7 @@ describe('a credential', () => {
     for (let at = 0; at <= credential.length; at++)
       for (const other of ['', '=', 'é', String.fromCharCode(credential.charCodeAt(at) + 1)]) {
         const text = credential.slice(0, at) + other + credential.slice(at + 1);
-        if (text !== credential) expect(() => credentials.open(text, job.connected)).toThrow('damaged');
+        if (text !== credential) expect(() => credentials.open(text, job.connected)).toThrow('corrupt');
       }
     expect(await sign(await broker.connect({ spiffeId: API }), { credential: '' })).toBe(
       'CREDENTIAL_INVALID',

@@ -68,7 +68,7 @@ describe('strict JSON', () => {
     ['a fraction', '[1.5]', 'not an integer'],
     ['more than 2^53', '[9007199254740993]', 'not an integer'],
     ['infinity', '[1e999]', 'not an integer'],
-    ['a leading zero', '[01]', 'does not end'],
+    ['a leading zero', '[01]', 'unterminated array'],
     ['a byte order mark', '\ufeff{}', 'not a JSON value'],
     ['nothing', '', 'not a JSON value'],
   ])('refuses %s', (_, text, problem) => {

@@ -68,8 +68,16 @@ describe.each([github, spire])('a JWT of $name', (issuer) => {
     ['other claims', 'UNTRUSTED', `${unsigned(claims({ more: 1 }))}.${good.split('.')[2]}`],
     ["another issuer's key", 'UNTRUSTED', gitlab.mint(JSON.parse(body))],
     ['a path as kid', 'INVALID: `kid`', header({ kid: '../../etc/passwd' })],
-    ['a header member twice', 'INVALID.*twice', issuer.sign(head.replace('{', '{"alg":"none",'), body)],
-    ['a claim twice', 'INVALID.*twice', issuer.sign(head, body.replace('{', '{"\\u0073ub":"x",'))],
+    [
+      'a header member twice',
+      'INVALID.*duplicate member name',
+      issuer.sign(head.replace('{', '{"alg":"none",'), body),
+    ],
+    [
+      'a claim twice',
+      'INVALID.*duplicate member name',
+      issuer.sign(head, body.replace('{', '{"\\u0073ub":"x",')),
+    ],
     ...['crit', 'jku', 'x5u', 'x5c', 'jwk', 'cty', 'b64'].map((name) => [
       name,
       'INVALID: the header',

@@ -15,7 +15,7 @@ const refusal = (certificate: string, key: string): string => {
   }
 };
 
-describe('F4: certificate and key of a listener', () => {
+describe('certificate and key of a listener', () => {
   test('that belong together are read, and end with the certificate of the chain that ends first', async () => {
     const soon = new Date(Math.floor(Date.now() / 1000) * 1000 + 600_000);
     const intermediate = await pki.intermediate({ notAfter: soon });
@@ -28,8 +28,8 @@ describe('F4: certificate and key of a listener', () => {
 
   test('of which one is new and the other not yet are refused', async () => {
     const next = await pki.issue({ spiffeId: ID });
-    expect(refusal(next.certificatePem, good.keyPem)).toContain('do not belong together');
-    expect(refusal(good.certificatePem, next.keyPem)).toContain('do not belong together');
+    expect(refusal(next.certificatePem, good.keyPem)).toContain('does not match the private key');
+    expect(refusal(good.certificatePem, next.keyPem)).toContain('does not match the private key');
   });
 
   test('that are half written are refused, wherever the half ends', () => {

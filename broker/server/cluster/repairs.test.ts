@@ -64,7 +64,7 @@ test('unless the operator says that nothing is lost', async () => {
 });
 
 test('the wait goes on for a broker that is not named, a name that is wrong, and a policy that is not known', async () => {
-  await expect(repairs().goOnWithout([], true)).rejects.toThrow('c is waited for too');
+  await expect(repairs().goOnWithout([], true)).rejects.toThrow('also waiting for c:');
   await expect(repairs().goOnWithout(['c', 'd'], true)).rejects.toThrow('d is not one of the other brokers');
   await expect(repairs(null).goOnWithout(['c'], false)).rejects.toThrow(
     'does not have the text of the active policy',

@@ -44,6 +44,6 @@ it.each([
   expect(detail?.['furtherDifferences']).toBe(differences.length - shown);
 });
 
-it('an activation whose approval has no room is none', () => {
-  expect(() => logged([], approvalBy(1000))).toThrow('no room');
+it('rejects an activation whose approval does not fit in the entry', () => {
+  expect(() => logged([], approvalBy(1000))).toThrow('does not fit');
 });

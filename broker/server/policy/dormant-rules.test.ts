@@ -150,8 +150,8 @@ it('a clock in doubt freezes nothing', async () => {
 });
 
 it.each([
-  [{ effect: 'deny' }, 'a deny rule has no'],
-  [{ operations: ['sign', 'verify'] }, 'leaves no entries'],
+  [{ effect: 'deny' }, 'a deny rule cannot have'],
+  [{ operations: ['sign', 'verify'] }, 'is not audited'],
   [{ 'dormant-after': '59m' }, 'too short'],
 ])('a rule with %j cannot have `dormant-after`', (more, words) => {
   expect(() => withRules(more)).toThrow(words);

@@ -67,13 +67,13 @@ describe('under governance a changed file alone changes nothing', () => {
     await fixture.open();
     await rm(join(fixture.directory, 'policies'), { recursive: true });
     await writeFile(fixture.file, TWO);
-    await expect(fixture.open()).rejects.toThrow('no longer among the kept policies');
+    await expect(fixture.open()).rejects.toThrow('no longer among the stored policies');
   });
 
   it('nor one that was kept and then rewritten', async () => {
     await fixture.open();
     await writeFile(join(fixture.directory, 'policies', `${hashOf(ONE).slice(7)}.yaml`), TWO);
-    await expect(fixture.open()).rejects.toThrow('no longer among the kept policies');
+    await expect(fixture.open()).rejects.toThrow('no longer among the stored policies');
   });
 
   it('but it brings governance, and everything before it', async () => {

@@ -155,7 +155,7 @@ describe('the policy in force', () => {
     expect(Buffer.from((await held.read(hashOf(ONE)))!).toString()).toBe(ONE);
   });
 
-  it('F6: stays over an upgrade with what would be refused now, says so, and is taken up no more', async () => {
+  it('survives an upgrade despite newly invalid rules, reports them, and cannot be reactivated', async () => {
     const NEVER = `${ONE}  - id: evil
     effect: deny
     workloads: [${API}]
@@ -164,7 +164,7 @@ describe('the policy in force', () => {
     when: 'request.jwt.aud == "https://evil"'
 `;
     await writeFile(file, NEVER);
-    await expect(open()).rejects.toThrow('is a list of texts, and is never equal to a text');
+    await expect(open()).rejects.toThrow('is a list of strings, and is never equal to a string');
     // As the version before it left it.
     const activated = { hash: hashOf(NEVER), isGoverned: false };
     await log.append({
@@ -180,10 +180,10 @@ describe('the policy in force', () => {
     const held = await open();
     expect(held.current.hash).toBe(hashOf(NEVER));
     expect(held.tolerated).toMatchObject([
-      { line: 12, message: expect.stringContaining('is never equal to a text') },
+      { line: 12, message: expect.stringContaining('is never equal to a string') },
     ]);
     await writeFile(file, NEVER.replace('[sign]', '[sign, verify]'));
-    await expect(held.reload()).rejects.toThrow('is never equal to a text');
+    await expect(held.reload()).rejects.toThrow('is never equal to a string');
     expect(held.current.hash).toBe(hashOf(NEVER));
     await writeFile(file, ONE);
     await held.reload();

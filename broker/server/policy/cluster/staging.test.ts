@@ -152,7 +152,7 @@ describe('a stage', { timeout: 90_000 }, () => {
     };
     await a.activate(NONE, PLAN);
     await isIn(a, 'went-back');
-    expect(a.policy.stage()?.finding).toContain('a simulation at b refuses 1 of its last 2 requests');
+    expect(a.policy.stage()?.finding).toContain('a simulation at b denies 1 of its last 2 requests');
     expect(a.recorded('activate')).toHaveLength(1);
   });
 

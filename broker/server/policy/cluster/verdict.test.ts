@@ -40,7 +40,7 @@ describe('before any broker goes by the policy', () => {
 
   it('what a simulation at any of them refuses has to be expected', () => {
     const brokers = [seen('a', {}, refusing), seen('b')];
-    expect(judge(stage, brokers, 0).why).toContain('a simulation at a refuses 200 of its last 1000');
+    expect(judge(stage, brokers, 0).why).toContain('a simulation at a denies 200 of its last 1000');
     expect(judge(stageAt(0, [], { expectsDenials: true }), brokers, 0)).toMatchObject({ is: 'next' });
   });
 });
