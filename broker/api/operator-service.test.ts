@@ -298,7 +298,7 @@ describe('a token', () => {
       for (const wrong of [0, 2])
         expect(await failureOf(drain(wrong))).toMatchObject({
           reason: 'CONFLICT',
-          message: expect.stringMatching(/^1 key has no other token that serves: app\/only#1; /),
+          message: expect.stringMatching(/^1 key has no other token in service: app\/only#1; /),
         });
       expect(fixture.token.state).toBe(state);
     }

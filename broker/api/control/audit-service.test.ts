@@ -58,7 +58,7 @@ describe('a look into the log', () => {
     [{ decision: 'pending' }, 'allow or deny'],
     [{ kind: 'approvals' }, 'approval'],
     [{ since: '2026-02-30' }, 'RFC 3339'],
-    [{ since: '2026-11-21T08:00:00Z', until: '2026-11-21T08:00:00Z' }, 'not before until'],
+    [{ since: '2026-11-21T08:00:00Z', until: '2026-11-21T08:00:00Z' }, 'since must be before until'],
   ])('N6, F11: that nothing could answer is refused, not answered with nothing: %j', async (request, why) => {
     const bytes = codec<object, object>('lastmile.v1.QueryRequest').encode(request);
     const failure = await failureOf(

@@ -87,7 +87,7 @@ const HASH = /^sha256:[0-9a-f]{64}$/;
 const MAX_REASON_BYTES = 256;
 const DEFAULT_LIMIT = 50;
 const MAX_LIMIT = 1000;
-/** Limits the differences in the response. The approval request's attachment has all of them. */
+/** Limits the differences in the response. The full list is stored with the approval request. */
 const MAX_DIFFERENCES = 1000;
 
 export function servePolicies(

@@ -43,8 +43,8 @@ it.each([
 });
 
 it.each([
-  [{ filter: where('colour', 'red') }, 'no dimension'],
-  [{ by: ['__proto__'] }, 'no dimension'],
+  [{ filter: where('colour', 'red') }, 'is not a dimension'],
+  [{ by: ['__proto__'] }, 'is not a dimension'],
   [{ by: ['key', 'key'] }, 'without duplicates'],
   [{ filter: { noneOf: [where('key', 'ou*')] } }, 'a pattern such as'],
   [{ filter: where('peer', '10.0.0.1:443') }, 'without a port'],

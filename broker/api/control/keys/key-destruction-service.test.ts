@@ -120,10 +120,10 @@ it('a version is destroyed by whoever may, after people have agreed where they h
   await destructions.close();
 });
 
-it('of a key with a public half, others may have encrypted more', async () => {
+it('reports that holders of a public key may have encrypted more', async () => {
   await encrypted('app/sealed', 'RSA-OAEP-256', 1);
   expect(await admin('GetOutstanding', { key: 'app/sealed', version: 1 })).toMatchObject({
     total: 1,
-    unseen: 'whoever has the public half of app/sealed encrypts without asking',
+    unseen: 'anyone with the public key of app/sealed can encrypt without the broker',
   });
 });

@@ -146,7 +146,7 @@ keys:
     fixture.policy = policyOf(publishing('ES256'));
     expect(await failureOf(prepare(asked))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: expect.stringContaining('https://bank.example takes ES256 and not ES384'),
+      message: expect.stringContaining('https://bank.example accepts ES256 but not ES384'),
     });
     fixture.policy = policyOf(publishing('ES256, ES384'));
     expect(await prepare(asked)).toMatchObject({ version: { version: 2, algorithms: ['ES384'] } });

@@ -43,7 +43,7 @@ it.each([
     const overruling = { verifiersChecked: 'it is retired', overruleWorkloads: true };
     expect(await refusal({ verifiersChecked: 'all fine' })).toContain(`${API} (ES256, Ed25519)`);
     expect(await refusal({ ...overruling, verifiersChecked: ' ' })).toContain('--verifiers-checked');
-    expect(await refusal(overruling, bank('ES256'))).toContain('bank takes ES256');
+    expect(await refusal(overruling, bank('ES256'))).toContain('bank accepts ES256');
     await prepare(overruling);
     expect(fixture.log.of('method').at(-1)?.detail).toMatchObject(overruling);
   },

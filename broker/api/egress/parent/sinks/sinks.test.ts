@@ -199,7 +199,7 @@ it('says how many entries were pruned while a sink was not configured', async ()
   await caughtUp();
   expect([received, running.warnings()]).toEqual([
     [0, ...range(256)],
-    [expect.stringContaining('lacks 255 entries')],
+    [expect.stringContaining('is missing 255 entries')],
   ]);
 });
 
