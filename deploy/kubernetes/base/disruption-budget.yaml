@@ -1,11 +1,11 @@
-# There is one broker, so evicting it stops all key use. A drain of its node waits until somebody deletes the pod.
+# Evicting the only broker stops all key use, so a node drain waits until an operator deletes the pod.
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
   name: lastmile
 spec:
   maxUnavailable: 0
-  # One that does not serve holds no drain up.
+  # A broker that is not ready does not block a drain.
   unhealthyPodEvictionPolicy: AlwaysAllow
   selector:
     matchLabels:

@@ -1,4 +1,4 @@
-# What every deployment has. An overlay adds the namespace, the image, and the ConfigMap `lastmile`.
+# Resources shared by all deployments. An overlay adds the namespace, the image and the ConfigMap `lastmile`.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 resources:

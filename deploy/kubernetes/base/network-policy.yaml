@@ -1,4 +1,4 @@
-# Everything else is denied, both ways. The kubelet's probes and `kubectl port-forward` need no rule.
+# All other ingress and egress is denied. The kubelet's probes and `kubectl port-forward` need no rule.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

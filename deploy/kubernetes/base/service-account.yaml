@@ -1,4 +1,4 @@
-# It gives the broker its SPIFFE ID, and no rights: the broker never calls Kubernetes.
+# Determines the broker's SPIFFE ID. It has no permissions, because the broker never calls the Kubernetes API.
 apiVersion: v1
 kind: ServiceAccount
 metadata:

@@ -1,4 +1,4 @@
-# For workloads. The control listener has no Service: operators come through `kubectl port-forward`.
+# The Service for workloads. The control listener has none: operators use `kubectl port-forward`.
 apiVersion: v1
 kind: Service
 metadata:
@@ -11,7 +11,7 @@ spec:
   ports:
     - { name: workloads, port: 7443, targetPort: workloads }
 ---
-# Names the pod, for the StatefulSet and for Prometheus, which has to reach a broker that is not ready too.
+# Headless Service for the StatefulSet and for Prometheus, which must also scrape a broker that is not ready.
 apiVersion: v1
 kind: Service
 metadata:

@@ -5,10 +5,11 @@ metadata:
   labels:
     app.kubernetes.io/name: lastmile
 spec:
-  # Only the `cluster` overlay may raise it. Without a database, replicas share no state: each would have its own keys, freezes, limits and log, under one origin.
+  # Raise this only in the `cluster` overlay. Without a database, each replica would have its own keys, freezes, limits
+  # and audit log, all under the same origin.
   replicas: 1
   serviceName: lastmile-pods
-  # With OrderedReady, a pod that never gets ready is not replaced by the update that mends it.
+  # With OrderedReady, an update cannot replace a pod that never becomes ready, even if the update would fix it.
   podManagementPolicy: Parallel
   selector:
     matchLabels:
@@ -22,10 +23,11 @@ spec:
     spec:
       serviceAccountName: lastmile
       enableServiceLinks: false
-      # The broker ends itself 30 s after its longest hang_limit, which is 10 min at most.
+      # The broker forces its own exit 30 s after its longest hang_limit, which is at most 10 min.
       terminationGracePeriodSeconds: 660
       securityContext:
-        # Root, so that each process can drop to a user of its own. No fsGroup: it would open PINs and state to a group.
+        # Start as root, so that each process can drop to its own user. Do not set fsGroup: it would give a group
+        # access to the PINs and the state.
         runAsUser: 0
         runAsGroup: 0
         seccompProfile: { type: RuntimeDefault }
@@ -33,15 +35,16 @@ spec:
         - name: prepare
           image: lastmile
           env:
-            # The names of the tokens in lastmile.yaml, with spaces between them.
+            # Space-separated token names from lastmile.yaml.
             - { name: TOKENS, value: a }
           command:
             - sh
             - -euc
             - |
-              # Some provisioners make a volume that everybody can write to.
+              # Some provisioners create world-writable volumes.
               chmod 0711 /var/lib/lastmile
-              # A Secret's files are root's, and a module reads them as its worker: each worker gets a copy that is its alone.
+              # Secret files belong to root, but a module runs as its worker's user, so give each worker a private
+              # copy.
               user=64010
               for token in $TOKENS; do
                 rm -rf "/run/hsm/$token"
@@ -68,12 +71,13 @@ spec:
           ports:
             - { name: workloads, containerPort: 7443 }
             - { name: metrics, containerPort: 9464 }
-          # The kubelet has no client certificate, so its gRPC probe cannot pass mTLS. It asks `listen.metrics`.
+          # Probes use `listen.metrics`. The kubelet has no client certificate, so a gRPC probe would fail mTLS.
           startupProbe:
             httpGet: { path: /livez, port: metrics }
             periodSeconds: 2
             timeoutSeconds: 2
-            # Until the listener answers, which is early in a start. It goes on answering while a long log is read.
+            # Waits only for the listener, which opens early in startup and keeps responding while a large audit log
+            # loads.
             failureThreshold: 300
           livenessProbe:
             httpGet: { path: /livez, port: metrics }
@@ -89,7 +93,7 @@ spec:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true
             capabilities: { drop: [ALL], add: [CHOWN, DAC_OVERRIDE, KILL, SETGID, SETUID] }
-          # For one token. Each further token, and each further gateway, is a process of about 100 MiB.
+          # Sized for one token. Each additional token or gateway adds a process of about 100 MiB.
           resources:
             requests: { cpu: "1", memory: 1Gi }
             limits: { memory: 2Gi }
@@ -102,7 +106,8 @@ spec:
             - { name: spiffe-workload-api, mountPath: /run/spiffe, readOnly: true }
             - { name: tmp, mountPath: /tmp }
       volumes:
-        # Projected, and in memory: those have the sticky bit. A plain configMap or emptyDir volume has mode 0777, which production refuses.
+        # Use projected and in-memory volumes, which have the sticky bit. A plain configMap or emptyDir volume has mode
+        # 0777, which the production profile rejects.
         - name: configuration
           projected:
             sources:
@@ -117,7 +122,7 @@ spec:
           emptyDir: { medium: Memory, sizeLimit: 64Mi }
         - name: spiffe-workload-api
           csi: { driver: csi.spiffe.io, readOnly: true }
-  # State and log. The claim outlives the pod and the StatefulSet.
+  # Holds the state and the audit log. The claim outlives the pod and the StatefulSet.
   volumeClaimTemplates:
     - metadata:
         name: data

@@ -1,5 +1,5 @@
-# Three brokers on one PostgreSQL: deploy/kubernetes/README.md. Create these Secrets separately:
-# lastmile-pins, lastmile-hsm-client, lastmile-cluster-keys and lastmile-database.
+# Three brokers that share one PostgreSQL database: see docs/guides/install-kubernetes.md.
+# Create these Secrets separately: lastmile-pins, lastmile-hsm-client, lastmile-cluster-keys and lastmile-database.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: lastmile

@@ -1,4 +1,4 @@
-# The three lastmile-N.yaml files differ only in audit.origin. Every key is described in deploy/configuration.md.
+# The three lastmile-N.yaml files differ only in audit.origin. See docs/reference/configuration.md for all keys.
 version: 1
 profile: production
 trust_domain: example.org

@@ -1,4 +1,5 @@
-# The first broker founds the cluster with this policy. Later changes go through `lastmile policy propose`: deploy/cluster/policy.md.
+# The first broker initialises the cluster with this policy. Make later changes with `lastmile policy propose`: see
+# docs/guides/cluster.md.
 version: 1
 
 # Operators and auditors. No identity may both have a role and match a rule.

@@ -1,4 +1,4 @@
-# The same pod with a software token, whose PIN everybody knows: for trying out, never for keys that matter.
+# Runs the same pod with a software token and a publicly known PIN. Use it for evaluation only, never for real keys.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: lastmile-development

@@ -1,6 +1,7 @@
-# Lastmile in a development cluster, whose SPIRE has the trust domain example.org. Every key is described in deploy/configuration.md.
+# Configuration for a development cluster where SPIRE uses the trust domain example.org.
+# See docs/reference/configuration.md for all keys.
 version: 1
-# The development profile listens on loopback only, where no other pod would reach it.
+# The development profile is not used here, because it listens only on loopback, which other pods cannot reach.
 profile: production
 trust_domain: example.org
 workload_api:

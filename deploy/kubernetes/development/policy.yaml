@@ -1,4 +1,4 @@
-# Every workload of the cluster may use the keys under development/.
+# Every workload in the cluster may use the keys under development/.
 version: 1
 rules:
   - id: development

@@ -14,7 +14,7 @@ spec:
             - |
               cd /var/lib/lastmile
               if [ -d tokens ]; then exit 0; fi
-              # Under another name until it is whole.
+              # Build the token in a temporary directory, and rename it when it is complete.
               rm -rf tokens.new
               mkdir -m 0700 tokens.new
               echo "directories.tokendir = $PWD/tokens.new" >/tmp/softhsm2.conf
