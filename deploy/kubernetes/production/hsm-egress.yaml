@@ -1,4 +1,4 @@
-# What the broker may connect to besides DNS: its HSMs. Add the sinks, witnesses, webhooks, collectors and issuers of lastmile.yaml.
+# Allows egress to the HSMs, in addition to DNS. Add any sinks, witnesses, webhooks, collectors and issuers from lastmile.yaml.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

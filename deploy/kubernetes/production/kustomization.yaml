@@ -1,4 +1,4 @@
-# Lastmile in production: deploy/kubernetes/README.md. The Secrets lastmile-pins and lastmile-hsm-client are made apart from it.
+# Production overlay: see docs/guides/install-kubernetes.md. Create the Secrets lastmile-pins and lastmile-hsm-client separately.
 apiVersion: kustomize.config.k8s.io/v1beta1
 kind: Kustomization
 namespace: lastmile
@@ -13,6 +13,6 @@ images:
 configMapGenerator:
   - name: lastmile
     files: [lastmile.yaml, policy.yaml]
-# The broker takes up changed files while it serves. A new name at each change would restart it.
+# The broker reloads changed files. A new ConfigMap name for each change would restart it.
 generatorOptions:
   disableNameSuffixHash: true

@@ -1,46 +1,46 @@
-# Lastmile: configuration. Relative paths begin at this file. Unknown keys are refused.
-# Every key is described in deploy/configuration.md; secrets stand in files that are named here, never in here.
+# Lastmile configuration. Paths are relative to this file. Unknown keys are rejected.
+# See docs/reference/configuration.md for all keys. Keep secrets in separate files and refer to them by path.
 version: 1
 
-# production: refuses what was made for development, and whatever others than root could change.
+# The production profile rejects development material, and files that users other than root can modify.
 profile: production
 
-# Who can connect: workloads whose X.509-SVID chains to these roots and is of this trust domain.
+# Clients need an X.509-SVID that belongs to this trust domain and chains to its trust bundle.
 trust_domain: "example.org"
 
-# The roots, and the broker's own X.509-SVID, come from the agent, which renews them.
+# The SPIFFE agent supplies and renews the trust bundle and the broker's X.509-SVID.
 workload_api:
   socket: "unix:///run/spiffe/spire-agent.sock"
   spiffe_id: "spiffe://example.org/ns/lastmile/sa/lastmile"
 
 listen:
   workloads: "0.0.0.0:7443"
-  # Operators, auditors and approvers: on the loopback, or on a network of their own.
+  # For operators, auditors and approvers. Use loopback or a separate management network.
   control: "127.0.0.1:7444"
-  # /metrics, /livez and /readyz, in plain HTTP.
+  # Serves /metrics, /livez and /readyz over plain HTTP.
   metrics: "0.0.0.0:9464"
 
-# May call every method of Admin and Audit, whatever the policy says: the few whom an emergency needs.
+# Break-glass identities. They can call every Admin and Audit method regardless of the policy, so keep this list short.
 administrators:
   - "spiffe://example.org/human/alice"
 
-# Read again when it changes and on SIGHUP. A file with a mistake is refused whole, and the old policy stays.
+# Reloaded on change and on SIGHUP. If the file is invalid, the previous policy stays active.
 policy: policy.yaml
 
-# Key catalog, freezes, login attempts, counts of encryptions.
+# Stores the key catalog, freezes, login attempts and encryption counters.
 state: "/var/lib/lastmile/state"
 
-# On a disk of its own, local, with a file system that honours fsync.
+# Use a dedicated local disk with a file system that honours fsync.
 audit:
   directory: "/var/lib/lastmile/audit"
-  # The first line of every checkpoint. It names this log for good: another broker has another one.
+  # The log's permanent name, and the first line of every checkpoint. It must be unique to this broker.
   origin: "example.org/lastmile/1"
 
 tokens:
   - name: a
     module: "/opt/hsm/lib/libpkcs11.so"
     profile: "generic"
-    # By label or serial, never by slot number: slots change their order.
+    # Select the token by label or serial number. Slot numbers are not stable.
     label: "payments"
     pin: { file: "/run/pins/token-a" }
     directory: "/run/hsm/a"

@@ -1,14 +1,14 @@
-# Who may do what. Everything that no rule allows is denied; a rule with `effect: deny` wins over all others.
-# Rules by time, content, rate, approvals: deploy/policy-guide.md.
+# Access policy. A request is denied unless a rule allows it. A rule with `effect: deny` overrides all others.
+# For time windows, content conditions, rate limits and approvals, see docs/guides/write-policy.md.
 version: 1
 
-# People who operate and audit. No identity may be in a role and match a rule below.
+# Operators and auditors. No identity may both have a role and match a rule.
 roles:
   - id: operators
     members: ["spiffe://example.org/human/alice"]
     allow: { methods: ["Admin.*", "Audit.*"] }
 
-# The first workload: take the `# ` from these lines, and say which one it is.
+# To allow your first workload, uncomment these lines and enter its SPIFFE ID.
 # rules:
 #   - id: first-workload-signs
 #     workloads: ["spiffe://example.org/ns/default/sa/first"]
