@@ -2,13 +2,7 @@
 
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
-import type { KeyAdministration } from '../../keys/key-administration.ts';
-import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import type { PolicyHolder } from '../policy/policy-in-force.ts';
-import type { ConfigInForce } from '../reload/config-in-force.ts';
-import type { FilesInForce } from '../reload/files-in-force.ts';
 import type { Writer } from '../upgrade/relay.ts';
 import type { Listenable } from './listening.ts';
 import type { Parts } from './parts.ts';
@@ -18,20 +12,12 @@ import { SINKS_LIMIT_MS } from './sinks.ts';
 import type { StatusReport } from './status-report.ts';
 
 /** The broker without its listeners. `init` uses it to create keys, and `serve` puts gateways in front of it. */
-export interface Core
-  extends Listenable,
-    Pick<Parts, 'tokens' | 'consumers' | 'issuers' | 'attesting' | 'reconciling' | 'notServing'> {
-  /** `config` is the same as `configuration.current`. */
-  readonly configuration: ConfigInForce;
-  readonly administration: KeyAdministration;
-  readonly catalog: KeyCatalog;
-  readonly keys: TokenKeys;
+export interface Core extends Parts, Omit<Listenable, keyof Parts> {
+  /** Unlike `Parts.config`, this follows reloads. */
+  readonly config: Parts['config'];
   readonly audit: Sequencer;
-  readonly policy: PolicyHolder;
   readonly metrics: Pick<Metrics, 'text'>;
   readonly warnings: () => readonly string[];
-  /** Warns about changed files that take effect only after a restart. */
-  readonly files: Pick<FilesInForce, 'warnings'>;
   /**
    * Implements `lastmile config reload`.
    * @throws Failure, AuditError
@@ -60,30 +46,18 @@ interface CoreExtras extends Pick<Core, 'store' | 'refusedPeer'> {
 }
 
 export function coreOf(parts: Parts, { report, counts, writing, closing, ...extras }: CoreExtras): Core {
-  const { configuration, tls, issuers, administration, catalog, keys, policy, tokens } = parts;
-  const { pagesAndCourier, publication, consumers, attesting, reconciling, files, requests } = parts;
+  const { configuration, pagesAndCourier, policy, tokens } = parts;
   const { audit } = parts.signedLog;
   return {
+    ...parts,
     ...extras,
     get config() {
       return configuration.current;
     },
-    tls,
-    issuers,
-    administration,
-    catalog,
-    keys,
     audit,
-    policy,
-    notServing: parts.notServing,
-    requests,
     warnings: () => report.warnings(),
-    files,
-    configuration,
     reload: (by) => reloadAll(parts, by),
     announce: () => parts.generation.announce(),
-    pagesAndCourier,
-    publication,
     pages: () =>
       pagesAndCourier.pages({
         service: parts.approvals,
@@ -95,11 +69,7 @@ export function coreOf(parts: Parts, { report, counts, writing, closing, ...extr
     refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
     router: (connections) => routerOf(parts, { report, metrics: extras.metrics, connections }),
     listensThrough: (gateways) => report.gatewaysAre(gateways),
-    consumers,
-    attesting,
-    reconciling,
     closePool: () => parts.pool.close(),
-    tokens,
     writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),
     close: () =>
