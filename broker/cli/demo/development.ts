@@ -71,7 +71,7 @@ async function createKeys(directory: string, log: Log): Promise<void> {
   }
 }
 
-/** What the demonstration says of itself is enough; what goes wrong is told in full. */
+/** Returns a logger that drops `info` messages, because the command prints its own progress. */
 export function warningsOnly(): Log {
   const log = createLog();
   return (level, message, fields) => level === 'info' || log(level, message, fields);
