@@ -45,10 +45,17 @@ it('lists every command in its help without loading one', async () => {
   const { out } = await shell.run(['--help']);
   for (const command of (await programFor()).commands) {
     expect(command.aliases()).toEqual([]);
-    expect(out).toMatch(new RegExp(`^  ${command.name()} +${command.summary().slice(0, 20)}`, 'm'));
+    expect(out.replaceAll(/ +/g, ' ')).toContain(`\n ${command.name()} ${command.summary()}\n`);
   }
   expect((await shell.run(['help', 'sign'])).out).toContain('--algorithm');
   expect((await shell.run(['sing'])).err).toContain('Did you mean sign?');
+});
+
+it("lists a subcommand by its summary, or else by its description's first sentence", async () => {
+  const { out } = await shell.run(['keys', '--help']);
+  expect(out).toMatch(/^ {2}suspend .* temporarily disable a key version$/m);
+  expect(out).toMatch(/^ {2}mine\b.* list the keys that your workload may use$/m);
+  expect(out).not.toContain('CRL');
 });
 
 it('prints the version and the commit', async () => {
@@ -87,6 +94,7 @@ describe('help', async () => {
       'receipt',
       'attest',
       'identity show',
+      'whoami',
       'status',
       'keys list',
       'keys mine',
@@ -206,6 +214,7 @@ describe('help', async () => {
       'demo',
       'doctor',
       'version',
+      'completion',
     ]);
   });
 
@@ -228,7 +237,7 @@ describe('help', async () => {
     expect(run.out).toMatchInlineSnapshot(`
       "Usage: lastmile [options] [command]
 
-      Uses keys on HSMs as an attested workload, and operates the broker that stands before them.
+      Use HSM keys as an attested workload, and operate the Lastmile broker.
 
       Options:
         -V, --version     print the version
@@ -236,63 +245,64 @@ describe('help', async () => {
 
       Workloads:
         sign              sign a file
-        sign-jwt          sign a JWT of claims
-        sign-certificate  sign an X.509 certificate
+        sign-jwt          sign a JWT
+        sign-certificate  issue an X.509 certificate
         sign-dsse         sign a DSSE envelope, such as an in-toto statement
         verify            verify a signature
         encrypt           encrypt a file
         decrypt           decrypt a file
-        re-encrypt        move encrypted files to the active version of their key
+        re-encrypt        re-encrypt files with the active version of their key
         mac               compute or verify an HMAC
-        random            random bytes of a token's generator
-        public-key        the public half of a key
-        receipt           proof that an own use of a key is in the log
-        attest            try the evidence of a profile
-        identity          who you are to the broker
+        random            generate random bytes on a token
+        public-key        print a public key
+        receipt           get proof that your key use is in the audit log
+        attest            test a client profile's evidence
+        identity          show how the broker identifies you
+        whoami            show your identity (same as identity show)
 
       Operators and auditors:
-        status            how the broker is
-        keys              list, show, create, import and replace keys, and take tokens that are gone off
-                          them
+        status            show broker health
+        keys              list, create, import, rotate and retire keys
         rotate            rotate all keys that an incident or advisory affects
         certificates      list and revoke issued certificates
-        tokens            look at tokens, take them out of service, unblock and readmit them
-        freeze            the kill switch
+        tokens            list, drain, unblock and readmit tokens
+        freeze            block a workload, key or other subject immediately
         unfreeze          lift a freeze
-        freezes           what is frozen
-        policy            check, test, compare, rehearse, activate the policy
-        tenants           teams with keys and rules of their own; orphans
+        freezes           list active freezes
+        policy            check, test, compare, simulate and activate the policy
+        tenants           manage tenants' policies and list key owners
         config            check, compare and reload lastmile.yaml
-        clock             what time the broker thinks it is
-        audit             read and verify the log
+        clock             show or confirm the broker's clock
+        audit             query and verify the audit log
 
       Approvers:
-        approvals         see and approve exactly one act
+        approvals         review and approve requests
 
-      The broker:
-        init              make an instance, or configure a first one
-        client            identities of a development instance
+      Broker:
+        init              create a development instance or a production configuration
+        client            create identities in a development instance
         serve             run the broker
-        upgrade           replace the running broker, or roll that back
-        drain             take the broker out of service, and end it
-        backup            copy state and log, or verify such a copy
-        restore           go on from a backup
-        cluster           make a member's key, repair or leave a cluster
-        demo              see it work
-        doctor            find out what a PKCS#11 module can do
+        upgrade           upgrade or roll back the running broker
+        drain             shut down the broker gracefully
+        backup            back up the state and audit log, or verify a backup
+        restore           restore a broker from a backup
+        cluster           create a member key, or repair or leave a cluster
+        demo              run a demonstration on a development instance
+        doctor            test a PKCS#11 module and recommend a configuration
         version           print the version and the commit
+        completion        print a shell completion script
 
       Commands:
         help [command]    display help for command
 
       Exit codes:
-        0  done
-        1  refused or failed; the reason is on standard error
-        2  the command line, a file or a profile is wrong; nothing was sent
-        3  no answer: the broker is away, or the answer came too late
-        4  it does not verify: a signature, MAC, ciphertext, receipt or log
-        5  a log, or a copy of one, lacks something; nothing that is there is wrong
-           or: something is taken away, and a broker of the cluster has not confirmed that
+        0  success
+        1  request denied or failed; the reason is on standard error
+        2  invalid command line, file or client profile; nothing was sent
+        3  no response: the broker is unreachable, or the request timed out
+        4  verification failed for a signature, MAC, ciphertext, receipt or audit log
+        5  incomplete: an audit log or a copy of one is valid but has missing data,
+           or a broker in the cluster has not confirmed a restrictive change
 
       "
     `);
@@ -304,17 +314,17 @@ describe('usage errors end with 2 and say what is right', () => {
     [['signn'], 'unknown command'],
     [['sign'], "missing required argument 'key'"],
     [['sign', 'k', '--nonsense'], "unknown option '--nonsense'"],
-    [['random', 'many', '--as', 'payments'], 'Give a whole number from 1 on.'],
+    [['random', 'many', '--as', 'payments'], 'Give a whole number, 1 or greater.'],
     [
       ['freeze', 'planet', 'x', '--reason', 'r'],
       'Allowed choices are workload, key, token, trust-domain, credential, approver',
     ],
     [['freeze', 'key', 'x'], "required option '--reason <text>' not specified"],
-    [['sign', 'k', '--timeout', '0'], 'Give seconds'],
+    [['sign', 'k', '--timeout', '0'], 'Give a number of seconds'],
     [['sign', 'k'], 'profiles of this instance: billing, payments'],
     [['sign', 'k', '--as', 'nobody'], 'profiles of this instance: billing, operator, payments'],
-    [['sign', 'k', '--as', '../x'], 'is not the name of a profile'],
-    [['sign', 'k', '--as', 'payments', '--instance', 'elsewhere'], 'make an instance with `lastmile init`'],
+    [['sign', 'k', '--as', '../x'], 'is not a valid profile name'],
+    [['sign', 'k', '--as', 'payments', '--instance', 'elsewhere'], 'create an instance with `lastmile init`'],
     [
       ['sign', 'k', 'no-such-file', '--as', 'payments', '--algorithm', 'ES256'],
       'cannot read `no-such-file`: ENOENT',
@@ -324,7 +334,7 @@ describe('usage errors end with 2 and say what is right', () => {
       'exactly one of --cka-id, --label and --wrapped',
     ],
     [['audit', 'list', '--since', 'yesterday'], 'Give a time such as'],
-    [['audit', 'verify', '--directory', '.'], 'without the verifier key'],
+    [['audit', 'verify', '--directory', '.'], 'without its verifier key'],
     [['audit', 'verify', '--verifier-key', 'nonsense'], 'not a verifier key'],
   ])('%j', async (argv, text) => {
     const run = await shell.run(argv);
@@ -355,7 +365,7 @@ describe('failures', () => {
   it('tell what was performed, and obey retry_after', () => {
     expect(
       formatReport(reportOf(new LastmileError('CONNECTION_LOST', 'x', { performed: 'unknown' }))!),
-    ).toContain('whether the key was used is not known\n');
+    ).toContain('the key may or may not have been used\n');
     expect(
       formatReport(reportOf(new LastmileError('AUDIT_UNAVAILABLE', 'x', { performed: 'yes' }))!),
     ).toContain('the key was used, and the result was withheld\n');
@@ -369,7 +379,7 @@ describe('failures', () => {
   it('F5: of a certificate profile do not send anybody to look at the key', () => {
     const failure = new LastmileError('KEY_UNUSABLE', 'x', { performed: 'no', metadata: { profile: 'web' } });
     const report = formatReport(reportOf(failure)!);
-    expect(report).toContain('next: it is the certificate profile, not the key');
+    expect(report).toContain('next: the problem is in the certificate profile');
     expect(report).not.toContain('keys show');
   });
 
@@ -402,9 +412,9 @@ describe('failures', () => {
 
 describe('N15: what to do next', () => {
   it.each([
-    [['keys', 'list', '--as', 'payments'], 'ListKeyVersions', 'say with --as who you are'],
-    [['approvals', 'list', '--as', 'billing'], 'List', 'say with --as who you are'],
-    [['random', '8', '--as', 'operator'], 'GenerateRandom', 'operators and auditors use no keys'],
+    [['keys', 'list', '--as', 'payments'], 'ListKeyVersions', 'select your identity with --as'],
+    [['approvals', 'list', '--as', 'billing'], 'List', 'select your identity with --as'],
+    [['random', '8', '--as', 'operator'], 'GenerateRandom', 'operators and auditors cannot use keys'],
     [['random', '8', '--as', 'payments'], 'GenerateRandom', '`lastmile keys mine`'],
   ])('after a denial depends on whom the command is for: %j', async (argv, method, advice) => {
     shell.broker.answers.set(method, () => {
@@ -413,7 +423,7 @@ describe('N15: what to do next', () => {
     const { err } = await shell.run(argv);
     expect(err.split('\n')[1]).toContain(`next: `);
     expect(err).toContain(advice);
-    expect(err.includes('looks the same')).toBe(advice.includes('mine'));
+    expect(err.includes('gives the same error')).toBe(advice.includes('mine'));
   });
 
   it('is not hidden by the help of a group: an unknown command is unknown', async () => {

@@ -39,6 +39,7 @@ export async function buildProgram(
     .description('Use HSM keys as an attested workload, and operate the Lastmile broker.')
     .version(VERSION, '-V, --version', 'print the version')
     .exitOverride()
+    .configureHelp({ subcommandDescription: summaryOf })
     .showHelpAfterError('(run with --help for an example)')
     .configureOutput({
       writeOut: (text) => context.stdout.write(printableLines(text)),
@@ -57,6 +58,12 @@ export async function buildProgram(
     for (const command of program.commands) command.summary(summaries[command.name()] ?? command.summary());
   }
   return program;
+}
+
+/** Returns a command's line in its parent's help. Defaults to the first sentence of its description. */
+function summaryOf(command: Command): string {
+  const [sentence = ''] = command.description().split(/\.(?:\s|$)/);
+  return command.summary() || sentence.charAt(0).toLowerCase() + sentence.slice(1);
 }
 
 /**

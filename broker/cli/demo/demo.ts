@@ -16,9 +16,9 @@ import { makeDevelopmentInstance, warningsOnly } from './development.ts';
 import { settlePorts } from './own-ports.ts';
 
 interface DemoOptions {
-  /** Absolute. */
+  /** An absolute path. */
   readonly directory: string;
-  /** Stop after the demonstration instead of serving on. */
+  /** If true, exit after the demo instead of continuing to serve. */
   readonly once: boolean;
 }
 

@@ -77,16 +77,20 @@ describe('N3: a first production configuration', () => {
 
   test.each<[string, Partial<ProductionOptions>, RegExp]>([
     ['a module that must not hold production keys', { profile: 'nss' }, /refused in production/],
-    ['an administrator that is none', { administrator: 'alice' }, /is a SPIFFE ID/],
-    ['a trust domain as administrator', { administrator: 'spiffe://example.org' }, /is a SPIFFE ID/],
-    ['a broker that is the administrator', { brokerId: 'spiffe://example.org/human/alice' }, /nobody else/],
+    ['an administrator that is none', { administrator: 'alice' }, /must be a SPIFFE ID/],
+    ['a trust domain as administrator', { administrator: 'spiffe://example.org' }, /must be a SPIFFE ID/],
+    [
+      'a broker that is the administrator',
+      { brokerId: 'spiffe://example.org/human/alice' },
+      /differs from the administrator/,
+    ],
     [
       'an administrator that is the broker',
       { administrator: 'spiffe://example.org/lastmile/broker' },
-      /nobody else/,
+      /differs from the administrator/,
     ],
-    ['a broker of another trust domain', { brokerId: 'spiffe://example.com/broker' }, /of example\.org/],
-    ['a broker that is more than one line', { brokerId: 'spiffe://example.org/b\n#' }, /of example\.org/],
+    ['a broker of another trust domain', { brokerId: 'spiffe://example.com/broker' }, /ID in example\.org/],
+    ['a broker that is more than one line', { brokerId: 'spiffe://example.org/b\n#' }, /ID in example\.org/],
     ['a listener that is none', { host: 'everywhere' }, /IP address/],
     ['a variable that loads code', { environment: { LD_PRELOAD: '/x' } }, /can load code/],
   ])('N3: of %s nothing is written', async (_what, options, why) => {

@@ -228,7 +228,7 @@ async function certificatesToRevoke(context: CliContext, file: string): Promise<
   if (first.ca && (isIssuer(first) || all.some(({ ca }) => !ca)))
     throw new CliError(
       EXIT.usage,
-      `${printable(file)} starts with a CA certificate, so it is ambiguous what to revoke`,
+      `${printable(file)} starts with a CA certificate, so the certificate to revoke is ambiguous`,
       {
         advice: 'put the certificate to revoke first or in a file of its own, or name it with --serial',
       },

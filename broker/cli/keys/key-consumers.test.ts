@@ -22,10 +22,10 @@ it('keys consumers says of each workload whether it has to know the next version
   const { out } = await shell.run(['keys', 'consumers', 'app/a']);
   const [, ...lines] = out.trimEnd().split('\n');
   expect(lines.map((line) => line.split(/ {2,}/).at(-1))).toEqual([
-    'needs not know it',
-    'does not know 3',
-    'knows 3',
-    'There were others, more than are remembered.',
+    'not needed',
+    'has not fetched 3',
+    'fetched 3',
+    'More workloads use this key than the broker tracks.',
   ]);
   expect(lines[0]).toMatch(/^signer +2026-12-01T00:00:00.000Z +2,1 /);
 });

@@ -12,10 +12,12 @@ it('keys outstanding says what would be lost, by workload, and how to save it', 
   shell.answers('GetOutstanding', { total: 12, workloads: [of], unseen: 'it was used elsewhere before' });
   const { out } = await shell.run(['keys', 'outstanding', 'app/box@1']);
   expect(shell.seen).toMatchObject({ key: 'app/box', version: 1 });
-  expect(out).toMatch(/\nspiffe:\/\/example.org\/api +12 +2026-12-01T00:00:00.000Z\n12 in all; .*re-encrypt/);
+  expect(out).toMatch(
+    /\nspiffe:\/\/example.org\/api +12 +2026-12-01T00:00:00.000Z\n12 in total; .*re-encrypt/,
+  );
   expect(out).toContain('There may be more: it was used elsewhere before.\n');
   shell.answers('GetOutstanding', { total: 0 });
-  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toBe('0 in all\n');
+  expect((await shell.run(['keys', 'outstanding', 'app/box@1'])).out).toBe('0 in total\n');
 });
 
 it('keys destroy says until when it can be taken back, and loses nothing that is not named', async () => {
@@ -23,7 +25,7 @@ it('keys destroy says until when it can be taken back, and loses nothing that is
   const destroy = ['keys', 'destroy', '--reason', 'old'];
   const { out } = await shell.run([...destroy, 'app/box@1', 'app/box@2']);
   expect(out).toMatch(
-    /^app\/box@1 is used for nothing, and destroyed .* from 2026-12-29T08.*keys resume app\/box@1 /,
+    /^app\/box@1 is disabled, and will be destroyed .* after 2026-12-29T08.*keys resume app\/box@1 /,
   );
   expect(shell.seen).toMatchObject({ key: 'app/box', version: 2, reason: 'old', abandon: 0 });
   expect((await shell.run([...destroy, 'app/box@1', 'app/box@2', '--abandon', '3'])).code).toBe(2);
@@ -31,6 +33,6 @@ it('keys destroy says until when it can be taken back, and loses nothing that is
   expect(shell.seen).toMatchObject({ version: 1, abandon: 3 });
   shell.answers('ResumeKeyVersion', { version: { state: 'compromised' } });
   expect((await shell.run(['keys', 'resume', 'app/box@1', '--reason', 'needed'])).out).toMatch(
-    /^app\/box@1 is not destroyed, and compromised as before/,
+    /^app\/box@1 will not be destroyed, and remains compromised/,
   );
 });

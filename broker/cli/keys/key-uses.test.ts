@@ -23,7 +23,7 @@ afterEach(() => shell.stop());
 const compromise = (...args: readonly string[]) =>
   shell.run(['keys', 'compromise', ...args, '--reason', 'x']);
 
-it('keys compromise counts only when all versions are given up, and adds up all pages', async () => {
+it('keys compromise counts uses only after disabling all versions, and sums all pages', async () => {
   const since = '2026-01-01T00:00:00.000Z';
   const { code, out, err } = await compromise('app/hidden@1', 'app/a@1', '--since', since);
   expect(code).toBe(0);
@@ -32,11 +32,13 @@ it('keys compromise counts only when all versions are given up, and adds up all 
     'compromise app/a',
     `count app/hidden ${since}`,
   ]);
-  expect(out).toContain(`app/a@1: 12 uses since ${since}, in the part of the log that your role sees`);
+  expect(out).toContain(
+    `app/a@1: 12 uses since ${since}, in the part of the audit log that your role can read`,
+  );
   expect(out).toMatch(
     /\napi +sign +10 +2 +2026-01 +2026-02\n.*audit query --key app\/a --key-version 1 [^`]*--since 2026\S+`/,
   );
-  expect(err).toMatch(/^app\/hidden@1: done, but .*POLICY_DENIED.*keys uses app\/hidden@1/);
+  expect(err).toMatch(/^app\/hidden@1: succeeded, but .*POLICY_DENIED.*keys uses app\/hidden@1/);
   expect(JSON.parse((await compromise('app/hidden@1', 'app/a@1', '--json')).out)).toMatchObject([
     { active: 2, uses: { error: { reason: 'POLICY_DENIED' } } },
     { active: 2, uses: { totals: [{ released: 10 }] } },

@@ -46,7 +46,7 @@ it.each([
   ['a.jwks', '<html>', /lastmile.yaml:\d+:\d+: attestation.issuers\[0\].jwks_file: /],
   ['ca.pem', pki.rootPem.replace(/^/gm, '  '), /jwks_ca: .*indented/],
   ['bundle.pem', pki.rootPem.replace(/^/gm, '  '), /bundle.pem: .*indented/],
-  ['policy.yaml', 'version: 1\nrulez: []', /policy.yaml:2:1: unknown name/],
+  ['policy.yaml', 'version: 1\nrulez: []', /policy.yaml:2:1: unknown field/],
 ])('refuses a broken %s', async (name, text, message) => {
   put(name, text);
   await expect(warnings()).rejects.toThrow(message);

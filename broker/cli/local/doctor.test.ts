@@ -99,7 +99,7 @@ describe('lastmile doctor', () => {
       'part\\u{1b}[2Jone',
       'CKM_ECDSA  112 to 521  sign, verify',
       '12, then CKR_SESSION_COUNT',
-      'C_Sign: CKR_MECHANISM_INVALID (the profile says otherwise)',
+      'C_Sign: CKR_MECHANISM_INVALID (differs from the profile)',
       '- operations failed under load',
       'For lastmile.yaml:\n\ntokens:\n  - name: one\n',
     ])

@@ -31,10 +31,10 @@ test.each([
   ['--for container', 'needs --image'],
   ['--for container --image hsm;reboot', 'needs --image'],
   ['--for kubernetes --image hsm', 'needs --directory'],
-  ['--for systemd --image hsm', '--image would change nothing'],
-  ['--for systemd --hsm 192.0.2.1:1', '--hsm would change nothing'],
-  ['--metrics-port 9500', '--metrics-port would change nothing'],
-  [`${KUBERNETES} --pin-file pin --data data`, '--pin-file, --data would change nothing'],
+  ['--for systemd --image hsm', '--image would have no effect'],
+  ['--for systemd --hsm 192.0.2.1:1', '--hsm would have no effect'],
+  ['--metrics-port 9500', '--metrics-port would have no effect'],
+  [`${KUBERNETES} --pin-file pin --data data`, '--pin-file, --data would have no effect'],
 ])('init --production %s is refused', async (options, why) => {
   expect(await terminal.run(`${INIT} ${options}`.split(' '))).toMatchObject({
     code: 2,

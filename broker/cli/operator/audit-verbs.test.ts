@@ -198,7 +198,7 @@ describe('audit', () => {
     expect(run.out).toContain('included in the signed checkpoint of 2 entries\n');
     expect(readFileSync(shell.path('r'), 'utf8')).toBe(log.receipt(1));
     const byBroker = await shell.run(['audit', 'show', '1']);
-    expect(byBroker.out).toContain('by the key that the broker names');
+    expect(byBroker.out).toContain('with the key that the broker reports');
     for (const argv of [
       ['audit', 'show', '1', '--verifier-key', strangersKey],
       ['audit', 'show', '0'],
@@ -263,8 +263,8 @@ describe('audit', () => {
     const copy = ['audit', 'verify', '--directory', writeLog('kept-log'), '--verifier-key', log.verifierKey];
     const sound = await shell.run([...copy, '--checkpoint', 'kept', '--checkpoint', './kept']);
     expect(sound).toMatchObject({ code: 0, err: '' });
-    expect(sound.out).toMatch(/^goes on from: +kept, over 2 entries$/m);
-    expect(sound.out).toMatch(/^goes on from: +\.\/kept, over 2 entries$/m);
+    expect(sound.out).toMatch(/^extends: +kept, over 2 entries$/m);
+    expect(sound.out).toMatch(/^extends: +\.\/kept, over 2 entries$/m);
     expect((await shell.run(['audit', 'verify', '--checkpoint', 'kept'])).code).toBe(0);
     const text = formatTreeHead({ origin: 'example.org/log', treeSize: 3, rootHash: leafHash(Buffer.of(1)) });
     writeFileSync(
@@ -287,7 +287,7 @@ describe('audit', () => {
   it('verify reads through the broker, or a directory', async () => {
     const online = await shell.run(['audit', 'verify']);
     expect(online).toMatchObject({ code: 0, err: '' });
-    expect(online.out).toContain('signature verified, by the key that the broker itself names');
+    expect(online.out).toContain('signature verified, with the key that the broker itself reports');
     expect(online.out).toContain('no witness cosigned this log');
     writeFileSync(shell.path('log.vkey'), `${log.verifierKey}\n`);
     const offline = await shell.run([
@@ -321,7 +321,7 @@ describe('audit', () => {
     damaged.set(path, now);
     const online = await shell.run(['audit', 'verify']);
     expect(online.code).toBe(4);
-    expect(online.out).toContain('NOT SOUND');
+    expect(online.out).toMatch(/^result: +INVALID$/m);
     const name = `damaged-${path.replaceAll('/', '-')}-${now.length}`;
     mkdirSync(shell.path(name), { recursive: true });
     const offline = await shell.run([
@@ -347,7 +347,7 @@ describe('audit', () => {
         const run = await shell.run(argv);
         expect(run.code).toBe(5);
         expect(run.out).toMatch(/^result: +INCOMPLETE$/m);
-        expect(run.err).toContain('what is there is as it should be');
+        expect(run.err).toContain('the parts that are present are valid');
       }
     },
   );
@@ -362,7 +362,7 @@ describe('audit', () => {
     });
     const online = await shell.run(['audit', 'verify']);
     expect(online.code).toBe(5);
-    expect(online.err).toContain('the broker lacks what it published');
+    expect(online.err).toContain('the broker has lost files that it published');
   });
 
   it('verify ends with 4 under a key that did not sign', async () => {

@@ -92,7 +92,7 @@ function addRewriteJournal(cluster: Command, context: CliContext): void {
   const command = cluster
     .command('rewrite-journal')
     .description(
-      "Replace the journal in the database with this broker's replica. Use it after rows were forged or deleted. The other brokers then add any later records that they have. Requests that consume shared limits, guards or approvals are refused until all brokers have responded. For operators.",
+      "Replace the journal in the database with this broker's replica. Use it after rows were forged or deleted. The other brokers then add any later records that they have. Shared state stays read-only until all brokers have responded. For operators.",
     )
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', "\nExample:\n  lastmile cluster rewrite-journal --reason 'a forged row, INC-82'\n")

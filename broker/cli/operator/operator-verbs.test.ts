@@ -48,11 +48,11 @@ describe('keys', () => {
     expect(shell.seen).toMatchObject({ key: 'payments/jwt' });
     expect(run.out).toContain('a (serial 01): live\n');
     expect(run.out).toContain('serial 91aa: gone, no configured token has this serial\n');
-    expect(run.out).toContain('1 of the 3 it was made with\n');
+    expect(run.out).toContain('1 of the original 3\n');
     expect(run.out.endsWith('-----END PUBLIC KEY-----\n')).toBe(true);
   });
 
-  it('F2: a key that is another on each token shows each of them, and its making says so', async () => {
+  it('show lists each public key of a key that differs per token, and create warns about it', async () => {
     const pem = (name: string) => `-----BEGIN PUBLIC KEY-----\n${name}\n-----END PUBLIC KEY-----\n`;
     const replicas = ['a', 'b'].map((token) => ({
       serial: `0${token}`,
@@ -64,11 +64,11 @@ describe('keys', () => {
     const several = { ...KEY, algorithms: ['Ed25519'], publicKeyPem: '', kid: '', publicKeys: 2, replicas };
     shell.answers('GetKey', { versions: [several] });
     const { out } = await shell.run(['keys', 'show', 'payments/jwt']);
-    expect(out).toContain('A verifier needs all 2:\n');
+    expect(out).toContain('Verifiers need all 2:\n');
     for (const token of ['a', 'b']) expect(out).toContain(`\n${token}, kid kid-${token}:\n${pem(token)}`);
     shell.answers('CreateKey', { versions: [several], log: LOG });
     const argv = ['keys', 'create', 'payments/jwt', '--purpose', 'sign', '--algorithm', 'Ed25519'];
-    expect((await shell.run(argv)).err).toMatch(/payments\/jwt is 2 keys.*--format jwks.*--token/);
+    expect((await shell.run(argv)).err).toMatch(/payments\/jwt consists of 2 keys.*--format jwks.*--token/);
     shell.answers('CreateKey', { versions: [{ ...KEY, publicKeys: 1 }], log: LOG });
     expect((await shell.run(argv)).err).toBe('');
   });
@@ -151,10 +151,10 @@ describe('keys', () => {
       { key: 'app/a', version: 3 },
       { key: 'app/c', version: 1 },
     ]);
-    expect(out).toMatch(/^app\/a@3 is used for nothing more.*\napp\/c@1 /);
+    expect(out).toMatch(/^app\/a@3 is permanently disabled.*\napp\/c@1 /);
     expect(err).toContain('app/b@1: error: CONFLICT: app/b#1 is destroyed\nnext: ');
-    expect(out).toContain('nothing is made with app/c now');
-    expect(out).toContain('whoever names no version uses version 4');
+    expect(out).toContain('app/c has no active version');
+    expect(out).toContain('the default version is 4');
     expect(err).toContain('1 of 3 failed');
   });
 
@@ -171,7 +171,7 @@ describe('keys', () => {
     shell.answers('RotateKey', { rotation, log: LOG });
     const rotate = await shell.run(['keys', 'rotate', 'app/a', '--reason', 'old', '--keep', '7d']);
     expect(rotate.out).toBe(
-      'app/a: version 2 is published and not in use yet; it is activated at 2026-12-24T08:00:00.000Z at the earliest\n',
+      'app/a: version 2 is published but not active; it will be activated no earlier than 2026-12-24T08:00:00.000Z\n',
     );
     expect(shell.seen).toMatchObject({ key: 'app/a', reason: 'old', keepSeconds: 604_800, noWait: false });
     expect(shell.seen).not.toHaveProperty('_overlapSeconds');
@@ -194,7 +194,7 @@ describe('keys', () => {
     ] as const) {
       shell.answers(method, { rotation: { ...rotation, paused: verb === 'pause' }, log: LOG });
       const { code, out } = await shell.run(['keys', 'rotation', verb, 'app/a', '--reason', 'x']);
-      expect([code, out.includes('it is paused')]).toEqual([0, verb === 'pause']);
+      expect([code, out.includes('the rotation is paused')]).toEqual([0, verb === 'pause']);
     }
   });
 });
@@ -243,7 +243,7 @@ describe('status', () => {
     const run = await shell.run(['status']);
     expect(run.code).toBe(0);
     expect(run.out).toMatch(/^warning: processes not isolated\nwarning: software token\n\nstate: +serving\n/);
-    expect(run.out).toContain('12, of them 10 under a signed checkpoint');
+    expect(run.out).toContain('12 (10 covered by a signed checkpoint)');
     expect(run.out).toContain('SVID_EXPIRED 3');
     expect(run.out).toMatch(/^reads: +Verify 12, ListKeys 1$/m);
     expect(run.out).toContain('66 MiB');

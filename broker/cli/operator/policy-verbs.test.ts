@@ -60,13 +60,13 @@ describe('policy test', () => {
     writeFileSync(shell.path('failing.yaml'), CASES.replace('sign\n    expect', 'verify\n    expect'));
     const run = await shell.run(['policy', 'test', 'failing.yaml']);
     expect(run.code).toBe(1);
-    expect(run.out).toMatch(/^failing\.yaml:8:13: the API signs: expected allow, but it is deny: /);
+    expect(run.out).toMatch(/^failing\.yaml:8:13: the API signs: expected allow, but got deny: /);
     expect(run.err).toContain('1 of 1 cases fail');
   });
 
   it.each([
     ['a file of cases that is wrong', ['wrong.yaml'], 2, 'wrong.yaml:2:1: '],
-    ['cases without a policy', ['nameless.yaml'], 2, 'which policy?'],
+    ['cases without a policy', ['nameless.yaml'], 2, 'no policy to test'],
     ['a policy that is wrong', ['cases.yaml', '--policy', 'wrong.yaml'], 1, 'wrong.yaml:2:8: '],
     ['a file that is not there', ['nowhere.yaml'], 2, 'cannot read `nowhere.yaml`'],
   ])('refuses %s', async (_what, argv, code, message) => {
@@ -219,7 +219,7 @@ describe('reading the log', () => {
     const run = await shell.run(['policy', 'simulate', 'policy.yaml']);
     expect(run.code).toBe(5);
     expect(run.err).toContain(
-      'error: the log: tile/entries/005.p/20 is missing\nnext: the broker lacks what it published',
+      'error: the log: tile/entries/005.p/20 is missing\nnext: the broker has lost files that it published',
     );
     const none = await shell.run(['policy', 'simulate', 'policy.yaml', '--directory', '.']);
     expect(none.code).toBe(2);
@@ -324,9 +324,9 @@ describe('policy in stages', () => {
   });
 
   it.each([
-    [{ state: 'completed' }, 0, 'goes on without this command'],
+    [{ state: 'completed' }, 0, 'continues if this command exits'],
     [{ state: 'went-back', finding: 'too little traffic' }, 1, 'went-back, too little traffic'],
-    [{ id: 'y', state: 'completed' }, 1, 'another has begun'],
+    [{ id: 'y', state: 'completed' }, 1, 'another has started'],
   ])('are watched until %j', async (end, code, words) => {
     shell.answers('ActivatePolicy', { stage });
     shell.answers('GetPolicyStage', { stage: { ...stage, ...end } });

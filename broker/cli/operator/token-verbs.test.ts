@@ -28,9 +28,9 @@ describe('tokens', () => {
   it.each([
     ['software', 'yes'],
     ['hardware', 'no'],
-    ['unknown', 'not known'],
+    ['unknown', 'unknown'],
     // A broker that does not know the field yet.
-    ['', 'not known'],
+    ['', 'unknown'],
   ])('C3: of a token whose keys are in %j, SOFTWARE is %s', async (custody, shown) => {
     shell.answers('ListTokens', {
       tokens: [{ ...TOKEN, advice: '', unusableKeys: [], software: false, custody }],
@@ -46,7 +46,7 @@ describe('tokens', () => {
     shell.answers('ListTokens', { tokens: [a, b] });
     const { out } = await shell.run(['tokens', 'list']);
     expect(out).toMatch(/^TOKEN .* FIRMWARE +MODE +/);
-    expect(out).toMatch(/ 7\.8 +fips +1\/8 .*\n.* 2\.6 +not known +1\/8 /);
+    expect(out).toMatch(/ 7\.8 +fips +1\/8 .*\n.* 2\.6 +unknown +1\/8 /);
   });
 
   it('list says what to do, and does not obey labels', async () => {
@@ -63,19 +63,19 @@ describe('tokens', () => {
     const { out } = await shell.run(['tokens', 'status', 'a']);
     expect(out).toContain('CKR_DEVICE_ERROR 3\n');
     expect(out).toContain('1.25 ms\n');
-    expect(out).toContain('one try left before it locks\n');
+    expect(out).toContain('one attempt left before it locks\n');
     expect(out).not.toContain('\u001b');
     expect((await shell.run(['tokens', 'status', 'z'])).code).toBe(2);
   });
 
-  it('N8: drain says first what goes with the token, and leaves as many keys without one as it is told', async () => {
+  it('drain reports the lost capacity first, and sends the confirmed number of stranded keys', async () => {
     const soleKeys = ['payments/jwt#1', 'payments/data#2'];
     shell.answers('ListTokens', { tokens: [{ ...TOKEN, state: 'ready', capacityPercent: 75, soleKeys }] });
     shell.answers('DrainToken', { log: LOG, inFlight: 0 });
     const drain = ['tokens', 'drain', 'a', '--reason', 'firmware'];
     const { err } = await shell.run(drain);
     expect(err).toBe(
-      'with a goes 75 % of the capacity; 2 keys have no other token that serves: payments/jwt#1, payments/data#2\n',
+      'draining a removes 75 % of capacity; 2 keys have no other serving token: payments/jwt#1, payments/data#2\n',
     );
     // Nobody is there to be asked: the broker refuses it.
     expect(shell.seen).toMatchObject({ token: 'a', stranded: 0 });
@@ -83,9 +83,9 @@ describe('tokens', () => {
     expect(shell.seen).toMatchObject({ token: 'a', stranded: 2 });
     expect((await shell.run([...drain, '--stranded', 'all'])).code).toBe(2);
     shell.answers('ListTokens', { tokens: [{ ...TOKEN, state: 'blocked' }] });
-    expect((await shell.run(drain)).err).toBe('a is blocked, and nothing more goes with it\n');
+    expect((await shell.run(drain)).err).toBe('a is blocked, so draining it removes no capacity\n');
     shell.answers('ListTokens', { tokens: [{ ...TOKEN, state: 'starting', soleKeys }] });
-    expect((await shell.run(drain)).err).toContain('2 keys have no other token that serves');
+    expect((await shell.run(drain)).err).toContain('2 keys have no other serving token');
   });
 
   it.each(['drain', 'undrain'])('%s needs a reason and sends it', async (verb) => {
@@ -96,7 +96,7 @@ describe('tokens', () => {
     expect(code).toBe(0);
     expect(out).toBe(
       verb === 'drain'
-        ? 'a gets no more work; it still has 2 operations\n'
+        ? 'a gets no more work; 2 operations are still in flight\n'
         : 'a is in service again; `lastmile tokens list` shows its state\n',
     );
     expect(shell.seen).toMatchObject({ token: 'a', reason: 'firmware' });
@@ -111,7 +111,7 @@ describe('tokens', () => {
     const { code, out } = await shell.run(['tokens', 'accept', 'a=01', 'b=0 =2', '--reason', 'flashed']);
     expect(code).toBe(0);
     expect(out).toContain(
-      'a is the token with serial 01 from now on\nb is the token with serial 0 =2 from now on\n',
+      'a now refers to the token with serial 01\nb now refers to the token with serial 0 =2\n',
     );
     expect(shell.seen).toMatchObject({ token: 'b', serial: '0 =2', reason: 'flashed' });
   });
@@ -130,7 +130,7 @@ describe('tokens', () => {
     ]);
     expect(code).toBe(0);
     expect(out).toContain('app/a#1\n');
-    expect(out).toMatch(/kept, as their only replica: +app\/b#1\n/);
+    expect(out).toMatch(/kept \(only replica\): +app\/b#1\n/);
     expect(shell.seen).toMatchObject({ tokenSerial: '91aa', keys: ['app/a'], reason: 'broken' });
   });
 

@@ -19,17 +19,17 @@ rules:
     operations: [sign]
 `;
 
-  it('check says right, or where not', async () => {
+  it('check reports a valid policy, or the position of each error', async () => {
     writeFileSync(shell.path('policy.yaml'), RIGHT);
     expect(await shell.run(['policy', 'check', 'policy.yaml'])).toMatchObject({
       code: 0,
-      out: 'policy.yaml: right: 1 allow rules, 0 deny rules, 0 roles\n',
+      out: 'policy.yaml: valid: 1 allow rules, 0 deny rules, 0 roles\n',
     });
     writeFileSync(shell.path('policy.yaml'), RIGHT.replace('[sign]', '[sing]'));
     const wrong = await shell.run(['policy', 'check', 'policy.yaml']);
     expect([wrong.code, wrong.out]).toEqual([1, '']);
     expect(wrong.err).toMatch(/^policy\.yaml:6:18: .*sing/);
-    expect(wrong.err).toContain('error: policy.yaml is refused whole: 1 to correct\n');
+    expect(wrong.err).toContain('error: policy.yaml is invalid: 1 error\n');
   });
 
   it('explain decides by a file, without a broker', async () => {

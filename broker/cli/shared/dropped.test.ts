@@ -79,6 +79,6 @@ describe('an option without effect', () => {
   ])('%s is refused in %j, where no release ignored it', async (option, argv) => {
     const run = await shell.run(argv);
     expect(run).toMatchObject({ code: 2, out: '' });
-    expect(run.err).toContain(`${option} would change nothing: `);
+    expect(run.err).toContain(`${option} would have no effect: `);
   });
 });

@@ -19,7 +19,7 @@ describe('a command on several', () => {
     });
     const several = ['tokens', 'accept', 'a=01', 'b=02', 'c=03', '--reason', 'flashed'];
     const { code, out, err } = await shell.run(several);
-    expect([code, out]).toEqual([1, 'c is the token with serial 03 from now on\n']);
+    expect([code, out]).toEqual([1, 'c now refers to the token with serial 03\n']);
     for (const pair of ['a=01', 'b=02']) {
       const alone = await shell.run(['tokens', 'accept', pair, '--reason', 'flashed']);
       expect(err).toContain(`${pair}: ${alone.err}`);

@@ -53,7 +53,7 @@ it('identity show prints what the broker sees, and attests only if other command
                     digest d1
     prior actors: portal
 
-    RULE     KEYS  OPERATIONS  YOU LACK
+    RULE     KEYS  OPERATIONS  MISSING
     release  a/*   sign        a proof
     "
   `);
@@ -95,8 +95,8 @@ describe('attest', () => {
 
 it.each([
   ['attest', { certificate: undefined }, 'certificate: is missing'],
-  ['attest', { certificate: undefined, key: undefined, evidence }, 'one key only'],
-  ['attest', { workloadApi: true }, 'the agent gives'],
+  ['attest', { certificate: undefined, key: undefined, evidence }, 'binds a bearer token to one key'],
+  ['attest', { workloadApi: true }, 'the agent supplies'],
   ['attest', { evidence: { from: 'github' } }, 'evidence.0.audience'],
   ['attest', { evidence: { ...evidence, audience: 'x' } }, 'audience'],
   ['attest', { on_behalf_of: evidence }, 'onBehalfOf'],

@@ -121,7 +121,7 @@ describe('re-encrypt', () => {
     const run = await shell.run(['re-encrypt', 'a', 'b', 'c', '--as', 'payments']);
     expect(run).toMatchObject({
       code: 1,
-      out: '2 encrypted anew, 0 were under the active version, 0 left alone\n',
+      out: '2 re-encrypted, 0 already up to date, 0 ignored\n',
     });
     expect(run.err).toMatch(/\/b: .*ciphertext rejected/);
     expect(['a', 'b', 'c'].map(versionIn)).toEqual([2, 1, 2]);
@@ -143,10 +143,13 @@ describe('re-encrypt', () => {
     execFileSync('mkfifo', [shell.path('tree/pipe')]);
     active = 2;
     const first = await shell.run(['re-encrypt', 'tree', '--as', 'payments']);
-    expect(first).toMatchObject({ code: 5, out: expect.stringMatching(/^1 .* 1 left alone, 1 skipped/) });
+    expect(first).toMatchObject({ code: 5, out: expect.stringMatching(/^1 .* 1 ignored, 1 skipped/) });
     expect(first.err).toContain('tree/2025: skipped');
     const again = await shell.run(['re-encrypt', 'tree', 'tree/2025', 'tree/latest', '--as', 'payments']);
-    expect(again).toMatchObject({ code: 0, out: expect.stringMatching(/^1 encrypted anew, 1 were/) });
+    expect(again).toMatchObject({
+      code: 0,
+      out: expect.stringMatching(/^1 re-encrypted, 1 already up to date/),
+    });
     expect(versionIn('volume/old')).toBe(2);
   });
 
@@ -173,10 +176,7 @@ describe('re-encrypt', () => {
       return move(request, call);
     });
     const run = await shell.run(['re-encrypt', name, '--as', 'payments']);
-    expect([run.code, run.err]).toEqual([
-      1,
-      expect.stringContaining('somebody else has written or moved it'),
-    ]);
+    expect([run.code, run.err]).toEqual([1, expect.stringContaining('another process modified or moved it')]);
     expect(readFileSync(shell.path(name)).equals(newer)).toBe(true);
     expect(readdirSync(shell.cwd).filter((one) => one.startsWith('.lastmile-'))).toEqual([]);
   });
@@ -210,7 +210,7 @@ describe('re-encrypt', () => {
       return move(request, call);
     });
     const run = await shell.run(['re-encrypt', 'here', '--as', 'payments']);
-    expect([run.code, run.err]).toEqual([1, expect.stringContaining('written or moved it')]);
+    expect([run.code, run.err]).toEqual([1, expect.stringContaining('modified or moved it')]);
     expect(versionIn('there')).toBe(1);
   });
 

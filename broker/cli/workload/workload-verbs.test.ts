@@ -177,7 +177,7 @@ describe('verify', () => {
       stdin: Buffer.from('x'),
     });
     expect(bad.code).toBe(4);
-    expect(bad.err).toContain('error: the signature is not one of `k` (version 2) over this input');
+    expect(bad.err).toContain('error: the signature is not valid for `k` (version 2) and this input');
     const asJson = await shell.run(['verify', 'k', '--as', 'payments', '--signature', 'bad.sig', '--json'], {
       stdin: Buffer.from('x'),
     });
@@ -350,12 +350,12 @@ describe('keys watch', () => {
       code: 0,
       out: `a/jwt version 1: active
 a/old version 1: active
-a/jwt version 2: pre-activation, used from 2030-01-02T03:04:05.000Z on at the earliest
-a/old: you may not use it any more
+a/jwt version 2: pre-activation, active no earlier than 2030-01-02T03:04:05.000Z
+a/old: no longer available to you
 a/jwt version 1: deactivated
 a/jwt version 2: active
 `,
-      err: 'a/none: you may not use such a key so far\n',
+      err: 'a/none: no such key is available to you yet\n',
     });
     answer();
     const { out } = await shell.run([...argv, '--json', '--count', '4']);
