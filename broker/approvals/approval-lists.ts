@@ -1,6 +1,6 @@
 /**
- * What people see of approvals: an approver those that they may vote on, and who asked their own. Nothing here changes
- * an approval. Owns nothing: rows, votes and what is open are asked each time, and a state that is away is a refusal.
+ * Answers read-only queries on approvals. An approver sees those they may vote on, and a requester sees its own.
+ * Nothing is cached, so a query fails if the state store is unavailable.
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -23,7 +23,7 @@ interface ListOptions {
   readonly others?: Others | undefined;
 }
 
-/** Rows read at once, and at most for one list. */
+/** Rows per query, and the maximum number of rows scanned for one list. */
 const PAGE = 200;
 const MAX_LOOKED_AT = 20_000;
 
@@ -38,9 +38,9 @@ export class ApprovalLists {
     return (await this.#views([row]))[0]!;
   }
 
-  /** As they are now, by the policy in force: a row alone does not say whether it is approved. */
+  /** Builds views under the active policy. A row alone does not show whether the approval has its quorum. */
   async #views(rows: readonly ApprovalRow[]): Promise<readonly ApprovalView[]> {
-    // Whoever waits for changes sees most of them for others.
+    // The common case in `changes`: most changed rows concern other approvers.
     if (rows.length === 0) return [];
     const { store, approvals, votes, validity, others } = this.#options;
     const cast = Map.groupBy(
@@ -69,7 +69,7 @@ export class ApprovalLists {
     });
   }
 
-  /** For an approver; with `all`, also what was closed, as far back as is looked at. Newest first. */
+  /** Lists the approvals that `approver` may vote on, newest first. `all` adds closed ones, up to the scan limit. */
   async list(approver: string, all: boolean, limit: number): Promise<readonly ApprovalView[]> {
     await this.#options.others?.catchUp();
     const rows: ApprovalRow[] = [];
@@ -80,7 +80,7 @@ export class ApprovalLists {
     return this.#views(rows);
   }
 
-  /** For an approver who may vote on it, or for who asked. */
+  /** Returns the approval only to its requester or to an approver who may vote on it. */
   async get(
     id: string,
     who: { readonly approver?: string | undefined; readonly spiffeId?: string | undefined },
@@ -97,7 +97,7 @@ export class ApprovalLists {
     return (await this.get(id, { approver })) && (await answered(this.#options.store.attachment(id)));
   }
 
-  /** What has changed for this approver since the cursor; waits for something until the signal fires. */
+  /** Long-polls for changes after `cursor` that `approver` may see. Returns an empty list if `signal` aborts first. */
   async changes(
     approver: string,
     cursor: number,
@@ -113,7 +113,7 @@ export class ApprovalLists {
       from = rows.at(-1)?.change ?? from;
       if (views.length > 0 || signal.aborted) return { views, cursor: from };
       if (rows.length === 0) await notices.nextChange(seen, signal);
-      // Who begins far back and may see little of it reads on in turn with everybody else.
+      // Yield between pages, so that a scan from an old cursor does not block other requests.
       else await nextTurn();
     }
   }
@@ -122,7 +122,7 @@ export class ApprovalLists {
     return answered(this.#options.store.lastChange());
   }
 
-  /** What is not on record as asked for is nobody's to see. */
+  /** A row stays hidden until its `Approvals.Open` audit entry is durable. */
   #mayVoteOn(approver: string, row: ApprovalRow): boolean {
     return (
       row.openedLeaf !== null && this.#options.votes.mayVoteOn(approver, JSON.parse(row.quorum) as Quorum)
@@ -133,7 +133,7 @@ export class ApprovalLists {
     return (await answered(this.#options.store.inStates(OPEN_STATES))).toReversed();
   }
 
-  /** In pages, as far as somebody reads on. */
+  /** Reads pages lazily, so that the caller can stop early. */
   async *#newestRows(): AsyncGenerator<ApprovalRow> {
     let before = Number.MAX_SAFE_INTEGER;
     for (let seen = 0; seen < MAX_LOOKED_AT; seen += PAGE) {

@@ -1,6 +1,6 @@
 /**
- * Approvals as the rest of the broker knows them: asking, using and voting over the same open approvals, started once state and
- * log agree, and stopped when they do not.
+ * The entry point for approvals: requests, votes and uses over one set of open approvals. The service refuses work
+ * until the state has been checked against the audit log, and stays stopped if they disagree.
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -27,7 +27,7 @@ import { VoteCheck, type VoteCheckOptions } from './vote-check.ts';
 import { type Voter, Voting } from './voting.ts';
 
 interface ApprovalLimits extends AskingLimits {
-  /** How long what was closed can still be looked at. */
+  /** How long a closed approval remains visible. */
   readonly retentionMs: number;
 }
 
@@ -53,27 +53,30 @@ export type SharedParts = EndingOptions &
   Pick<UsingOptions, 'votes' | 'log'> &
   Pick<ApprovalServiceOptions, 'audit'>;
 
-/** What a broker of a cluster has in place of the check of its state, of its snapshots and of `Using` (cluster/). */
+/** Replaces the startup state check, the snapshots and `Using` on a clustered broker. See cluster/. */
 export interface Sharing extends Others {
-  /** Once, before anything else. */
+  /** Must be called once, before any other method. */
   join(parts: SharedParts & UsingOptions): Uses;
-  /** Asks no database. */
+  /** Does not query the shared database. */
   start(log: ApprovalLog): Promise<void>;
   close(): void;
-  /** Nothing shared can be changed. */
+  /** True while this broker cannot write replicated state. */
   readonly isAway: boolean;
-  /** @throws Failure STATE_UNAVAILABLE while it is away */
+  /** @throws Failure STATE_UNAVAILABLE while `isAway` is true */
   requireReach(): void;
-  /** The rows have been held against what this broker's log had at the start. */
+  /** True once the rows have been compared with the audit entries that this broker found at startup. */
   readonly agreesWithLog: boolean;
-  /** Once a second. @throws Failure the next run does what this one did not */
+  /**
+   * Periodic work, called once a second.
+   * @throws Failure; the next call resumes the unfinished work
+   */
   run(): Promise<void>;
-  /** The first entry of this broker's log that a use may yet cite; may be infinite. */
+  /** Returns the lowest leaf index in the local audit log that a future use may cite, or Infinity. */
   neededFrom(): number;
 }
 
 const TICK_MS = 1000;
-/** How many entries a start may have to read for open approvals: after a crash, and after an orderly end. */
+/** Snapshot thresholds: how many audit entries startup may have to read after a crash, and after a clean shutdown. */
 const READ_AFTER_CRASH = 50_000;
 const READ_AFTER_CLOSE = 256;
 
@@ -92,7 +95,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   #timer: NodeJS.Timeout | undefined;
   #ticking: Promise<void> | undefined;
   #progress = -1;
-  /** Size of the log at the last snapshot of this broker. */
+  /** Audit log size at this broker's last snapshot. */
   #snapshotAt = 0;
 
   constructor(options: ApprovalServiceOptions) {
@@ -114,7 +117,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     this.#voting = new Voting({ ...asking, lists: this.#lists });
   }
 
-  /** Compares the state with the log and begins to serve. Before it, nothing can be approved. */
+  /** Checks the state against the audit log and starts serving. Nothing can be approved before this. */
   async start(log: ApprovalLog): Promise<StateCheck> {
     const { store, clock, others } = this.#options;
     const check =
@@ -133,17 +136,17 @@ export class ApprovalService implements Approvals, AskedApprovals {
     for (const open of this.#open.values()) await this.#votes.verify(open);
   }
 
-  /** Why nothing can be approved until an operator decides; undefined: it can. */
+  /** The reason why approvals are stopped until an operator accepts the state, or undefined if they are running. */
   get stopped(): string | undefined {
     return this.#stopped;
   }
 
-  /** Uses of emergency access since the broker started, whatever came of them. */
+  /** Emergency uses since the broker started, whether or not the operation succeeded. */
   get emergencyUses(): number {
     return this.#using.emergencyUses;
   }
 
-  /** In a cluster: the first entry of this broker's log that a use may yet cite; may be infinite. */
+  /** In a cluster, returns the lowest leaf index in the local audit log that a future use may cite, or Infinity. */
   neededFrom(): number | undefined {
     return this.#options.others?.neededFrom();
   }
@@ -206,12 +209,14 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#voting.withdraw(id, by);
   }
 
-  /** The approver that this SPIFFE ID is; undefined: none. A frozen one is none. */
+  /** Returns the id of the approver with this SPIFFE ID, or undefined if there is none or the approver is frozen. */
   approverOf(spiffeId: string): string | undefined {
     return this.#votes.approverOf(spiffeId);
   }
 
-  /** What this approver may vote on; with `all`, also what was closed, of the newest 20,000. Newest first. */
+  /**
+   * Lists the approvals that `approver` may vote on, newest first. `all` adds closed ones among the newest 20,000 rows.
+   */
   list(
     approver: string,
     { all = false, limit = 100 }: { readonly all?: boolean; readonly limit?: number } = {},
@@ -219,7 +224,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#lists.list(approver, all, limit);
   }
 
-  /** How many are open, and when the oldest that lacks votes was asked for, in milliseconds of the Unix epoch. */
+  /** Counts open approvals. `since` is when the oldest pending one was opened, in Unix milliseconds. */
   backlog(): { readonly pending: number; readonly approved: number; readonly since: number | undefined } {
     let pending = 0;
     let since: number | undefined;
@@ -231,14 +236,14 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return { pending, approved: this.#open.size - pending, since };
   }
 
-  /** The open approvals that people have agreed to: their requesters need ask nobody. */
+  /** Returns the open approvals that have reached their quorum and can be used without further votes. */
   granted(): { readonly id: string; readonly act: Act }[] {
     return [...this.#open.values()]
       .filter(({ isApproved }) => isApproved)
       .map(({ row, act }) => ({ id: row.id, act }));
   }
 
-  /** For an approver who may vote on it, or for who asked. */
+  /** Returns the approval only to its requester or to an approver who may vote on it. */
   get(
     id: string,
     who: { readonly approver?: string | undefined; readonly spiffeId?: string | undefined },
@@ -250,7 +255,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#lists.attachment(id, approver);
   }
 
-  /** What has changed for this approver since the cursor; waits for something until the signal fires. */
+  /** Long-polls for changes after `cursor` that `approver` may see. Returns an empty list if `signal` aborts first. */
   changes(
     approver: string,
     cursor: number,
@@ -259,12 +264,15 @@ export class ApprovalService implements Approvals, AskedApprovals {
     return this.#lists.changes(approver, cursor, signal, this.#notices);
   }
 
-  /** Where `changes` would begin to be told only what comes. */
+  /** Returns the cursor from which `changes` reports only future changes. */
   cursor(): Promise<number> {
     return this.#lists.cursor();
   }
 
-  /** Once a second: what has expired, what is to be reminded of, what nobody has been told yet. One run at a time. */
+  /**
+   * Expires approvals, queues reminders and delivers pending notifications. Runs once a second; concurrent calls share
+   * one run.
+   */
   tick(): Promise<void> {
     this.#ticking ??= this.#run().finally(() => {
       this.#ticking = undefined;
@@ -291,14 +299,17 @@ export class ApprovalService implements Approvals, AskedApprovals {
     void this.#notices.deliver();
   }
 
-  /** Writes one if an approval has been open for `entries` entries. Never of rows that the log speaks against. */
+  /**
+   * Writes a snapshot if some approval was opened at least `entries` audit entries ago. Skipped while the state
+   * disagrees with the audit log.
+   */
   async #snapshot(entries: number): Promise<void> {
     const { audit, others } = this.#options;
     if (others !== undefined) return;
     if (this.#stopped !== undefined || this.#timer === undefined || audit.failure !== undefined) return;
     const all = () => [...this.#open.values(), ...this.#open.spent()];
     if (!all().some(({ row }) => audit.size - row.openedLeaf! >= entries)) return;
-    // A vote whose entry became durable in this turn is among the votes in the next.
+    // A vote whose entry has just become durable is added to `votes` on the next turn of the event loop.
     await nextTurn();
     const { size } = audit;
     await Promise.all(
@@ -307,7 +318,10 @@ export class ApprovalService implements Approvals, AskedApprovals {
     this.#snapshotAt = size;
   }
 
-  /** All durable entries have their rows: those come first. */
+  /**
+   * Saves the log size up to which the state is current. This is safe because rows are written before their audit
+   * entries.
+   */
   async #putProgress(): Promise<void> {
     await this.#endings.repeat();
     const { size } = this.#options.audit;
@@ -318,7 +332,8 @@ export class ApprovalService implements Approvals, AskedApprovals {
   }
 
   /**
-   * An operator has looked into why state and log disagree: everything that is open is void, and is asked for again.
+   * Resumes approvals after an operator has investigated a mismatch between the state and the audit log. Voids every
+   * open approval, so each must be requested again.
    *
    * @throws Failure
    */
@@ -334,7 +349,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     const leafIndex = await appended(audit, acceptDraft(by, why, this.#stopped, open.length));
     const ending = { state: 'expired', reason: PUT_BACK, by: by.spiffeId, at: clock.now() };
     await answered(store.close(open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }))));
-    // Not before: while it is not said that they agree, approvals stay stopped, and it can be accepted again.
+    // Resume only after the progress is saved. If that fails, approvals stay stopped and the operator can retry.
     await answered(store.putProgress(leafIndex + 1));
     await answered(this.#load());
     this.#progress = leafIndex + 1;

@@ -1,4 +1,4 @@
-/** How many approvals may be asked for, and when again: nobody can flood approvers, or wear them down. */
+/** Rate limits approval requests, so that a requester cannot flood approvers or cause approval fatigue. */
 
 import { visible } from '../../policy/names/visible.ts';
 import { isIdOf } from '../../policy/tenant.ts';
@@ -6,15 +6,15 @@ import { Failure } from '../common/errors/failure.ts';
 import type { Act } from './request/act.ts';
 
 export interface AskingLimits {
-  /** Open approvals of one requester under one rule, of one rule, and of all. */
+  /** Maximum open approvals per requester and rule, per rule, and in total. */
   readonly perRequesterAndRule: number;
   readonly perRule: number;
   readonly total: number;
-  /** Approvals that one requester may ask for under one rule in an hour, whatever becomes of them. */
+  /** Maximum requests per requester and rule in one hour, whatever their outcome. */
   readonly askedPerHour: number;
   /**
-   * After a rejection, or after the requester took a request back, until the same one may ask again under that rule;
-   * doubled by each more within an hour.
+   * Cooldown after a rejection or withdrawal before the requester may make another request under that rule. Doubles
+   * with each further rejection or withdrawal within an hour.
    */
   readonly pauseMs: number;
   readonly maxPauseMs: number;
@@ -22,24 +22,27 @@ export interface AskingLimits {
 
 type Asker = Pick<Act, 'requester' | 'onBehalfOf' | 'rule'>;
 
-/** Open under all rules of one tenant, which can write as many rules as it likes. A hundred tenants leave half of the room. */
+/**
+ * Maximum open approvals per tenant, because a tenant can write any number of rules. 100 tenants fill half the default
+ * total.
+ */
 const MAX_OF_TENANT = 100;
 const HOUR_MS = 3_600_000;
-/** When somebody may have voted on something meanwhile. */
+/** The `retry_after` when too many approvals are open: long enough for a vote to free capacity. */
 const ROOM_MS = 60_000;
-/** Ended requests: more make no pause longer. */
+/** Rejections and withdrawals remembered per requester. More would not lengthen the cooldown. */
 const MAX_REMEMBERED = 16;
 
-/** Counts, and nothing else: what is open is the service's to say, by `enter` and `leave`. Times are Unix milliseconds. */
+/** Holds counters only: the service reports open approvals through `enter` and `leave`. Times are Unix milliseconds. */
 export class AskingQuota {
   readonly #limits: AskingLimits;
   readonly #byAsker = new Map<string, number>();
   readonly #byRule = new Map<string, number>();
   #total = 0;
-  /** In their order, the newest last. */
+  /** Timestamps, oldest first. */
   readonly #askings = new Map<string, number[]>();
   readonly #endings = new Map<string, number[]>();
-  /** Of the last that ended. */
+  /** How the most recent request ended. */
   readonly #how = new Map<string, string>();
 
   constructor(limits: AskingLimits) {
@@ -60,7 +63,7 @@ export class AskingQuota {
     this.#total += by;
   }
 
-  /** Forgets everything, to be told it again. */
+  /** Resets all counters before they are rebuilt from the rows. */
   clear(): void {
     this.#byAsker.clear();
     this.#byRule.clear();
@@ -74,7 +77,7 @@ export class AskingQuota {
     note(this.#askings, askerOf(one), at, Math.max(1, this.#limits.askedPerHour));
   }
 
-  /** Nobody was asked after all. */
+  /** Reverts `countAsking` for a request that was not opened after all. */
   uncountAsking(one: Asker, at: number): void {
     const times = this.#askings.get(askerOf(one)) ?? [];
     const counted = times.lastIndexOf(at);
@@ -83,20 +86,26 @@ export class AskingQuota {
     else this.#askings.delete(askerOf(one));
   }
 
-  /** @param how `rejected: not our account`, or `withdrawn`: who asks again is told, and nobody else */
+  /**
+   * @param how for example `rejected: not our account` or `withdrawn`; shown only to the same requester during the
+   * cooldown
+   */
   countEnding(one: Asker, at: number, how: string): void {
     note(this.#endings, pausedOf(one), at, MAX_REMEMBERED);
     this.#how.set(pausedOf(one), how);
   }
 
-  /** Forgets what is too old to matter. */
+  /** Drops history that is older than an hour. */
   sweep(now: number): void {
     for (const times of [this.#askings, this.#endings])
       for (const [name, all] of times) if (now - all.at(-1)! >= HOUR_MS) times.delete(name);
     for (const name of this.#how.keys()) if (!this.#endings.has(name)) this.#how.delete(name);
   }
 
-  /** @throws Failure RATE_LIMITED with `retry_after` */
+  /**
+   * Checks that the requester may open another approval.
+   * @throws Failure RATE_LIMITED with `retry_after`
+   */
   demand(one: Asker, now: number, tenants: readonly { readonly id: string }[] = []): void {
     const tenant = tenants.find((each) => isIdOf(each, one.rule));
     const ofTenant = tenant === undefined ? [] : [...this.#byRule].filter(([rule]) => isIdOf(tenant, rule));
@@ -107,9 +116,10 @@ export class AskingQuota {
     const own = this.#byAsker.get(name) ?? 0;
     if (own >= perRequesterAndRule) throw rateLimited('too many of your requests wait for approval', ROOM_MS);
     const ofRule = this.#byRule.get(one.rule) ?? 0;
-    // The second half is for who has asked for nothing yet: a few identities that ask for all they can do not fill it.
+    // Reserve the second half of the capacity for requesters with no open request, so that a few identities cannot fill
+    // it.
     const isHalf = ofRule >= perRule / 2 || this.#total >= total / 2;
-    // Where one requester may fill a rule by itself, there is nobody to leave room for.
+    // The reserve does not apply if the limits let one requester fill a rule.
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
     if (ofRule >= perRule || this.#total >= total || (isShared && isHalf && own > 0))
       throw rateLimited('too many requests wait for approval', ROOM_MS);
@@ -133,7 +143,7 @@ export class AskingQuota {
   }
 }
 
-/** As who asked is told it, perhaps by a client that prints it as it is. */
+/** Describes the outcome for the requester. Escapes the reason, because a client may print it verbatim. */
 export function howEnded(state: string, reason: string): string {
   return state === 'rejected' ? `rejected: ${visible(reason)}` : state;
 }
@@ -142,7 +152,10 @@ function askerOf({ requester, rule }: Asker): string {
   return JSON.stringify([requester, rule]);
 }
 
-/** A rejection and its reason concern one subject. The counts stay the requester's, for however many subjects it acts. */
+/**
+ * Cooldowns are per subject, because a rejection and its reason concern one subject. The counters are per requester,
+ * across all its subjects.
+ */
 function pausedOf({ requester, onBehalfOf, rule }: Asker): string {
   return JSON.stringify([requester, onBehalfOf?.subject, rule]);
 }
@@ -160,7 +173,7 @@ function note(times: Map<string, number[]>, name: string, at: number, most: numb
   times.set(name, all);
 }
 
-/** Drops what is older than an hour. A clock that goes back makes nothing too old. */
+/** Drops timestamps older than an hour, in place. A backward clock step drops nothing. */
 function within(times: number[] | undefined, now: number): number[] {
   const all = times ?? [];
   while (all.length > 0 && now - all[0]! >= HOUR_MS) all.shift();

@@ -1,7 +1,8 @@
 /**
- * Asking people to agree: finds the approval for exactly what is asked for, or opens one, and waits until they have.
+ * Finds or opens the approval for a request, and waits for its quorum.
  *
- * A row is written, then its entry, and only then the approval is open. Owns what is on that way.
+ * An approval becomes open only after its row and then its audit entry are written. Concurrent identical requests share
+ * one pending open.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -23,7 +24,7 @@ export interface AskingOptions extends EndingOptions {
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin'>;
   readonly endings: Endings;
   readonly votes: VoteCheck;
-  /** @throws Failure BUSY while nothing can be approved */
+  /** @throws Failure BUSY while approvals are stopped or not yet started */
   readonly requireState: () => void;
 }
 
@@ -35,7 +36,10 @@ export class Asking {
     this.#options = options;
   }
 
-  /** The id of the approval for exactly this, which is opened where there is none. @throws Failure */
+  /**
+   * Returns the id of the approval for exactly this request, and opens one if none exists.
+   * @throws Failure
+   */
   async find(petition: Petition): Promise<string> {
     const { approvals, endings, validity, others, requireState } = this.#options;
     requireState();
@@ -44,7 +48,8 @@ export class Asking {
     const terms = validity.terms(petition);
     validity.now();
     const requestKey = requestKeyOf(terms);
-    // Closing takes time, and somebody else may have asked for the same meanwhile: looked at again, in the turn that opens.
+    // Closing is asynchronous, and an identical request may open a new approval meanwhile. Check again in the same turn
+    // that opens.
     for (let open = approvals.ofRequest(requestKey); open !== undefined; ) {
       const ending = validity.due(open);
       if (ending === undefined) return open.row.id;
@@ -58,7 +63,7 @@ export class Asking {
     const { quota, validity } = this.#options;
     const now = validity.now();
     quota.demand(terms, now, this.#options.policy().ownership.tenants);
-    // Its place while its entry is on the way; then what is open has one of its own.
+    // Hold a quota slot while the audit entry is being written. The open approval then takes a slot of its own.
     quota.enter(terms);
     quota.countAsking(terms, now);
     const opened = this.#record(requestKey, terms, petition, now).finally(() => {
@@ -91,13 +96,14 @@ export class Asking {
     };
     const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
     if (others !== undefined) {
-      // The entry first: no other broker could tell a row that is half done from one whose broker has died.
+      // In a cluster the audit entry comes first: other brokers could not distinguish a half-written row from one whose
+      // broker crashed.
       const leaf = await appended(audit, openDraft(id, act, quorum));
       const first = await others.publish(row, attachment, leaf, notices.row(id, 'opened', now));
       if (first !== id) quota.uncountAsking(terms, now);
       return first;
     }
-    // A crash from here on, or an answer that gets lost, leaves a row without an entry: nobody ever sees it.
+    // A crash or a lost response from here on leaves a row without an audit entry. Such a row is never shown.
     try {
       await answered(store.insert(row, attachment));
     } catch (failure) {
@@ -105,8 +111,9 @@ export class Asking {
       throw failure;
     }
     const openedLeaf = await appended(audit, openDraft(id, act, quorum));
-    // The log has it: it is open, whatever the store answers now. The store is asked until its row says so, and only then the
-    // entry counts as read: the next start would take it for one that was never finished.
+    // The audit entry is durable, so the approval is open even if this write fails. The write is retried until it
+    // succeeds, and the saved log position waits for it: otherwise the next startup would discard the row as
+    // unfinished.
     try {
       const notice = notices.row(id, 'opened', now);
       await endings.insist(`open ${id}`, () => answered(store.open(id, openedLeaf, notice)));
@@ -137,7 +144,8 @@ export class Asking {
     try {
       terms = validity.terms(petition);
     } catch (error) {
-      // What nobody can be asked about, nobody has agreed to: it hides no other rule of the request.
+      // A request that cannot be put to approvers is not approved. Do not throw, because another rule may still allow
+      // it.
       if (error instanceof Failure) return false;
       throw error;
     }
@@ -154,7 +162,7 @@ export class Asking {
     const { approvals, store, endings, notices, validity, votes, requireState } = this.#options;
     for (;;) {
       const seen = notices.changes;
-      // First: an approval that is there says nothing to somebody whose time is over.
+      // Check the deadline first: an approval is of no use to a caller that has timed out.
       if (signal.aborted) throw required(id, 'not yet approved');
       requireState();
       const open = approvals.get(id);
@@ -166,7 +174,7 @@ export class Asking {
         throw required(id, HAS_CHANGED);
       }
       if (approvals.stands(open) && isQuorate(votes.counting(open, open.quorum), open.quorum)) {
-        // Whoever is refused once more comes back at once: what would change that has to run in between.
+        // A caller that is denied again calls back immediately. Yield, so that the work that would unblock it can run.
         await nextTurn();
         return;
       }

@@ -1,9 +1,9 @@
 /**
- * How approvals end: closed by people, by time, or because another policy gives their rule another meaning. Also reminds once
- * of those that soon are over, and forgets what was closed long ago.
+ * Closes approvals on rejection, withdrawal, expiry or a policy change that voids them. Also sends one reminder before
+ * expiry and prunes old closed approvals.
  *
- * Owns which policy was looked at last, how often it ran, and what has to be done again. Closing takes time, and its answer can
- * get lost: from the call on nothing is done under the approval, and the store is asked until it answers.
+ * Closing is asynchronous and the store's response can be lost. The approval is therefore blocked as soon as closing
+ * starts, and the write is retried until the store responds.
  */
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
@@ -31,19 +31,19 @@ export interface EndingOptions extends ValidityOptions {
   readonly quota: AskingQuota;
   readonly notices: Notices;
   readonly audit: Pick<AuditLog, 'append'>;
-  /** How long what was closed can still be looked at, milliseconds. */
+  /** How long a closed approval remains visible. */
   readonly retentionMs: number;
 }
 
-/** Runs from one look at what was closed long ago to the next. */
+/** Number of runs between two purges of old closed approvals. */
 const PRUNE_RUNS = 600;
-/** The last part of the time that an approval has, one in so many: then it is to be reminded of. */
+/** The reminder is due in the last 1/N of the validity period. */
 const REMINDER_SHARE = 5;
 
 export class Endings {
   readonly #options: EndingOptions;
   #seenPolicy: ApprovalPolicy | undefined;
-  /** What the state or the log does not say yet, and has to. */
+  /** Failed writes to the state or the audit log that must be retried. */
   readonly #unfinished = new Map<string, () => Promise<unknown>>();
   #runs = 0;
 
@@ -51,19 +51,23 @@ export class Endings {
     this.#options = options;
   }
 
-  /** It is at its end, whatever the store answers. @throws Failure BUSY when its row cannot say so yet */
+  /**
+   * Ends the approval in memory immediately, then closes its row.
+   * @throws Failure BUSY if the row cannot be written yet; the approval has ended regardless
+   */
   async end(open: OpenApproval, ending: Ending): Promise<void> {
     open.ending ??= ending;
     await this.#closeRows([open]);
   }
 
   /**
-   * People end it, also where its last use is out, or is taken at this moment: that use must not find it open when it comes
-   * back. It has ended when the store says so, which hears one of several first.
+   * Rejects or withdraws an approval. This also works while its last use is in flight or being reserved, so that
+   * releasing that use cannot reopen it. The store decides which of several concurrent closings wins.
    *
-   * @param approver undefined: who asked takes it back
-   * @returns whether it is closed like this, and not in another way
-   * @throws Failure BUSY: perhaps it is closed; AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT: it is. `repeat` does what is left
+   * @param approver undefined for a withdrawal by the requester
+   * @returns true if this call closed the approval, false if it was closed in another way
+   * @throws Failure BUSY if the outcome is unknown; AUDIT_UNAVAILABLE or AUDIT_INCONSISTENT if it is closed but not yet
+   * audited. `repeat` finishes the work.
    */
   close(
     open: OpenApproval,
@@ -76,7 +80,8 @@ export class Endings {
     const by = approver ?? actor.spiffeId;
     const at = clock.now();
     const name = JSON.stringify([row.id, ending, by]);
-    // In a cluster the pause is counted from the row, at every broker; and nobody knows whether a last use is still out.
+    // In a cluster, every broker derives the cooldown from the row, and none knows whether a last use is still in
+    // flight.
     let isCounted = others !== undefined;
     const orIfUsed =
       others && `it was ${ending.state} after its last use was taken: nothing more is done under it`;
@@ -89,7 +94,8 @@ export class Endings {
     };
     const closing = this.insist(name, async () => {
       open.closings.add(name);
-      // Once its uses have run it is too late. Whether an earlier call has closed it, the store says all the same.
+      // It is too late once all uses have run. Call the store anyway: it reports whether an earlier attempt closed the
+      // row.
       const states = open.out.size > 0 ? UNSETTLED_STATES : OPEN_STATES;
       const from = approvals.unsettled(row.id) === open || others !== undefined ? states : [];
       const notice = notices.row(row.id, ending.state, at);
@@ -115,7 +121,10 @@ export class Endings {
     });
   }
 
-  /** Does what has to be done: where it fails, `repeat` does it again. `name`: the same for the same. @throws what it throws */
+  /**
+   * Runs `step`, and queues it for `repeat` if it fails. `name` deduplicates queued steps.
+   * @throws the error of `step`
+   */
   async insist<T>(name: string, step: () => Promise<T>): Promise<T> {
     this.#unfinished.delete(name);
     try {
@@ -126,7 +135,10 @@ export class Endings {
     }
   }
 
-  /** What failed before. @throws Failure the next call does what this one did not */
+  /**
+   * Retries the queued steps.
+   * @throws Failure; the next call resumes the remaining steps
+   */
   async repeat(): Promise<void> {
     for (const [name, step] of [...this.#unfinished]) {
       await this.insist(name, step);
@@ -134,7 +146,10 @@ export class Endings {
     }
   }
 
-  /** Those that have ended and are here still. What the store has closed in another way is not open either. */
+  /**
+   * Closes the rows of ended approvals and drops them from memory, even if the store had already closed them
+   * differently.
+   */
   async #closeRows(all: readonly OpenApproval[]): Promise<void> {
     if (all.length === 0) return;
     const { store, notices, clock, approvals } = this.#options;
@@ -150,13 +165,16 @@ export class Endings {
     notices.changed();
   }
 
-  /** It may be closed by now. @throws Failure BUSY: it still may be */
+  /**
+   * Rereads the row of an approval that may have been closed.
+   * @throws Failure BUSY if the row cannot be read
+   */
   async readAgain(open: OpenApproval): Promise<void> {
     this.#follow(open, await answered(this.#options.store.find(open.row.id)));
   }
 
   #follow(open: OpenApproval, row: ApprovalRow | undefined): void {
-    // Whoever is closing it now will know better than this answer.
+    // A closing in progress will get a more recent result than this row.
     if (open.closings.size > 0) return;
     if (row === undefined) this.#ended(open, { state: 'expired', reason: 'it is not known any more' });
     else if (row.state === 'used') this.#options.approvals.exhaust(open);
@@ -169,10 +187,10 @@ export class Endings {
   }
 
   /**
-   * What another policy has voided stays void, also when the one before it comes back within the second: it is so from the
-   * turn of the event loop in which the policy is seen.
+   * Voids the approvals that a new policy invalidates. They are marked synchronously, so they stay void even if the
+   * previous policy is restored immediately.
    *
-   * @throws Failure BUSY when their rows cannot say so yet
+   * @throws Failure BUSY if their rows cannot be written yet
    */
   async followPolicy(): Promise<void> {
     const { approvals, validity, notices, others } = this.#options;
@@ -182,15 +200,19 @@ export class Endings {
       if (validity.isVoid(open)) open.ending ??= VOID;
       open.isOfOtherPolicy &&= !validity.fits(open);
     }
-    // In a cluster the next run closes them: a request that needs no approval comes here too, and waits for no database.
+    // In a cluster the next `run` closes the rows. Requests that need no approval also call this, and must not wait for
+    // the database.
     if (others === undefined)
       await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
     this.#seenPolicy = policy;
-    // Other people may be asked now.
+    // The set of eligible approvers may have changed.
     notices.changed();
   }
 
-  /** Once a second. @throws Failure BUSY: the next run does what this one did not */
+  /**
+   * Periodic work, called once a second.
+   * @throws Failure BUSY; the next call resumes the unfinished work
+   */
   async run(): Promise<void> {
     const { store, approvals, validity, notices, quota, clock, others } = this.#options;
     const isSteward = others?.isSteward ?? true;
@@ -203,7 +225,7 @@ export class Endings {
     const reminders = due.flatMap(({ row }) => notices.row(row.id, 'reminder', row.notAfter) ?? []);
     if (reminders.length > 0) await answered(store.putNotices(reminders));
     for (const open of due) open.isReminded = true;
-    // Beyond their time it no longer matters whether their last use comes back.
+    // After expiry it no longer matters whether the last use is released.
     for (const open of approvals.spent()) if (validity.isCertainlyOver(open)) approvals.settled(open);
     if (others === undefined && this.#runs++ % PRUNE_RUNS === 0) {
       await answered(store.prune(now - this.#options.retentionMs));

@@ -1,6 +1,6 @@
 /**
- * Whether a petition is what people agreed to: the act is made again from the actual request, and who agreed is counted by the
- * policy in force. Also says what the entry of the use cites. Owns nothing.
+ * Checks that a request is exactly the one that was approved. It rebuilds the approval request from the actual request,
+ * counts the votes under the active policy, and builds the record for the use's audit entry.
  */
 
 import type { Quorum } from '../../policy/quorum.ts';
@@ -20,7 +20,7 @@ export interface Entitled {
   readonly act: Act;
   readonly quorum: Quorum;
   readonly counting: readonly CastVote[];
-  /** The use as the request tells of it. */
+  /** The use, as described by the actual request. */
   readonly use: Omit<UseReport, 'number'>;
 }
 
@@ -39,8 +39,8 @@ export class Entitlement {
   }
 
   /**
-   * Whether this very petition may use the approval now. Nothing of what was found before is believed but the pure
-   * results of checking signatures. @throws Failure APPROVAL_REQUIRED
+   * Checks that this request may use the approval now. Only signature verification results are cached.
+   * @throws Failure APPROVAL_REQUIRED
    */
   now(open: OpenApproval, petition: Petition): Entitled {
     const { validity, approvals } = this.#options;
@@ -49,13 +49,13 @@ export class Entitlement {
     return this.ever(open, petition);
   }
 
-  /** The same, whenever it is. */
+  /** Like `now`, but does not check that the approval is still open and unexpired. */
   ever(open: OpenApproval, petition: Petition): Entitled {
     const { audit, validity, votes, clock, others } = this.#options;
     const { id } = open.row;
     const quorum = petition.allowance.quorum!;
     const terms = validity.terms(petition);
-    // In a cluster a row is there only by the signed record of a listed broker.
+    // In a cluster the row's origin is trusted, because only a listed broker's signed record can create a row.
     const origin = others === undefined ? audit.origin : open.act.origin;
     const act = actOf(origin, terms, open.act);
     const doubtMs = validity.doubtMs(act);
@@ -80,11 +80,14 @@ export class Entitlement {
       doubtMs,
       content: { shownSha256: 'sha256' in content ? content.sha256 : undefined },
     };
-    // As many as it takes: an entry has no room for everybody who may have agreed.
+    // Cite only the required number of votes: an audit entry may not have space for all of them.
     return { act, quorum, counting: counting.slice(0, quorum.approvals), use };
   }
 
-  /** What the entry of the use will say. Compared as whoever reads that entry compares it. @throws Failure */
+  /**
+   * Builds the approval record for the use's audit entry, after making the same comparison as an offline verifier.
+   * @throws Failure
+   */
   record(
     { row }: Pick<OpenApproval, 'row'>,
     { act, quorum, counting, use }: Entitled,

@@ -1,6 +1,6 @@
 /**
- * Tells of votes that open approvals lose because the policy no longer has the key that made them: a notice, a change for those who
- * watch, and an entry. It decides nothing: whether a vote counts is looked at in every use (signatures/tally.ts).
+ * Reports votes that stop counting because the policy no longer enrols their key. Each loss produces a notification, a
+ * change event and an audit entry. This is only reporting: every use recounts the votes (signatures/tally.ts).
  */
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
@@ -16,27 +16,30 @@ type Options = EndingOptions & { readonly votes: VoteCheck; readonly audit: Pick
 
 export class LostVotes {
   readonly #options: Options;
-  /** Leaf indexes of the votes that are lost, and on record as that. `checkState` fills it at the start. */
+  /** Leaf indexes of the votes whose loss is already audited. `checkState` fills the set at startup. */
   told = new Set<number>();
 
   constructor(options: Options) {
     this.#options = options;
   }
 
-  /** Once a second, for all open approvals in one step of the store. @throws Failure the next run does it again */
+  /**
+   * Recounts all open approvals in one store write. Called once a second.
+   * @throws Failure; the next call retries
+   */
   async run(): Promise<void> {
     const { approvals, validity, votes, store, notices, audit, clock } = this.#options;
     const lost = new Set<number>();
     const changed = [...approvals.values()].flatMap((open) => {
       for (const { leafIndex } of lostBy(open, this.#options.policy())) lost.add(leafIndex);
-      // Lost since the last run, or made up for: by a vote with another key, or because the key is back.
+      // Votes lost since the last run, or restored by a vote with another key or by re-enrolment.
       const news = open.votes.filter(({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex));
       if (news.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
       const counting = votes.counting(open, open.quorum);
       const isApproved = isQuorate(counting, open.quorum);
       const gone = news.filter(({ leafIndex }) => lost.has(leafIndex));
       const kind = gone.length > 0 ? 'vote-lost' : isApproved && !open.isApproved ? 'approved' : undefined;
-      // At once: the vote that completes it again may come while the store is asked.
+      // Clear the flag now: a vote that restores the quorum may arrive during the store write.
       if (!isApproved) open.isApproved = false;
       const { id } = open.row;
       const left = { approvals: counting.length, needed: open.quorum.approvals };
@@ -46,7 +49,7 @@ export class LostVotes {
       ];
     });
     if (changed.length > 0) {
-      // Otherwise each run would send the notices again for as long as no entry can be written.
+      // Otherwise every run would resend the notifications while the audit log is unwritable.
       if (audit.failure !== undefined) return;
       await answered(store.recount(changed.map(({ recount }) => recount)));
       for (const { open, recount } of changed) open.isApproved ||= recount.isApproved;
@@ -57,7 +60,7 @@ export class LostVotes {
   }
 }
 
-/** The last vote of each person none of whose votes has an enrolled key. */
+/** Returns the last vote of each approver who has no vote with an enrolled key. */
 export function lostBy({ votes }: OpenApproval, policy: ApprovalPolicy): readonly CastVote[] {
   const holds = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
   if (votes.every(holds)) return [];

@@ -1,12 +1,12 @@
 /**
- * The approvals that are open, in memory: what its row says, its votes, and the uses that were taken of it in advance.
- * Rows have no authority and memory has no durability: rows are written first, and this changes after.
+ * Holds the open approvals in memory, with their rows, votes and pre-reserved uses. Rows provide durability but grant
+ * nothing on their own. They are written first, and memory is updated afterwards.
  *
- * An approval whose last use is out is not open, and is not over either: that use may come back. Until it is settled it
- * is among `spent`, where it can still be rejected.
+ * An approval whose last use is in flight is neither open nor finished, because that use may be released. Until the use
+ * settles, the approval is listed by `spent` and can still be rejected.
  *
- * `OpenApprovals` owns which of them there are, the way from a request to its approval, and the place that each has in
- * the quota. What is in one of them is changed by who asks, uses, votes and closes, each in one turn of the event loop.
+ * `OpenApprovals` owns the set of approvals, the index by request and their quota slots. The request, use, vote and
+ * close paths mutate an `OpenApproval` directly, each within one turn of the event loop.
  */
 
 import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
@@ -27,58 +27,72 @@ export interface OpenApproval {
   readonly row: NewApproval & Pick<ApprovalRow, 'openedLeaf'>;
   readonly act: Act;
   readonly quorum: Quorum;
-  /** Whether it was said to be approved. Whether it is, the votes say, each time. */
+  /** True if the approval was announced as approved. Decisions never rely on this flag: they recount the votes. */
   isApproved: boolean;
   votes: readonly CastVote[];
   isReminded: boolean;
-  /** Uses that are taken durably and that nobody has; a crash loses them. `isDrawnOut`: there are no others. */
+  /**
+   * Use numbers that are durably reserved but not yet assigned; a crash forfeits them. `isDrawnOut` is true if no
+   * others remain.
+   */
   readonly drawn: number[];
   isDrawnOut: boolean;
-  /** What its row said of its uses when that was heard last. */
+  /** The row's use counts when they were last read. */
   count: UseCount;
-  /** Numbers that may be free again: no others below the highest one are. */
+  /** Use numbers that may have been released. No other number below the highest reserved one can be free. */
   readonly returned: Set<number>;
-  /** Uses that may still run: somebody has them, or the request that took them may be made again. */
+  /** In-flight uses: a request holds them, or may be retried with them. */
   readonly out: Set<number>;
-  /** Nothing opens it again. What is here still has a row that does not say so yet. */
+  /** Set once the approval has ended, which is final. An ended approval stays in memory until its row is closed. */
   ending: Ending | undefined;
-  /** Calls of people who end it that have no answer yet: perhaps it is closed. */
+  /** Rejections and withdrawals whose outcome is not yet known. The approval may already be closed. */
   readonly closings: Set<string>;
-  /** Asked for at another broker, under a policy that has not been in force here since. That voids nothing: this one may be behind. */
+  /**
+   * True if another broker opened the approval under a policy that has not been active here since. It is not voided,
+   * because the local policy may be stale.
+   */
   isOfOtherPolicy: boolean;
 }
 
-/** The other brokers of a cluster, as those who ask, vote, end and show approvals know them. */
+/** The cluster operations that the request, vote, close and list paths need. */
 export interface Others {
   readonly isSteward: boolean;
-  /** The open approvals are as this broker's copy of the rows says. */
+  /** Updates the open approvals from the local replica. */
   refresh(): Promise<void>;
-  /** The same, once the copy has all that the others have done so far. @throws Failure STATE_UNAVAILABLE */
+  /**
+   * Like `refresh`, but first waits until the replica has all of the other brokers' changes so far.
+   * @throws Failure STATE_UNAVAILABLE
+   */
   catchUp(): Promise<void>;
-  /** By how much this clock is behind that of the broker which made the act, milliseconds. */
+  /** Returns how many milliseconds the local clock lags that of the broker that opened the request. */
   lagMs(act: Pick<Act, 'origin' | 'notBefore'>): number;
-  /** Opens it, unless the same request has an approval by now; the id of the one that it has. @throws Failure */
+  /**
+   * Opens the approval, unless an identical request already has one. Returns the id of the request's approval.
+   * @throws Failure
+   */
   publish(
     row: NewApproval,
     attachment: Uint8Array | undefined,
     leaf: number,
     notice: ApprovalNoticeRow | undefined,
   ): Promise<string>;
-  /** A vote is in its rows: says that it is approved where that is so, with those of the others. @throws Failure */
+  /**
+   * Called after a vote is stored. Marks the approval as approved if the votes from all brokers reach the quorum.
+   * @throws Failure
+   */
   counted(open: OpenApproval): Promise<void>;
-  /** One that is used up and not over: its last use may be out at some broker. */
+  /** Returns the approval if it is exhausted but unexpired. Its last use may still be in flight at some broker. */
   lastUsed(id: string): OpenApproval | undefined;
 }
 
-/** What the row of an approval that has ended says, or will say. */
+/** The final state and reason for an approval's row. */
 export interface Ending {
   readonly state: 'rejected' | 'withdrawn' | 'expired';
   readonly reason: string;
 }
 
-/** States of a row that is open. */
 export const OPEN_STATES = ['open', 'approved'] as const;
-/** Of one that is open, or whose last use is out. */
+/** The row states of an approval that is open or whose last use is in flight. */
 export const UNSETTLED_STATES = [...OPEN_STATES, 'used'] as const;
 const HOUR_MS = 3_600_000;
 
@@ -98,7 +112,7 @@ export class OpenApprovals {
     return this.#byId.size;
   }
 
-  /** Whoever goes through them may forget one meanwhile. */
+  /** It is safe to call `forget` during iteration. */
   values(): MapIterator<OpenApproval> {
     return this.#byId.values();
   }
@@ -107,33 +121,33 @@ export class OpenApprovals {
     return this.#byId.get(id);
   }
 
-  /** Open, and nobody is closing it: something can be done under it. */
+  /** True if the approval is open and is not being closed, so that it can be used. */
   stands(open: OpenApproval): boolean {
     const { row, ending, closings } = open;
     return this.#byId.get(row.id) === open && ending === undefined && closings.size === 0;
   }
 
-  /** Those whose last use is out. */
+  /** Returns the approvals whose last use is in flight. */
   spent(): MapIterator<OpenApproval> {
     return this.#spent.values();
   }
 
-  /** Open, or with its last use out: what people can still reject. */
+  /** Returns an approval that can still be rejected: it is open, or its last use is in flight. */
   unsettled(id: string): OpenApproval | undefined {
     return this.#byId.get(id) ?? this.#spent.get(id);
   }
 
-  /** The one that this request, asked again, finds. */
+  /** Returns the approval that an identical request reuses. */
   ofRequest(requestKey: string): OpenApproval | undefined {
     return this.#byId.get(this.#byRequest.get(requestKey) ?? '');
   }
 
   /**
-   * Forgets everything, and begins with what the rows say: those that state and log agree on. Before approvals are served:
-   * nobody may ask meanwhile.
+   * Replaces the in-memory state with the rows, which must already match the audit log. Call it only while approvals
+   * are not being served.
    */
   async load(now: number): Promise<void> {
-    // Whoever still has a use of one of them gives it back to nobody.
+    // End the old objects, so that releasing an in-flight use cannot reopen them.
     for (const open of [...this.#byId.values(), ...this.#spent.values()])
       open.ending ??= { state: 'expired', reason: PUT_BACK };
     this.#byId.clear();
@@ -142,7 +156,7 @@ export class OpenApprovals {
     this.#quota.clear();
     const store = this.#store;
     const rows = (await store.inStates(OPEN_STATES)).filter(({ openedLeaf }) => openedLeaf !== null);
-    // Drawn to the last and killed before that was used: nothing is left of it, and a new one can be asked for.
+    // The broker crashed after pre-reserving the last uses. Close the approval, so that a new one can be requested.
     const isEmpty = ({ used, act }: ApprovalRow): boolean => used >= parseAct(act).uses;
     const ending = { state: 'used', reason: '', by: '', at: now };
     await store.close(
@@ -162,13 +176,16 @@ export class OpenApprovals {
       this.#quota.countAsking(parseAct(act), openedAt);
   }
 
-  /** Once the entry that opened it is durable. */
+  /** Call only after the entry that opened the approval is durable. */
   add(open: OpenApproval): void {
     this.#enter(open);
     this.#byRequest.set(open.row.requestKey, open.row.id);
   }
 
-  /** A use of it came back. Asked for again meanwhile, the newer one stands; this one is found by its id. */
+  /**
+   * Reopens an approval after a use was released. If an identical request has opened a newer one, this one is found
+   * only by id.
+   */
   addAgain(open: OpenApproval): void {
     const { id, requestKey } = open.row;
     this.#enter(open);
@@ -181,13 +198,13 @@ export class OpenApprovals {
     this.#byId.set(open.row.id, open);
   }
 
-  /** Nothing is left of it but, perhaps, uses that are out. */
+  /** Removes an approval that has no uses left, but keeps tracking it while uses are in flight. */
   exhaust(open: OpenApproval): void {
     this.forget(open);
     if (open.out.size > 0) this.#spent.set(open.row.id, open);
   }
 
-  /** Every use of it is settled. */
+  /** Stops tracking an exhausted approval once all its uses have settled. */
   settled({ row }: OpenApproval): void {
     this.#spent.delete(row.id);
   }
@@ -200,7 +217,7 @@ export class OpenApprovals {
   }
 }
 
-/** What its rows say, whether it is open or not. Votes whose entries are not durable are none. */
+/** Builds an `OpenApproval` from a row in any state. Ignores votes whose audit entries are not durable. */
 export function approvalOf(
   row: Omit<ApprovalRow, 'change' | 'closedAt' | 'closedBy'>,
   votes: readonly ApprovalVoteRow[],

@@ -1,4 +1,4 @@
-/** How approvals refuse: what a caller is told, and what becomes of it when the state is away. Pure; owns nothing. */
+/** Defines the failures that approvals return, and converts store and audit log errors into them. */
 
 import { visible } from '../../policy/names/visible.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
@@ -10,18 +10,18 @@ import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
 import { contentProof } from './request/act.ts';
 
-/** Why an approval was closed, as its row says it. */
+/** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
 export const CHANGED = 'the rule or the key has changed';
-/** The same, to who asks. */
+/** The message that a requester gets for `CHANGED`. */
 export const HAS_CHANGED = 'the rule or the key has changed since: ask again';
 export const IS_OVER = 'its time is over';
 export const SET_BACK = 'somebody else has set its uses back';
 export const PUT_BACK = 'the state was put back';
 
-/** To who comes when it has just ended, or somebody is ending it. */
+/** The message for a caller that arrives while the approval is being closed, or just after. */
 export const JUST_CLOSED = 'the approval was closed while you asked';
 
-/** The same for an approval that is not there and for somebody else's: neither is told from the other. */
+/** Identical for a missing approval and for one that the caller may not see, so that existence is not revealed. */
 const NO_SUCH = 'there is no such approval that you may see';
 const MAX_REASON_BYTES = 500;
 
@@ -29,7 +29,7 @@ export function required(id: string, message: string): Failure {
   return new Failure('APPROVAL_REQUIRED', message, { metadata: { approval: id } });
 }
 
-/** Of an approval that is open no longer, to who waits for it or has a use of it. */
+/** The failure for a caller that is waiting for, or holds a use of, an approval that is no longer open. */
 export function requiredOfEnded(
   id: string,
   ending: { readonly state: string; readonly reason: string } | undefined,
@@ -42,7 +42,7 @@ export function requiredOfEnded(
   );
 }
 
-/** How far an approval is from what it takes. */
+/** Describes an approval's progress towards its quorum. */
 export function standing({ quorum, act, votes }: OpenApproval, counting: readonly unknown[]): string {
   const lost = new Set(votes.map(({ approver }) => approver)).size - counting.length;
   const more =
@@ -56,7 +56,7 @@ export function noSuch(): Failure {
   return new Failure('REQUEST_INVALID', NO_SUCH);
 }
 
-/** To who votes on it. */
+/** The failure for a vote on a closed approval. */
 export function closedAlready({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
   return new Failure(
     'REQUEST_INVALID',
@@ -70,7 +70,10 @@ export function requireReason(reason: string): void {
     throw new Failure('REQUEST_INVALID', 'a reason of at most 500 bytes is required: it goes into the log');
 }
 
-/** Nobody approves by its digest what he has not had before him. @throws Failure REQUEST_INVALID */
+/**
+ * Requires proof that the approver fetched the attached content and is not approving a bare digest.
+ * @throws Failure REQUEST_INVALID
+ */
 export function requireContent(id: string, content: Uint8Array | undefined, proof: string): void {
   if (content === undefined || contentProof(id, content) !== proof)
     throw new Failure(
@@ -80,8 +83,9 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
 }
 
 /**
- * A vote that its entry has no room for could be checked by nobody afterwards, and would be unknown to the log at the next
- * start. @throws Failure REQUEST_INVALID
+ * Requires a vote to fit in its audit entry. Otherwise auditors could not verify it, and the startup check would not
+ * find it.
+ * @throws Failure REQUEST_INVALID
  */
 export function requireRoom({ detail }: EntryDraft): void {
   if (Buffer.byteLength(canonicalize(detail)) > BOUNDS.detail)
@@ -91,7 +95,10 @@ export function requireRoom({ detail }: EntryDraft): void {
     );
 }
 
-/** What the state says. @throws Failure BUSY when it is away, or its answer got lost */
+/**
+ * Awaits a call to the state store.
+ * @throws Failure BUSY if the store is unavailable or its response was lost
+ */
 export async function answered<T>(answer: Promise<T>): Promise<T> {
   try {
     return await answer;
@@ -106,7 +113,10 @@ export function asFailure(cause: unknown): Failure {
   return new Failure('BUSY', message, { cause });
 }
 
-/** Writes an entry; its leaf index. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
+/**
+ * Appends an audit entry and returns its leaf index.
+ * @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT
+ */
 export async function appended(audit: Pick<AuditLog, 'append'>, draft: EntryDraft): Promise<number> {
   try {
     return (await audit.append(draft)).leafIndex;

@@ -1,6 +1,7 @@
 /**
- * Entries `approvals.snapshot`: how far each open approval is used, so that a start reads the log from there and not from the opening
- * of the oldest one. They are made from the broker's memory, never from rows, which somebody else may have written.
+ * Writes and reads `approvals.snapshot` audit entries, which record each open approval's use counts. Startup reads the
+ * audit log from the last snapshot instead of from the oldest open approval. Snapshots are built from memory, because
+ * the rows could have been tampered with.
  */
 
 import { hash } from 'node:crypto';
@@ -12,24 +13,24 @@ import { numbersIn } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
 const SNAPSHOT = { kind: 'log', operation: 'approvals.snapshot' } as const;
-/** Keeps one approval within one entry. Free numbers beyond so many count as used after a restart. */
+/** Keeps one approval within one entry. Free use numbers beyond this limit count as spent after a restart. */
 const MAX_FREE = 512;
-/** Of `detail`, beside `approvals`. */
+/** Bytes reserved for the members of `detail` other than `approvals`. */
 const FRAME_BYTES = 128;
 
-/** One open approval, when the log had `size` entries. */
+/** The state of one open approval when the audit log had `size` entries. */
 export type ApprovalSnapshot = {
   /** See `digestOf`. */
   readonly digest: string;
-  /** The highest use number that was taken, those up to it that nobody has, and how many uses are gone. */
+  /** The highest reserved use number, the free numbers up to it, and the count of spent uses. */
   readonly taken: number;
   readonly free: readonly number[];
   readonly gone: number;
-  /** Leaf indexes of its votes that are on record as lost. */
+  /** Leaf indexes of the votes whose loss has been audited. */
   readonly lost: readonly number[];
 };
 
-/** `parts`: how many entries the snapshot has. */
+/** `parts` is the number of entries that the snapshot spans. */
 type Detail = {
   readonly size: number;
   readonly parts: number;
@@ -37,13 +38,13 @@ type Detail = {
 };
 
 export interface SnapshotLog {
-  /** Newest first. It may go by an index: a snapshot that is not found only makes the start read more. */
+  /** Returns entries newest first. It may use an index: a missed snapshot only makes startup read more entries. */
   query(
     filter: typeof SNAPSHOT & { readonly limit: number },
   ): Promise<readonly { readonly entry: EntryDraft }[]>;
 }
 
-/** @param size durable entries, in this turn of the event loop */
+/** @param size the number of durable entries, read in the same turn of the event loop */
 export function snapshotDrafts(
   all: readonly OpenApproval[],
   lostVotes: ReadonlySet<number>,
@@ -81,7 +82,7 @@ export function snapshotDrafts(
   }));
 }
 
-/** The newest snapshot, and by id those of the rows that it has with the same act and the same votes. */
+/** Reads the newest snapshot. Returns its data, by approval id, for the rows whose request and votes still match it. */
 export async function readSnapshot(
   log: SnapshotLog,
   rows: readonly ApprovalRow[],
@@ -104,7 +105,7 @@ export async function readSnapshot(
   return { size, approvals };
 }
 
-/** SHA-256, base64url, of all that a start would otherwise compare with the first `size` entries, but for the uses. */
+/** Hashes everything that startup would otherwise compare with the first `size` entries, except for the uses. */
 function digestOf(
   { id, act, openedLeaf }: OpenApproval['row'],
   votes: readonly Pick<ApprovalVoteRow, 'leaf' | 'signature'>[],

@@ -1,7 +1,7 @@
 /**
- * The state of approvals against the log, at start. Whatever the log has of approvals was in the rows before: rows are
- * written first. What the log has and the rows have not was lost, or an older copy was put back; what rows have and the
- * log has not was never finished, or somebody else wrote it.
+ * Checks the approval state against the audit log at startup. Rows are written before their entries, so an entry
+ * without a row means that state was lost or restored from an older copy. A row without an entry is either an
+ * unfinished write or tampering.
  */
 
 import { canonicalize } from '../audit/entry/canonical.ts';
@@ -15,20 +15,23 @@ import { parseAct } from './request/act.ts';
 import { type ApprovalSnapshot, readSnapshot, type SnapshotLog } from './snapshots.ts';
 
 export interface ApprovalLog extends SnapshotLog {
-  /** Durable entries. */
+  /** The number of durable entries. */
   readonly size: number;
-  /** In their order, from this one on. */
+  /** Yields entries in order, starting at `fromLeaf`. */
   read(fromLeaf: number): AsyncIterable<{ readonly leafIndex: number; readonly entry: EntryDraft }>;
 }
 
 export interface StateCheck {
-  /** Why approvals stop until an operator decides; undefined: state and log agree. */
+  /**
+   * The reason why approvals must stop until an operator accepts the state. Undefined if the state matches the audit
+   * log.
+   */
   readonly problem: string | undefined;
-  /** Approvals that the rows had and the log had not; they are gone. */
+  /** The number of open approvals that were voided because the audit log does not support their rows. */
   readonly unfounded: number;
 }
 
-/** @param lostVotes gets the leaf indexes of the votes that the log says were lost */
+/** @param lostVotes receives the leaf indexes of the votes that the audit log records as lost */
 export async function checkState(
   store: ApprovalStore,
   log: ApprovalLog,
@@ -61,7 +64,7 @@ export async function checkState(
   for (const found of open) {
     const { id } = found;
     const before = snapshot.approvals.get(id);
-    // Whether such a use was really given back, only entries before the snapshot would tell: it counts as used.
+    // Only entries before the snapshot could show that such a use was really released, so count it as spent.
     const numbers = goneBefore(found, before);
     if (numbers.length > 0) {
       const { uses } = parseAct(found.act);
@@ -82,12 +85,12 @@ export async function checkState(
   }
   await store.remove(unfinished);
   await store.close(closings);
-  // The last step: killed before it, the next start reads the same entries again and finds the rest.
+  // Save the progress last. After a crash, the next startup rereads the same entries and finishes the work.
   await store.putProgress(size);
   return { problem: undefined, unfounded: closings.length };
 }
 
-/** The use numbers that are free by the row, and that somebody had at the snapshot. */
+/** Returns the use numbers that the row lists as free but that were spent or in flight at the snapshot. */
 function goneBefore({ returned }: ApprovalRow, before: ApprovalSnapshot | undefined): readonly number[] {
   return numbersIn(returned).filter((number) => wasGone(number, before));
 }
@@ -100,10 +103,10 @@ class Findings {
   problem: string | undefined;
   readonly #store: ApprovalStore;
   readonly #progress: number;
-  /** Leaf index of the entry that opened an approval, and of those that say who approved it. */
+  /** By approval id, the leaf indexes of the opening entry and of the vote entries. */
   readonly #opened = new Map<string, number>();
   readonly #votes = new Map<string, Set<number>>();
-  /** Entries that cite an approval, and the numbers of those uses that ran or may have run. */
+  /** By approval id, the number of entries that cite it, and the numbers of the uses that ran or may have run. */
   readonly #uses = new Map<string, { entries: number; readonly ran: Set<number> }>();
 
   constructor(store: ApprovalStore, progress: number) {
@@ -153,7 +156,10 @@ class Findings {
     }
   }
 
-  /** Why an open approval is not what the log says; undefined: it is. `before` stands for the entries before leaf `since`. */
+  /**
+   * Returns the reason why an open row contradicts the audit log, if it does. `before` summarises the entries before
+   * leaf `since`.
+   */
   async objection(
     row: ApprovalRow,
     before: ApprovalSnapshot | undefined,
@@ -162,7 +168,7 @@ class Findings {
     if (row.openedLeaf === null) return 'never finished';
     if (before === undefined && this.#opened.get(row.id) !== row.openedLeaf)
       return 'the log does not know it';
-    // A use that ran is never given back: with fewer in the row, somebody else has put them there.
+    // A use that ran is never released, so a lower count in the row means tampering.
     const ran = [...(this.#uses.get(row.id)?.ran ?? [])].filter((number) => !wasGone(number, before));
     const { gone = 0, taken = 0 } = before ?? {};
     if (row.used < gone + ran.length || row.taken < taken || goneBefore(row, before).length > 0)
@@ -179,7 +185,7 @@ class Findings {
     const uses = this.#uses.get(id) ?? { entries: 0, ran: new Set() };
     this.#uses.set(id, uses);
     uses.entries++;
-    // Without a number, every entry is a use of its own: below zero, where no number is.
+    // An entry without a use number counts as a separate use. Negative keys cannot collide with real numbers.
     if (mayHaveRun) uses.ran.add(use > 0 ? use : -uses.entries);
     const row = await this.#store.find(id);
     if (row === undefined) {

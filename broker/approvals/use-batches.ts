@@ -1,17 +1,19 @@
 /**
- * Uses of approvals cost a sync each: under load those that come together share one, and of a large budget some are
- * taken in advance. Neither decides who may use what.
+ * Reduces the fsync cost of approval uses. Concurrent reservations share one write, and approvals with many uses
+ * reserve a block in advance. Neither optimisation affects authorisation.
  *
- * `Gathering` owns what waits for the next step of the store. A `Draw` owns what one step takes of an approval, until the
- * store has answered; what was taken before and that nobody has is the approval's own.
+ * `Gathering` queues requests for the next store write. A `Draw` owns the use numbers that one write reserves until the
+ * store responds. Unassigned numbers then return to `OpenApproval.drawn`.
  */
 
 import { freeNumbers, numbersIn, type UseCount, withTaken } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
-/** Between two steps, milliseconds: under load one of them serves many. */
+/** Minimum interval between two store writes, so that each write serves many requests under load. */
 const GATHER_MS = 3;
-/** Of a large budget, so much at most is taken at once, and at most one in so many: what a crash can lose. */
+/**
+ * One write reserves at most 256 uses, and at most 1/200 of the total. This bounds the uses that a crash can forfeit.
+ */
 const MAX_DRAW = 256;
 const DRAW_SHARE = 200;
 
@@ -19,20 +21,23 @@ export class Gathering<T> {
   readonly #serve: (all: readonly T[]) => Promise<void>;
   #waiting: T[] = [];
   #isServing = false;
-  /** `performance.now()` when the last ones were served. */
+  /** `performance.now()` at the start of the last batch. */
   #servedAt = Number.NEGATIVE_INFINITY;
 
-  /** @param serve must not reject: nobody else tells those who wait. One call of it ends before the next. */
+  /**
+   * @param serve processes one batch; calls never overlap. It must not reject, because nothing else would notify the
+   * waiting callers.
+   */
   constructor(serve: (all: readonly T[]) => Promise<void>) {
     this.#serve = serve;
   }
 
-  /** Served in a later turn of the event loop, in the order in which they came. */
+  /** Queues an item. Items are served in order, in a later turn of the event loop. */
   add(one: T): void {
     if (this.#waiting.push(one) === 1 && !this.#isServing) this.#serveSoon();
   }
 
-  /** A sync stops everything for as long as it takes: at once when there was none just now, else with what comes. */
+  /** An fsync blocks other work. Serve immediately after an idle period, and otherwise wait to collect a batch. */
   #serveSoon(): void {
     const waitMs = this.#servedAt + GATHER_MS - performance.now();
     if (waitMs <= 0) setImmediate(() => void this.#serveAll());
@@ -50,11 +55,11 @@ export class Gathering<T> {
   }
 }
 
-/** The numbers that one step takes of one approval, and how many of them are handed out. */
+/** Tracks the use numbers that one store write reserves from one approval, and how many are assigned to requests. */
 export class Draw {
   readonly #open: OpenApproval;
   readonly #before: readonly number[];
-  /** To be taken in this step. */
+  /** Numbers that this write must reserve. */
   readonly #fresh: number[] = [];
   #numbers: number[];
   #count: UseCount;
@@ -63,14 +68,16 @@ export class Draw {
 
   constructor(open: OpenApproval) {
     this.#open = open;
-    // Out of the reach of who comes while the store is asked.
+    // Take the pre-reserved numbers, so that other requests cannot use them during the store write.
     this.#before = open.drawn.splice(0);
     this.#numbers = [...this.#before];
     this.#count = open.count;
     this.#isDrawnOut = open.isDrawnOut;
   }
 
-  /** The number of the next use; undefined: there seems to be none. Each use of emergency access is taken by itself. */
+  /**
+   * Returns the next use number, or undefined if none appears to be left. Emergency uses are never reserved in advance.
+   */
   next(): number | undefined {
     if (this.#numbers.length === 0) {
       const { act, quorum } = this.#open;
@@ -83,47 +90,51 @@ export class Draw {
     return this.#numbers[0];
   }
 
-  /** Somebody gets that number. */
+  /** Assigns the number from `next` to a request. */
   hand(): void {
     this.#numbers.shift();
     this.#handed++;
   }
 
-  /** The last use is handed out, by what was heard of them last. */
+  /** True if the last use is assigned, according to the last known counts. */
   get isLast(): boolean {
     return this.#handed > 0 && this.#isDrawnOut && this.#numbers.length === 0;
   }
 
-  /** What the store is asked to take. Where nothing seems left, one more: it knows whether that is so, and closes it. */
+  /**
+   * The numbers to reserve. If none appears to be left, asks for one more, so that the store confirms this and closes
+   * the approval.
+   */
   get numbers(): readonly number[] {
     return this.#handed === 0 ? [this.#count.taken + 1] : this.#fresh;
   }
 
-  /** The store has taken them; `before` is what it said of them then. */
+  /** Applies a successful reservation. `before` holds the store's counts before the write. */
   taken(before: UseCount): void {
     const open = this.#open;
     for (const number of this.#fresh) open.returned.delete(number);
     open.count = withTaken(before, this.#fresh) ?? before;
     open.drawn.unshift(...this.#numbers);
-    // Some may have come back since this was drawn.
+    // Uses may have been released since the numbers were chosen.
     this.#isDrawnOut = open.count.used >= open.act.uses;
     open.isDrawnOut = this.#isDrawnOut;
   }
 
-  /** It has not, or was not asked: nobody has any of them. */
+  /** Rolls back after the store refused the reservation or was not called. */
   notTaken(): void {
     this.#open.drawn.unshift(...this.#before);
   }
 
-  /** Nobody knows. What was handed out stays used: something may be written that says who has it. */
+  /** Handles an unknown outcome. Assigned numbers stay spent, because a stored record may tie them to a request. */
   lost(): void {
     this.#open.drawn.unshift(...this.#before.slice(this.#handed));
   }
 }
 
 /**
- * The row does not say what it must after all that this broker wrote there while it ran: somebody else has changed it, and it
- * would give a use twice. For one broker on a state, which opens for no second one: what another gives back would look the same.
+ * True if the row contradicts this broker's own writes: it was changed externally and would grant a use twice. Valid
+ * only for a standalone broker, which has exclusive access to its state. In a cluster, another broker's release would
+ * look the same.
  */
 export function isSetBack({ count, returned }: OpenApproval, row: UseCount): boolean {
   return (
@@ -133,7 +144,7 @@ export function isSetBack({ count, returned }: OpenApproval, row: UseCount): boo
   );
 }
 
-/** Always the same for one approval: a number is used, or it was given back. */
+/** An invariant of an approval: every number up to `taken` is either spent or released. */
 function balance({ used, taken, returned }: UseCount): number {
   return taken - used - numbersIn(returned).length;
 }

@@ -1,9 +1,8 @@
 /**
- * Uses of approvals: each is taken durably before anything is done.
+ * Reserves uses of approvals on a standalone broker. Each use is durable before the operation starts.
  *
- * Whether somebody may have one is looked at twice: before the store is asked, so that nothing is taken in vain, and in the
- * turn of the event loop in which the use is handed out, since much can happen while the store answers. How many are left, the
- * store decides in the step that takes them.
+ * A request is checked twice: before the store write, to avoid wasting a use, and again in the turn that grants the
+ * use, because the approval may change during the write. The store decides atomically whether a use remains.
  */
 
 import type { EntryValue } from '../audit/entry/entry.ts';
@@ -38,22 +37,22 @@ export interface UsingOptions extends AskingOptions {
 }
 
 export interface Uses extends Pick<Approvals, 'take' | 'takenBefore'> {
-  /** Uses of emergency access since the broker started, whatever came of them. */
+  /** Emergency uses since the broker started, whether or not the operation succeeded. */
   readonly emergencyUses: number;
   returnDrawn(): Promise<void>;
 }
 
-/** Who waits for a use. */
+/** A request that is waiting for a use. */
 interface Taking {
   readonly id: string;
   readonly petition: Petition;
   readonly resolve: (use: ApprovalUse) => void;
   readonly reject: (error: unknown) => void;
-  /** Steps in which the number was not free. */
+  /** Attempts that failed because the use number was not free. */
   tries: number;
 }
 
-/** What one step takes of one approval, and for whom. */
+/** The reservations that one store write makes on one approval. */
 interface Step {
   readonly open: OpenApproval;
   readonly draw: Draw;
@@ -64,7 +63,7 @@ interface Step {
     readonly record: EntryValue;
     readonly writes: readonly Write[];
   }[];
-  /** For whom none seems left. */
+  /** Requests for which no use appears to be left. */
   readonly late: Taking[];
 }
 
@@ -87,7 +86,7 @@ export class Using implements Uses {
     const id = await asking.find(petition);
     const open = approvals.get(id);
     if (open !== undefined) await votes.verify(open);
-    // Drawn before, and durable: nothing has to be written for it, but where it is told which request used it.
+    // A pre-reserved use is already durable. It needs no write unless the caller has records to commit with it.
     if (open !== undefined && open.drawn.length > 0 && petition.alongside === undefined)
       return this.#useDrawn(open, petition);
     return new Promise<ApprovalUse>((resolve, reject) => {
@@ -95,7 +94,7 @@ export class Using implements Uses {
     });
   }
 
-  /** Everything that waits, in one step of the store and one sync. Never rejects. */
+  /** Serves all waiting requests with one store write and one fsync. Never rejects. */
   async #serve(all: readonly Taking[]): Promise<void> {
     const { approvals, store, notices, clock } = this.#options;
     const byApproval = new Map<OpenApproval, Step>();
@@ -117,7 +116,8 @@ export class Using implements Uses {
     try {
       answers = await store.takeUses(steps.map((step) => this.#asTaking(step, clock.now())));
     } catch (cause) {
-      // Perhaps they are taken. Then they stay used, and the next step finds that their numbers are not free.
+      // The write may have committed. In that case the uses stay spent, and the next write finds that their numbers are
+      // not free.
       for (const step of steps) {
         step.draw.lost();
         notOut(step, ({ writes }) => writes.length === 0);
@@ -126,7 +126,7 @@ export class Using implements Uses {
       return;
     }
     await Promise.all(steps.map((step, i) => this.#answer(step, answers[i]!)));
-    // A use wakes nobody: all who wait would look again at what has not changed for them.
+    // Wake waiting callers only if an approval closed. An ordinary use changes nothing for them.
     if (approvals.size < openBefore) notices.changed();
     else if (steps.some(({ open }) => open.quorum.emergency)) void notices.deliver();
   }
@@ -184,7 +184,7 @@ export class Using implements Uses {
       approvals.exhaust(open);
       refuse(step, required(id, USED_UP));
     } else if (outcome === 'not-free') {
-      // An answer had got lost, or somebody else was faster. Now it is known which numbers are free.
+      // An earlier response was lost, or another write came first. Retry with the store's counts.
       open.count = count!;
       this.#tryAgain([...handed.map((one) => one.taking), ...late]);
     } else {
@@ -203,8 +203,8 @@ export class Using implements Uses {
   }
 
   /**
-   * In the turn in which the store has answered. Who is not entitled any more gets nothing, and the use goes back; but where
-   * something was written that says who has it, it stays used.
+   * Grants the reserved uses in the turn in which the store responded. If a request no longer qualifies, its use is
+   * released, unless a stored record already assigns it to that request.
    */
   async #handOut({ open, draw, handed }: Step): Promise<void> {
     const refused: { readonly taking: Taking; readonly error: unknown; readonly back: readonly number[] }[] =
@@ -233,7 +233,8 @@ export class Using implements Uses {
     const record = this.#entitlement.record(open, entitled, open.drawn[0]!);
     const use = this.#use(open, entitled, open.drawn.shift()!, record);
     if (!open.isDrawnOut || open.drawn.length > 0) return use;
-    // Nothing is left of it, whatever its row says. The store closes that where it says so too: a use may be on its way back.
+    // No uses remain, whatever the row says. The store closes the row only if its own count agrees, because a release
+    // may be in progress.
     approvals.exhaust(open);
     const { uses } = open.act;
     const last = {
@@ -262,18 +263,19 @@ export class Using implements Uses {
     requireState();
     await endings.followPolicy();
     const { id, use: number } = taken;
-    // Before its row is read: what ends it meanwhile is told here, and not in the row that was read.
+    // Get the live object before reading the row: a concurrent closing updates the object, but not the row that was
+    // read.
     const unsettled = approvals.unsettled(id);
     const row = await answered(store.find(id));
     if (row === undefined) throw required(id, 'the approval is not known any more');
-    // Where nobody has a use of it, nobody can end it any more: what its row says now is the last word.
+    // An approval that is not in memory can no longer be rejected, so its row is final.
     const open = unsettled ?? approvalOf(row, await answered(store.votes([id])));
     await votes.verify(open);
     const entitled = this.#entitlement.ever(open, petition);
     if (number > row.taken) throw required(id, 'the approval was not used so often');
     const objection = objectionTo(open);
     if (objection !== undefined) throw objection;
-    // Its time may be over: it was not when the use was taken.
+    // The approval may have expired since, so check the time of reservation.
     const { at, doubt } = citedApproval({ inputs: { approval: taken.record } }) ?? {};
     const use = { ...entitled.use, at, doubtMs: doubt ?? 0 };
     return {
@@ -321,7 +323,7 @@ export class Using implements Uses {
     const { id } = open.row;
     const isDrawn = open.drawn.length > 0 && approvals.get(id) === open;
     const ending = open.ending && { ...open.ending, by: 'lastmile', at: clock.now() };
-    // From now on the row may say that it is free.
+    // From here on the row may list the number as free.
     if (!isDrawn) open.returned.add(number);
     try {
       await write(isDrawn ? [] : [{ kind: 'give-uses', approval: id, numbers: [number], ending }]);
@@ -333,9 +335,9 @@ export class Using implements Uses {
       });
       return;
     }
-    // Somebody has it again already: it is out with them.
+    // Another request has already reserved this number again.
     if (!isDrawn && !open.returned.has(number)) return;
-    // Not before: while it is out, its approval can be rejected.
+    // Settle only after the write: the approval must stay rejectable while the use is in flight.
     this.#settled(open, number);
     if (isDrawn) {
       open.drawn.push(number);
@@ -343,11 +345,12 @@ export class Using implements Uses {
     }
     open.isDrawnOut = false;
     open.count = withReturned(open.count, [number]);
-    // What another policy has voided since the store was asked has an open row: it is closed with the next that end.
+    // If a policy change voided the approval during the write, its row is still open. Re-add it, so that the next sweep
+    // closes it.
     if (ending === undefined && (open.ending?.state ?? 'expired') === 'expired') approvals.addAgain(open);
   }
 
-  /** At an orderly end: what was taken in advance and that nobody has is there again. */
+  /** Releases the unassigned pre-reserved uses at a clean shutdown. */
   async returnDrawn(): Promise<void> {
     const { approvals, writer, log } = this.#options;
     for (const open of approvals.values()) {
@@ -356,7 +359,7 @@ export class Using implements Uses {
       try {
         await writer.write([{ kind: 'give-uses', approval: open.row.id, numbers }]);
       } catch (error) {
-        // As after a kill: they stay used. What else ends with the broker does not wait for it.
+        // The uses stay spent, as after a crash. Do not hold up the rest of the shutdown.
         log('warn', 'unused uses of an approval could not be given back, and stay used', {
           approval: open.row.id,
           uses: numbers.length,
@@ -380,7 +383,9 @@ function notOut({ open, handed }: Step, isGone: (one: Step['handed'][number]) =>
   for (const one of handed) if (isGone(one)) open.out.delete(one.number);
 }
 
-/** Why nothing more may be done under it; the end of its time is no reason, as the use was taken before. */
+/**
+ * Returns the failure that stops a reserved use, if any. Expiry does not stop it, because the use was reserved in time.
+ */
 export function objectionTo({ row, ending, closings }: OpenApproval): Failure | undefined {
   if (ending === undefined) return closings.size > 0 ? required(row.id, JUST_CLOSED) : undefined;
   if (ending.reason === IS_OVER) return undefined;

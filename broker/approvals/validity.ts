@@ -1,6 +1,6 @@
 /**
- * Whether an approval is still one: what the clock and the policy in force say of it, whoever has voted. Fails closed; a
- * clock in doubt shortens, and never lengthens. Owns nothing but what it remembers of each policy.
+ * Checks an approval against the clock and the active policy, regardless of its votes. It fails closed: clock
+ * uncertainty can only shorten an approval's life.
  */
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
@@ -15,15 +15,15 @@ import { type ActTerms, authorityDigest, termsOf } from './request/terms.ts';
 
 export interface ValidityOptions {
   readonly policy: () => ApprovalPolicy & { readonly maxClockDoubtMs: number };
-  /** Milliseconds of the Unix epoch, and how far that may be wrong. */
+  /** The time in Unix milliseconds, and its uncertainty. */
   readonly clock: { now(): number; doubtMs(): number };
-  /** Undefined: this broker is alone. */
+  /** Undefined on a standalone broker. */
   readonly others?: Others | undefined;
 }
 
 export const OVER: Ending = { state: 'expired', reason: IS_OVER };
 export const VOID: Ending = { state: 'expired', reason: CHANGED };
-/** Meanings of rules that are remembered of one policy. */
+/** Maximum number of authority digests cached per policy. */
 const MAX_REMEMBERED = 10_000;
 
 export class Validity {
@@ -34,7 +34,7 @@ export class Validity {
     this.#options = options;
   }
 
-  /** @throws Failure BUSY while nobody knows the time well enough */
+  /** @throws Failure BUSY if the clock uncertainty exceeds the policy's limit */
   now(): number {
     const { clock } = this.#options;
     if (clock.doubtMs() > this.#options.policy().maxClockDoubtMs)
@@ -42,28 +42,34 @@ export class Validity {
     return clock.now();
   }
 
-  /** Perhaps expired, or certainly not yet begun. */
+  /** True if the approval may have expired, or is certainly not yet valid. */
   isOver({ act }: { readonly act: Pick<Act, 'origin' | 'notBefore' | 'notAfter'> }): boolean {
     const doubtMs = this.doubtMs(act);
     return !isWithin(act, this.#options.clock.now(), doubtMs);
   }
 
-  /** How far the clock may be wrong for this act: one that is behind the broker that made it neither ends nor lengthens it. */
+  /**
+   * Returns the clock uncertainty plus the lag behind the broker that opened the request. A slow local clock thus
+   * neither ends nor extends the approval.
+   */
   doubtMs(act: Pick<Act, 'origin' | 'notBefore'>): number {
     return this.#options.clock.doubtMs() + (this.#options.others?.lagMs(act) ?? 0);
   }
 
-  /** Over by any clock that this one can be: then it is closed, and not only refused. */
+  /**
+   * True if the approval has expired even allowing for clock uncertainty. Only then is it closed; before that, uses are
+   * just refused.
+   */
   isCertainlyOver({ row }: { readonly row: Pick<ApprovalRow, 'notAfter'> }): boolean {
     return this.#options.clock.now() - this.#options.clock.doubtMs() >= row.notAfter;
   }
 
-  /** What gives its rule a meaning is no longer what it was when it was asked for. */
+  /** True if a change to the rule's definition has voided the approval. */
   isVoid(open: Pick<OpenApproval, 'act' | 'row' | 'isOfOtherPolicy'>): boolean {
     return !open.isOfOtherPolicy && !this.fits(open);
   }
 
-  /** Its rule means here and now what it meant when it was asked for. */
+  /** True if the request's authority digest matches the active policy. */
   fits({ act, row }: Pick<OpenApproval, 'act' | 'row'>): boolean {
     try {
       return this.authority(act.rule, act, act.key, row.catalogEntry) === act.authority;
@@ -73,17 +79,20 @@ export class Validity {
     }
   }
 
-  /** How it has ended, or has to end now. */
+  /** Returns how the approval has ended or must end now, or undefined if it is still valid. */
   due(open: OpenApproval): Ending | undefined {
     return open.ending ?? (this.isOver(open) ? OVER : this.isVoid(open) ? VOID : undefined);
   }
 
-  /** What is asked for, under its rule as it is now. @throws Failure REQUEST_INVALID, POLICY_DENIED */
+  /**
+   * Returns the terms of `petition` under the active policy.
+   * @throws Failure REQUEST_INVALID, POLICY_DENIED
+   */
   terms(petition: Petition): ActTerms {
     return termsOf(petition, (...of) => this.authority(...of));
   }
 
-  /** @throws Failure POLICY_DENIED when the policy in force knows no such rule */
+  /** @throws Failure POLICY_DENIED if the active policy has no such rule */
   authority(rule: string, { requester, onBehalfOf }: Requesting, key: string, catalogEntry: string): string {
     const policy = this.#options.policy();
     let known = this.#authorities.get(policy);
@@ -96,7 +105,7 @@ export class Validity {
     if (authority === undefined) {
       const meaning = policy.authorityOf(rule, requester, key);
       if (meaning === '') throw new Failure('POLICY_DENIED', 'the policy does not allow this');
-      // The deny rules that reach the subject are part of what people agree to.
+      // The approval also binds the deny rules that apply to the subject.
       const ofSubject = onBehalfOf === undefined ? '' : policy.authorityOf(rule, onBehalfOf.subject, key);
       authority = authorityDigest(meaning + ofSubject, catalogEntry);
       known.set(name, authority);

@@ -1,8 +1,8 @@
 /**
- * Checks votes on open approvals: which signatures verify, and whose approvals count by the policy in force.
+ * Verifies the signatures of votes on open approvals, and counts the votes under the active policy.
  *
- * Owns what it remembers of pure results alone: of a signature that it verifies over its document, of a key how it reads.
- * Who is enrolled, in a group, frozen or the one who asks is looked at again each time.
+ * It caches only pure results: verified signatures and parsed keys. Enrolment, group membership, freezes and
+ * self-approval are checked on every call.
  */
 
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../policy/quorum.ts';
@@ -25,9 +25,9 @@ import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signat
 export interface VoteCheckOptions {
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
-  /** Whether a token that the broker logs in to has this key (SubjectPublicKeyInfo, DER). */
+  /** True if a token that the broker logs in to holds this key (DER SubjectPublicKeyInfo). */
   readonly isTokenKey: (spki: Uint8Array) => boolean;
-  /** Where passkeys are used; undefined: none count. */
+  /** If undefined, passkey votes do not count. */
   readonly relyingParty?: RelyingParty | undefined;
 }
 
@@ -35,7 +35,7 @@ const MAX_KEYS = 10_000;
 
 export class VoteCheck {
   readonly #options: VoteCheckOptions;
-  /** Signatures that verify: a pure function of document, key and signature, so that it never goes stale. */
+  /** Verification depends only on the document, key and signature, so this cache never goes stale. */
   readonly #verified = new WeakMap<CastVote, VerifiedVote>();
   readonly #spkis = new Map<string, Buffer>();
 
@@ -43,7 +43,7 @@ export class VoteCheck {
     this.#options = options;
   }
 
-  /** Before `counting`: a vote that was not verified counts for nobody. */
+  /** Call this before `counting`, which ignores unverified votes. */
   async verify({ votes, row }: Pick<OpenApproval, 'votes' | 'row'>): Promise<void> {
     for (const vote of votes) {
       if (this.#verified.has(vote)) continue;
@@ -53,22 +53,22 @@ export class VoteCheck {
       } catch (error) {
         if (!(error instanceof VoteFormatError)) throw error;
       }
-      // What does not verify is looked at again: the pages' own address may be known only later.
+      // Do not cache failures: the relying party's origin may not be known until later.
       if (verification !== undefined) this.#verified.set(vote, verification);
     }
   }
 
-  /** What `keyOf` says of this vote. */
+  /** Caches the verification result that `keyOf` returned for this vote. */
   verified(vote: CastVote, verification: VerifiedVote): void {
     this.#verified.set(vote, verification);
   }
 
-  /** The votes that count now for this quorum, one for each person. */
+  /** Returns the votes that currently count towards `quorum`, one per approver. */
   counting({ votes, act }: Pick<OpenApproval, 'votes' | 'act'>, quorum: Quorum): readonly CastVote[] {
     return countingVotes(votes, quorum, act, this.context(), (vote) => this.#verified.get(vote));
   }
 
-  /** Why votes cannot count now, by their place; each text has the approver as its subject. */
+  /** Maps each vote's `placeOf` key to the reason why it does not count, phrased with the approver as its subject. */
   objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<string, string | undefined> {
     const context = this.context();
     return new Map(
@@ -87,7 +87,10 @@ export class VoteCheck {
     };
   }
 
-  /** The key of this person that made the signature. @throws Failure REQUEST_INVALID, POLICY_DENIED */
+  /**
+   * Returns the approver's enrolled key that verifies the signature.
+   * @throws Failure REQUEST_INVALID, POLICY_DENIED
+   */
   async keyOf(
     person: string,
     signature: VoteSignature,
@@ -109,20 +112,20 @@ export class VoteCheck {
     });
   }
 
-  /** Whether this approver is one of those whom the quorum asks: those may see it. */
+  /** True if the approver is in one of the quorum's groups. Such approvers may also view the approval. */
   mayVoteOn(approver: string, { groups }: Pick<Quorum, 'groups'>): boolean {
     const policy = this.#options.policy();
     return policy.approvers.has(approver) && groups.some((group) => policy.groupMembers(group).has(approver));
   }
 
-  /** The approver that this SPIFFE ID is; undefined: none. A frozen one is none. */
+  /** Returns the id of the approver with this SPIFFE ID, or undefined if there is none or the approver is frozen. */
   approverOf(spiffeId: string): string | undefined {
     for (const approver of this.#options.policy().approvers.values())
       if (approver.spiffeId === spiffeId) return this.#options.isFrozen(approver) ? undefined : approver.id;
     return undefined;
   }
 
-  /** Fails closed: a key that cannot be read could be anybody's. */
+  /** Fails closed: a key that cannot be parsed is treated as one of the broker's. */
   #isBrokersOwn(key: ApproverKey): boolean {
     const name = `${key.method} ${key.publicKey}`;
     let spki = this.#spkis.get(name);

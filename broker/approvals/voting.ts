@@ -1,6 +1,6 @@
 /**
- * Votes on approvals: an approver's signature is verified, its row written, then its entry, and only then it counts. A
- * rejection, and who takes back what he asked for, end an approval.
+ * Handles votes, rejections and withdrawals. A vote counts only after its signature is verified, its row is written and
+ * then its audit entry is durable.
  */
 
 import type { Quorum } from '../../policy/quorum.ts';
@@ -32,7 +32,7 @@ import { keptSignature } from './signatures/vote-signature.ts';
 import { VOID } from './validity.ts';
 import type { ApprovalView } from './views/approval-view.ts';
 
-/** Who votes: an approver, as the connection or the sign-in says. */
+/** An approver, authenticated by the connection or by a web console session. */
 export interface Voter extends Actor {
   readonly approver: string;
 }
@@ -41,12 +41,12 @@ interface VotingOptions extends AskingOptions {
   readonly lists: ApprovalLists;
 }
 
-/** No vote has a longer number: an entry that has room with it has room with any. */
+/** The widest possible vote number, used to check that the audit entry will fit. */
 const WIDEST_NUMBER = 9999;
 
 export class Voting {
   readonly #options: VotingOptions;
-  /** Votes whose rows may be there and whose entries are not. */
+  /** Votes whose rows may be written but whose audit entries are not. */
   readonly #underway = new Set<{ readonly id: string; readonly person: string }>();
 
   constructor(options: VotingOptions) {
@@ -54,10 +54,10 @@ export class Voting {
   }
 
   /**
-   * Takes an approver's signature: by whoever hands it in, for the person whose key made it.
+   * Records an approver's vote. Another approver may submit the signature on the signer's behalf.
    *
-   * @param person whose signature it is; `by` may hand in another's
-   * @param proof `contentProof` of what lies beside the act, where the act has only its digest
+   * @param person the approver who signed, who may differ from `by`
+   * @param proof `contentProof` of the attachment, if the request has one
    * @throws Failure
    */
   approve(
@@ -83,7 +83,7 @@ export class Voting {
         keyObjection(person, key, open.quorum, context) ??
         presenceObjection({ signature }, verification, open.quorum);
       if (problem !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`);
-      // The signature was read meanwhile: a rejection may have come between.
+      // Check again: a rejection may have arrived during signature verification.
       await this.#votable(this.#options.approvals.get(id), id, by);
       const draft = (number: number) =>
         voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
@@ -108,8 +108,8 @@ export class Voting {
   }
 
   /**
-   * One vote for each person, and none on what is closed: the store decides, where two that come at once meet. A vote that
-   * still comes in when the time of the approval ends is on record and makes nothing possible: time is looked at in each use.
+   * Inserts the vote's row. The store atomically refuses duplicate votes and votes on closed approvals. A vote that
+   * races with expiry is audited but grants nothing, because every use checks the time.
    */
   async #add(
     open: OpenApproval,
@@ -120,9 +120,10 @@ export class Voting {
     const { id, person } = underway;
     const before = (await answered(store.votes([id]))).filter(({ approver }) => approver === person);
     if (others !== undefined) await others.refresh();
-    // Not before that answer: another vote of this approver may have come, or begun to count, while it was on its way.
+    // Count after the read: another vote by this approver may have arrived or started to count meanwhile.
     const counting = votes.counting(open, open.quorum);
-    // What is approved can be signed with a person's next key too, so that it stays approved when the old key is removed.
+    // An approver may sign an approved request again with a new key, so that it stays approved when the old key is
+    // removed.
     const isRenewal =
       isQuorate(counting, open.quorum) &&
       !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
@@ -130,7 +131,8 @@ export class Voting {
     const isAlone = ![...this.#underway].some(
       (other) => other !== underway && other.id === id && other.person === person,
     );
-    // Those that count no more, and those whose entry was never written: after a failure, a vote can be given again.
+    // Allow the vote alongside rows that no longer count or never got an audit entry, so that a failed vote can be
+    // retried.
     const beside = before.filter(({ leaf }) => isAlone || leaf !== null).map(({ number }) => number);
     const added = await answered(
       store.addVote(
@@ -150,14 +152,14 @@ export class Voting {
   }
 
   /**
-   * Its row and its entry are durable, so that it counts, whatever the store answers now. Votes that come at once each join
-   * those before them in one turn of the event loop: one of them finds that there are as many as it takes.
+   * Counts a vote whose row and audit entry are durable, even if the store write here fails. Each vote is added and
+   * tallied in one turn of the event loop, so exactly one of several concurrent votes completes the quorum.
    */
   async #count(open: OpenApproval, number: number, vote: CastVote): Promise<void> {
     const { store, votes, notices, endings, clock, others } = this.#options;
     const { id } = open.row;
     open.votes = [...open.votes, vote];
-    // In a cluster another broker may count a vote at this moment: only the rows have both.
+    // In a cluster another broker may be counting a vote too, and only the rows have both.
     const isApproved =
       others === undefined &&
       !open.isApproved &&
@@ -175,14 +177,17 @@ export class Voting {
     }
   }
 
-  /** Final. Needs no signature: it makes nothing possible, and one over the act would read as an approval. */
+  /**
+   * Rejects an approval permanently. No signature is needed: a rejection grants nothing, and a signature over the
+   * request could be replayed as a vote.
+   */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
     return this.#onRecord(by, OPERATIONS.reject, id, async () => {
       const { votes, others, requireState } = this.#options;
       requireState();
       requireReason(reason);
       if (others !== undefined) await others.catchUp();
-      // Also what has its last use out: that use may come back, and must not find it open.
+      // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
       const open = await this.#votable(this.#unsettled(id), id, by);
       const objection = approverObjection(by.approver, open.quorum, open.act, votes.context());
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${objection}`);
@@ -190,14 +195,15 @@ export class Voting {
     });
   }
 
-  /** By who asked. */
+  /** Withdraws an approval. Only its requester may do this. */
   async withdraw(id: string, by: Actor): Promise<ApprovalView> {
     const { others, requireState } = this.#options;
     requireState();
     if (others !== undefined) await others.catchUp();
     const open = this.#unsettled(id);
     if (open === undefined || open.act.requester !== by.spiffeId) throw noSuch();
-    // As after a rejection: whoever asks and takes back in turn would still have told approvers each time.
+    // A withdrawal starts a cooldown, as a rejection does. Otherwise repeated requests and withdrawals could flood
+    // approvers with notifications.
     return this.#end(open, 'withdrawn', 'by who asked', by, undefined);
   }
 
@@ -213,13 +219,16 @@ export class Voting {
     approver: string | undefined,
   ): Promise<ApprovalView> {
     const { id } = open.row;
-    // Of two who end it at once, the store hears one first; the other is told what became of it.
+    // The store picks the winner of concurrent closings. The loser gets the approval's final state.
     if (!(await this.#options.endings.close(open, { state, reason }, by, approver)))
       throw await this.#closed(id);
     return this.#view(id);
   }
 
-  /** What this person may still vote on. @throws Failure */
+  /**
+   * Returns the approval if `by` may still vote on it.
+   * @throws Failure
+   */
   async #votable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
     const { store, votes, validity, endings } = this.#options;
     if (open === undefined) {
@@ -253,7 +262,7 @@ export class Voting {
     return this.#options.lists.view(row);
   }
 
-  /** A vote that is refused is on record as well. */
+  /** Runs `run`, and writes an audit entry if it refuses the vote. */
   async #onRecord<T>(
     by: Voter,
     operation: Parameters<typeof refusalDraft>[0],

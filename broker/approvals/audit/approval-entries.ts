@@ -1,4 +1,4 @@
-/** Approvals as entries of the log: what makes them count, and what anybody can check again. */
+/** Builds the audit entries that make requests and votes take effect and let auditors verify them. */
 
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
@@ -6,11 +6,11 @@ import type { Failure } from '../../common/errors/failure.ts';
 import type { Act, VoteSignature } from '../request/act.ts';
 import type { CastVote } from '../signatures/tally.ts';
 
-/** Who did something, as the connection says. */
+/** The caller, as authenticated by its connection. */
 export interface Actor {
-  /** Empty for who signed in to the pages and has none. */
+  /** Empty for an approver who signed in to the web console and has no SPIFFE ID. */
   readonly spiffeId: string;
-  /** SHA-256 of the leaf certificate, hex; absent for who signed in to the pages. */
+  /** SHA-256 of the leaf certificate, in hex. Absent for a web console session. */
   readonly credential?: string | undefined;
   readonly authorities?: EntryDraft['authorities'];
   readonly peer?: string | undefined;
@@ -27,14 +27,14 @@ export const OPERATIONS = {
   accept: 'Approvals.AcceptState',
 } as const;
 
-/** `detail` of an entry of the kind `approval`, but for AcceptState. */
+/** The `detail` of an audit entry of kind `approval`, except for AcceptState. */
 export interface ApprovalDetail {
   readonly approval: string;
   readonly act?: unknown;
-  /** Of a vote. */
+  /** The vote's number. */
   readonly number?: number;
   readonly approver?: string;
-  /** SPIFFE ID of who brought the vote or the rejection. */
+  /** SPIFFE ID of the caller that submitted the vote or rejection. */
   readonly by?: string;
   readonly key?: { readonly [name: string]: EntryValue };
   readonly signature?: { readonly [name: string]: EntryValue };
@@ -87,7 +87,7 @@ export function voteDraft(
   };
 }
 
-/** The request that the broker which the act names has in entry `leaf`, for uses in this log to cite. */
+/** Copies a request from entry `leaf` of the originating broker's audit log, so that local uses can cite it. */
 export function requestCopyDraft(
   id: string,
   act: Act,
@@ -99,7 +99,7 @@ export function requestCopyDraft(
   return { ...first, operation: OPERATIONS.copyRequest, detail };
 }
 
-/** Likewise a vote. Who brought it, and from where, is in the first entry alone. */
+/** Copies a vote from another entry. Only the original records the submitter and its address. */
 export function voteCopyDraft(id: string, act: Act, vote: CastVote): EntryDraft {
   const { approver, key, signature, origin = act.origin, leafIndex: leaf } = vote;
   return {
@@ -115,13 +115,13 @@ export function voteCopyDraft(id: string, act: Act, vote: CastVote): EntryDraft 
   };
 }
 
-/** Where a copy says that the first entry is. */
+/** The location of the original entry, as stated by its copy. */
 export interface CopiedFrom {
   readonly origin: string;
   readonly leafIndex: number;
 }
 
-/** Undefined: the entry, as anybody may have written it, is no copy of this kind. */
+/** Returns undefined unless `entry` is a copy of the given kind. `entry` is untrusted. */
 export function copiedFrom(
   entry: Readonly<Record<string, unknown>> | undefined,
   operation: typeof OPERATIONS.copyRequest | typeof OPERATIONS.copyVote,
@@ -131,7 +131,11 @@ export function copiedFrom(
   return typeof origin === 'string' && typeof leaf === 'number' ? { origin, leafIndex: leaf } : undefined;
 }
 
-/** The key of a vote is not in `policy` (its hash). `left`: how many votes count without it, and how many it takes. */
+/**
+ * Records that a vote's key is no longer enrolled.
+ * @param policy hash of the policy that lacks the key
+ * @param left the number of votes that still count, and the number required
+ */
 export function lostVoteDraft(
   id: string,
   act: Act,
@@ -170,7 +174,7 @@ export function closeDraft(
   };
 }
 
-/** That an operator has looked into it and goes on without what was open. */
+/** Records that an operator accepted the state and voided the open approvals. */
 export function acceptDraft(actor: Actor, why: string, problem: string, voided: number): EntryDraft {
   return {
     kind: 'approval',
@@ -185,7 +189,7 @@ export function acceptDraft(actor: Actor, why: string, problem: string, voided: 
   };
 }
 
-/** Of a vote that was not taken. `id` is as it was sent: there may be no such approval. */
+/** Records a refused vote or rejection. `id` is the caller's input and may not name an approval. */
 export function refusalDraft(
   operation: typeof OPERATIONS.approve | typeof OPERATIONS.reject,
   id: string,
@@ -212,14 +216,14 @@ export function refusalDraft(
 }
 
 /**
- * An approver is one subject, whether by a passkey on the pages, on the command line, or handed in by somebody else: one
- * chain of entries has all that was done in that name.
+ * An approver is one audit subject, whether they vote in the web console, on the command line or through another
+ * submitter. One per-subject chain therefore holds everything done in their name.
  */
 function subjectOf({ spiffeId }: Actor, approver: string | undefined): string {
   return approver === undefined ? spiffeId : `approver/${approver}`;
 }
 
-/** Whose connection brought it; absent for who signed in to the pages. */
+/** Names the submitter's SPIFFE ID, if it has one. */
 function broughtBy({ spiffeId }: Actor): { readonly by?: string } {
   return spiffeId === '' ? {} : { by: spiffeId };
 }
@@ -236,7 +240,7 @@ function common(act: Act, subject: string, operation: string): EntryDraft {
   };
 }
 
-/** As a value, not as text: the canonical form of the entry holds the canonical document. */
+/** Embeds the request as an object instead of a string, so that the canonical entry contains the canonical document. */
 function entryAct(act: Act): { readonly [name: string]: EntryValue } {
   return { ...act, content: { ...act.content } };
 }

@@ -1,9 +1,10 @@
 /**
- * An entry that used an approval, against that approval: offline, from the log, the policy of then and nothing else. What
- * the broker compared before the use is compared again by the same functions (`coverage.ts`, `tally.ts`). Pure.
+ * Verifies offline that an audited use was covered by the approval it cites, using only the audit log and the policy
+ * that was active at the time. It repeats the broker's checks with the same functions (`coverage.ts`, `tally.ts`).
  *
- * Not to be seen in an entry, and said nowhere here: whether an approver was frozen, whether a key was in a token of the
- * broker's, and what a standing grant's rule allowed. Of what is copied from another broker's log: when it was written there.
+ * Audit entries do not record the following, so it is not checked: whether an approver was frozen, whether an
+ * approver's key was in one of the broker's tokens, what a standing grant's rule allowed, and when a copied entry was
+ * written to its original log.
  */
 
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum.ts';
@@ -38,7 +39,7 @@ import {
 
 export type LoggedValue = Readonly<Record<string, unknown>>;
 
-/** An entry whose inclusion in the log has been checked. */
+/** An audit entry whose inclusion proof has been verified. */
 export interface ProvenEntry {
   readonly leafIndex: number;
   readonly entry: LoggedValue;
@@ -46,13 +47,13 @@ export interface ProvenEntry {
 
 export interface UseEvidence {
   readonly use: ProvenEntry;
-  /** First line of the log's checkpoints. */
+  /** The audit log's origin: the first line of its checkpoints. */
   readonly origin: string;
-  /** Of those that the entry cites, in its order. */
+  /** The vote entries that the use cites, in the cited order. */
   readonly votes: readonly ProvenEntry[];
-  /** The entry that opened the approval. Undefined: the use does not say which. */
+  /** The entry that opened the approval. Undefined if the use does not cite one. */
   readonly opened: ProvenEntry | undefined;
-  /** That by which the votes counted. Undefined: it could not be had. */
+  /** The policy under which the votes were counted. Undefined if it is unavailable. */
   readonly policy: PolicyOfThen | undefined;
 }
 
@@ -65,32 +66,38 @@ export interface CheckedVote {
   readonly leafIndex: number;
   readonly approver: string;
   readonly method: string;
-  /** Of a passkey: the page it was used on, by its own words. */
+  /** For a passkey, the web origin that its client data claims. */
   readonly page?: string | undefined;
-  /** Of a copy: where the vote was taken, by its own words. */
+  /** For a copied vote, the original location that the copy claims. */
   readonly copiedFrom?: CopiedFrom | undefined;
-  /** What is wrong, in words that follow `the approval`; undefined: it is one of what was done. */
+  /** Why the vote is invalid, as a predicate with the vote as its subject. Undefined if it is valid. */
   readonly problem: string | undefined;
 }
 
 export interface CheckedUse {
   readonly votes: readonly CheckedVote[];
-  /** What is wrong with all of it: nothing of it may be relied on. */
+  /** Failures of the use as a whole. If there are any, no part of the result can be relied on. */
   readonly problems: readonly string[];
-  /** What could not be compared, as nobody says it: what is not compared does not hold. */
+  /** Facts that could not be checked because the evidence lacks them. An unchecked fact does not count as passed. */
   readonly untold: readonly string[];
-  /** Of a legacy record: what its release did not record, and so was not compared. Everything that it did record was. */
+  /** For a legacy record, the facts that its release did not record. All recorded facts were checked. */
   readonly unrecorded?: readonly string[];
-  /** The broker that the act names, where that is another one: nothing here shows that it is of the same cluster. */
+  /**
+   * The origin of the broker that opened the request, if it is another broker. The evidence does not prove that both
+   * are in one cluster.
+   */
   readonly askedAt?: string | undefined;
 }
 
-/** Longest time from taking a use to its entry: the longest deadline there is (10 minutes), and a token that hangs. */
+/**
+ * Maximum time from reserving a use to its audit entry: the longest deadline (10 minutes) plus a margin for a hung
+ * token.
+ */
 const MAX_USE_MS = 15 * 60_000;
-/** Entries name the first 8 algorithms and 16 tokens of a new key: a list of so many may be cut. */
+/** A new key's entry lists at most 8 algorithms and 16 tokens, so a list of this length may be truncated. */
 const MAX_LISTED = 8;
 
-/** @param evidence of an entry that `citedApproval` finds an approval in */
+/** @param evidence for an entry in which `citedApproval` finds an approval */
 export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
   const { use, votes: entries } = evidence;
   const recorded = citedApproval(use.entry) ?? { id: '', votes: [] };
@@ -127,7 +134,7 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
     problems.push(...openProblems(act, evidence));
-    // Every release names the policy of a key use, so one without it gets no allowance.
+    // Every release records the policy of a key use, so a key use without one gets no legacy exemption.
     const isAsLogged = cited.policy !== undefined || use.entry['kind'] !== 'key-use';
     if (isLegacy && isAsLogged && evidence.policy === undefined)
       unrecorded.push(
@@ -141,7 +148,10 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
   return { votes, problems, untold, askedAt, ...(isLegacy && { unrecorded }) };
 }
 
-/** Takes the parts that a legacy record lacks from the act, so that the rest is compared, and names them in `unrecorded`. */
+/**
+ * Fills the fields that a legacy record lacks from the request, so that the rest can be compared. Lists them in
+ * `unrecorded`.
+ */
 function withoutUnrecorded(report: UseReport, act: Act, unrecorded: string[]): UseReport {
   const { content } = act;
   unrecorded.push("the request's own entry", "the digest of the rule's authority");
@@ -154,7 +164,7 @@ function withoutUnrecorded(report: UseReport, act: Act, unrecorded: string[]): U
   return { ...filled, content: { ...report.content, shownSha256: content.sha256 } };
 }
 
-/** Whether an entry is an approval of the act of that id: by its signature, before the use. */
+/** Checks that an entry is a validly signed vote for the cited approval and precedes the use. */
 async function checkVote(
   { leafIndex, entry }: ProvenEntry,
   cited: CitedApproval,
@@ -206,7 +216,7 @@ async function checkVote(
   }
 }
 
-/** One vote counts once, and so does one person. */
+/** Reports any vote or approver that is counted twice. */
 function repeated(votes: readonly CheckedVote[]): string[] {
   const seen = new Set<string | number>();
   const problems: string[] = [];
@@ -218,7 +228,7 @@ function repeated(votes: readonly CheckedVote[]): string[] {
   return problems;
 }
 
-/** The entry of the use, as what it tells of the use. */
+/** Extracts a `UseReport` from the use's audit entry. */
 function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
   const { entry } = use;
   const detail = partsOf(entry['detail']);
@@ -234,7 +244,7 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
     rule: cited.rule,
     authority: cited.authority,
     number: cited.use,
-    // Of an entry that does not say it: its own time, which is later.
+    // Older entries lack the reservation time. Fall back to the entry's own time, which is later.
     at: cited.at ?? timeOf(entry),
     doubtMs: cited.doubt ?? 0,
   };
@@ -250,7 +260,7 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
         rule: agreed(textOf(entry['rule']), cited.rule),
         content: {
           shownSha256,
-          // What was built is no longer what approvers were shown.
+          // In typed signing the input is the built object, which differs from the content that approvers saw.
           ...(act.operation === 'sign' ? { input: entry['input'] as DigestedContent | undefined } : {}),
           ...(typed === undefined
             ? {}
@@ -275,7 +285,7 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
   }
 }
 
-/** What the entry of a new key says of it whole: longer lists and names are cut there. */
+/** Returns the fields of a new key's entry that are complete. The entry truncates long lists and names. */
 function keyMembers(key: string, detail: LoggedValue): LoggedValue {
   const names = ['algorithms', 'tokens', 'token', 'source', 'verify'] as const;
   const whole = names.filter((name) => isWhole(detail[name]));
@@ -287,12 +297,15 @@ function isWhole(value: unknown): boolean {
   return typeof value === 'string' && !value.endsWith('…');
 }
 
-/** Two that tell of the same: what they agree on. Told differently, it is nothing that an act can say. */
+/** Merges two reports of one value. A conflict yields the empty string, which matches no request. */
 function agreed(one: string | undefined, other: string | undefined): string | undefined {
   return one === undefined || other === undefined || one === other ? (one ?? other) : '';
 }
 
-/** Of the entry itself: a use of long ago that is entered now, or the other way round. */
+/**
+ * Checks the entry's own timestamp against the validity period and the recorded time of use, to detect backdating or
+ * postdating.
+ */
 function timeProblems(
   { notBefore, notAfter }: Act,
   { at, doubt = 0 }: CitedApproval,
@@ -332,7 +345,7 @@ function isSameAct(value: unknown, act: Act): boolean {
   }
 }
 
-/** Who counted, and whether they were enough: by the policy of then, as before the use. */
+/** Repeats the broker's tally under the policy that was active at the time of use. */
 function tally(
   act: Act,
   cast: readonly { readonly vote: CastVote; readonly verification: VerifiedVote }[],
@@ -375,7 +388,7 @@ function tally(
     problems.push(`${cast.length} of ${quorum.approvals} approvals are there`);
 }
 
-/** What the rule of then says otherwise than the act that was made under it. */
+/** Lists the differences between the approval request and its rule's quorum at the time. */
 function quorumProblems(
   { uses, notBefore, notAfter, content }: Act,
   quorum: Quorum,
@@ -383,7 +396,7 @@ function quorumProblems(
 ): string[] {
   const problems: string[] = [];
   if (quorum.uses !== uses) problems.push('the rule of then gives another number of uses');
-  // Both moments of an act are cut to seconds.
+  // Both timestamps are truncated to whole seconds.
   if (Date.parse(notAfter) - Date.parse(notBefore) > quorum.withinMs + 1000)
     problems.push('the rule of then gives less time');
   if ((quorum.covers === 'rule') !== (content.kind === 'any'))
@@ -408,7 +421,9 @@ function timeOf(entry: LoggedValue): number | undefined {
   return Number.isNaN(at) ? undefined : at;
 }
 
-/** Where a passkey says that it was used. Who runs that page is for the reader to know. */
+/**
+ * Returns the web origin in a passkey assertion's client data. The auditor must decide whether to trust that origin.
+ */
 export function pageOf(signature: VoteSignature | undefined): URL | undefined {
   if (signature?.method !== 'webauthn') return undefined;
   try {

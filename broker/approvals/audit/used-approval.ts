@@ -1,6 +1,6 @@
 /**
- * What the entry of a use says of the approval that it used: enough to check again, from the log and the policy of then,
- * that people had agreed to it. Writing it and reading it stand side by side. Pure.
+ * Writes and parses the approval record in a use's audit entry. The record holds enough to verify the approval again
+ * from the audit log and the policy that was active at the time.
  */
 
 import { createHash } from 'node:crypto';
@@ -10,41 +10,44 @@ import type { VoteSignature } from '../request/act.ts';
 import type { CastVote } from '../signatures/tally.ts';
 import { signatureDigest } from '../signatures/vote-signature.ts';
 
-/** `approval` of the `inputs` of a key use, and of the `detail` of a new key or policy. */
+/** The `approval` member of a key use's `inputs`, or of the `detail` of a new key or policy. */
 export interface UsedApproval {
   readonly id: string;
-  /** Number of the use, from 1; no two uses that ran have the same. */
+  /** The use number, from 1. Unique among the uses that ran. */
   readonly use: number;
-  /** Leaf index of the entry that opened it. */
+  /** Leaf index of the entry that opened the approval. */
   readonly opened: number;
-  /** Leaf indices of the votes that counted, and one digest of their signatures (`signaturesDigest`). */
+  /** Leaf indexes of the counted votes, and one digest over their signatures (`signaturesDigest`). */
   readonly votes: readonly number[];
   readonly signatures: string;
   readonly emergency: boolean;
-  /** When it was taken by the broker's clock, milliseconds of the Unix epoch, and how far that may have been wrong. */
+  /** When the use was reserved, in Unix milliseconds, and the clock uncertainty at that time. */
   readonly at: number;
   readonly doubt: number;
-  /** Hash of the policy by which the votes counted. */
+  /** Hash of the policy under which the votes were counted. */
   readonly policy: string;
-  /** As the broker found them for the request; an act says the same. */
+  /** The rule and authority digest that the broker computed for the request. They must match the approval request. */
   readonly rule: string;
   readonly authority: string;
-  /** SHA-256, base64url, of what approvers are shown of the request; absent: a standing grant shows nothing of it. */
+  /** SHA-256 (base64url) of the content shown to approvers. Absent for a standing grant, which shows no content. */
   readonly content?: string | undefined;
 }
 
-/** As it stands in an entry, of whatever version: what is not there, or is not of its type, is undefined. */
+/** The record as parsed from an entry of any release. Missing or mistyped members are undefined. */
 export type CitedApproval = { readonly [Name in keyof UsedApproval]?: UsedApproval[Name] | undefined } & {
   readonly id: string;
   readonly votes: readonly number[];
-  /** Of entries that have a digest for each signature. */
+  /** Set for legacy records, which have one digest per signature. */
   readonly signatureDigests?: readonly string[] | undefined;
 };
 
-/** `inputs` of an entry have 4 KiB: charges take at most 1,536 of them and guards 1,024 (`charges.ts`, `guard-entries.ts`). */
+/**
+ * An entry's `inputs` hold 4 KiB, of which charges take up to 1,536 bytes and guards 1,024 (`charges.ts`,
+ * `guard-entries.ts`).
+ */
 const MAX_RECORD_BYTES = 1472;
 
-/** @throws Failure POLICY_DENIED when there are more votes than an entry has room for: such a use could not be told of */
+/** @throws Failure POLICY_DENIED if the votes do not fit in an audit entry, because the use could not be audited */
 export function useRecord(
   use: Omit<UsedApproval, 'votes' | 'signatures'>,
   votes: readonly CastVote[],
@@ -66,12 +69,12 @@ export function useRecord(
   return record;
 }
 
-/** SHA-256, base64url, of all of them in their order. */
+/** Returns the SHA-256 (base64url) over the signatures' digests, in order. */
 export function signaturesDigest(signatures: readonly VoteSignature[]): string {
   return createHash('sha256').update(signatures.map(signatureDigest).join('.')).digest('base64url');
 }
 
-/** The approval that this entry says it used; undefined: none. */
+/** Returns the approval that the entry cites, or undefined if it cites none. */
 export function citedApproval(entry: {
   readonly inputs?: EntryDraft['inputs'];
   readonly detail?: EntryDraft['detail'];

@@ -1,6 +1,6 @@
 /**
- * Copies into this broker's log what a use cites of other logs: the request, and votes with their keys and signatures. A vote counts
- * by its signature, so the copy proves what the first entry does, and one log is enough to check a use.
+ * Copies requests and votes from other brokers' audit logs into the local log before a use cites them. A copied vote
+ * includes its key and signature, so it proves as much as the original, and one log is enough to verify a use.
  */
 
 import type { EntryDraft } from '../../audit/entry/entry.ts';
@@ -12,7 +12,7 @@ import { type CastVote, placeOf } from '../signatures/tally.ts';
 
 type Options = Pick<AskingOptions, 'audit' | 'approvals'>;
 
-/** Leaf indexes of this broker's log. */
+/** Leaf indexes in the local audit log. */
 export interface Cited {
   readonly opened: number;
   readonly votes: readonly CastVote[];
@@ -25,20 +25,24 @@ interface Copy {
 
 export class Copies {
   readonly #options: Options;
-  /** By approval and the place of the first entry. After a restart they are written once more. */
+  /** Keyed by approval id, then by the original entry's location. After a restart the copies are written again. */
   readonly #copies = new Map<string, Map<string, Copy>>();
 
   constructor(options: Options) {
     this.#options = options;
   }
 
-  /** Durable when it resolves. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
+  /**
+   * Returns the local entries for a use to cite, once any copies are durable.
+   * @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT
+   */
   async cite({ row, act, quorum }: OpenApproval, counting: readonly CastVote[]): Promise<Cited> {
     const { origin } = this.#options.audit;
     const { id } = row;
     const isOurs = act.origin === origin;
     const copies = this.#copies.getOrInsertComputed(id, () => new Map());
-    // The request before its votes, as verifiers have it: so of another broker's act, a vote that was taken here is copied too.
+    // Verifiers require the request to precede its votes. If the request is copied, local votes are therefore copied
+    // too.
     const opened = isOurs
       ? row.openedLeaf!
       : await this.#copy(copies, 'request', () => requestCopyDraft(id, act, quorum, row.openedLeaf!));
@@ -69,7 +73,7 @@ export class Copies {
     }).written;
   }
 
-  /** The first entry of this log that a use of an open approval may yet cite. */
+  /** Returns the lowest local leaf index that a use of an open approval may still cite. */
   neededFrom(): number {
     const { approvals, audit } = this.#options;
     let least = Number.POSITIVE_INFINITY;

@@ -1,6 +1,6 @@
 /**
- * Keeps the open approvals in this broker's memory as the rows say them, whichever broker has changed those. Reads the broker's own
- * copy, in one turn of the event loop. Owns how far it has read.
+ * Keeps the in-memory open approvals in sync with the replicated rows, whichever broker changed them. It reads the
+ * local replica synchronously and tracks the last change it has applied.
  */
 
 import type { ApprovalRow, ApprovalRows } from '../../state/tables/approval-rows.ts';
@@ -16,21 +16,21 @@ type Options = Pick<AskingOptions, 'approvals' | 'quota' | 'votes' | 'validity' 
 };
 
 const PAGE = 500;
-/** For so long the quota minds what was asked for, and how it ended. */
+/** How long the quota remembers requests and their outcomes. */
 const HOUR_MS = 3_600_000;
 
 export class Mirror {
   readonly #options: Options;
   #change = 0;
   readonly #unverified = new Set<OpenApproval>();
-  /** What the quota has been told, and when that was: a row changes more than once. */
+  /** Events already counted in the quota, with their times. A row changes several times, but each event counts once. */
   readonly #counted = new Map<string, number>();
 
   constructor(options: Options) {
     this.#options = options;
   }
 
-  /** At the start. Writes nothing: the database may be away. */
+  /** Loads the approvals at startup. Writes nothing, because the shared database may be unavailable. */
   async load(): Promise<void> {
     const { copy, clock, quota } = this.#options;
     const since = clock.now() - HOUR_MS;
@@ -44,9 +44,9 @@ export class Mirror {
   }
 
   /**
-   * Memory is as the copy when this returns, and new votes are verified when it resolves.
+   * Applies changes from the local replica synchronously, then resolves once new votes are verified.
    *
-   * @param id read again although it has not changed
+   * @param id an approval to reread even if it has not changed
    */
   async refresh(id?: string): Promise<void> {
     const { copy, votes, notices } = this.#options;
@@ -86,7 +86,7 @@ export class Mirror {
       read.isOfOtherPolicy = read.act.origin !== origin && !validity.fits(read);
       approvals.add(read);
     } else {
-      // Those that are here stay the same objects: that they verify is remembered by them.
+      // Keep the existing vote objects: signature verification is cached by object identity.
       const here = new Set(known.votes.map(placeOf));
       known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(placeOf(vote)))];
       known.isApproved = read.isApproved;
@@ -95,7 +95,10 @@ export class Mirror {
     this.#unverified.add(known ?? read);
   }
 
-  /** Who is paused at one broker is paused at all. What is asked for here is counted before it has a row. */
+  /**
+   * Makes rate limits and cooldowns apply on every broker. Local requests were already counted before their row
+   * existed.
+   */
   #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: Act): void {
     const { quota, origin } = this.#options;
     if (act.origin !== origin && this.#isNews(`asked ${id}`, openedAt)) quota.countAsking(act, openedAt);

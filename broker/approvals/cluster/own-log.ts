@@ -1,6 +1,7 @@
 /**
- * The shared rows against the log of one broker. That log lacks what the others did, which says nothing. What it has and the rows
- * have not was lost: before the cluster was founded, or with a database that was gone on without.
+ * Compares the replicated rows with one broker's audit log. The log lacks other brokers' actions, so only the reverse
+ * gap matters: an action in the log but not in the rows was lost, either before the cluster was created or with an
+ * abandoned database.
  */
 
 import type { ApprovalRow } from '../../state/tables/approval-rows.ts';
@@ -9,14 +10,14 @@ import { OPERATIONS } from '../audit/approval-entries.ts';
 import { citedApproval } from '../audit/used-approval.ts';
 import type { ApprovalLog } from '../state-against-log.ts';
 
-/** What this broker has done under an approval. */
+/** This broker's audited actions on one approval. */
 export interface Deeds {
-  /** Numbers of uses that ran, or may have. */
+  /** Numbers of the uses that ran or may have run. */
   readonly uses: number[];
   isEnded: boolean;
 }
 
-/** By the id of the approval, of the entries from `fromLeaf` on. */
+/** Collects the actions in the entries from `fromLeaf` onward, by approval id. */
 export async function deedsIn(log: ApprovalLog, fromLeaf: number): Promise<ReadonlyMap<string, Deeds>> {
   const all = new Map<string, Deeds>();
   const of = (id: string) => all.getOrInsertComputed(id, () => ({ uses: [], isEnded: false }));
@@ -33,7 +34,7 @@ export async function deedsIn(log: ApprovalLog, fromLeaf: number): Promise<Reado
   return all;
 }
 
-/** Whether this row, which is open, would give again what was used or ended. */
+/** True if this open row would allow a spent use again, or misses a rejection or withdrawal. */
 export function isBehind(row: ApprovalRow, { uses, isEnded }: Deeds): boolean {
   return isEnded || uses.some((number) => number > row.taken || isReturned(row, number));
 }

@@ -1,4 +1,4 @@
-/** Approvals among the brokers of a cluster: follows what the others do, and as steward does what falls due for all. */
+/** Runs approvals in a cluster: follows other brokers' changes and, on the leader, performs the scheduled work. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -21,9 +21,9 @@ import { Mirror } from './mirror.ts';
 import { type Deeds, deedsIn, isBehind } from './own-log.ts';
 import { SharedUses } from './shared-uses.ts';
 
-/** Runs from one look at what was closed long ago to the next. */
+/** Number of runs between two purges of old closed approvals. */
 const FORGET_RUNS = 600;
-/** Less is how heartbeats are measured, not a clock that differs. */
+/** Smaller skews are noise in the heartbeat measurement. */
 const LEAST_SKEW_MS = 1000;
 
 export class SharedApprovals implements Sharing {
@@ -34,7 +34,7 @@ export class SharedApprovals implements Sharing {
   #parts!: SharedParts;
   #mirror!: Mirror;
   #copies!: Copies;
-  /** Of this broker's log, until the rows have been held against them. */
+  /** Actions from the local audit log. Undefined once the rows have been compared with them. */
   #deeds: ReadonlyMap<string, Deeds> | undefined = new Map();
   #runs = 0;
 
@@ -59,12 +59,12 @@ export class SharedApprovals implements Sharing {
     await this.#mirror.load();
     const refresh = () => this.refresh();
     this.#following.use(cluster.follow(SharedApprovalRows, refresh));
-    // A use that is given back opens its approval again.
+    // Releasing a use can reopen its approval.
     this.#following.use(cluster.follow(WriteRows, refresh));
     this.#following.use(
       cluster.follow(ApprovalRows, async (calls) => {
         await refresh();
-        // The next steward reminds of none again.
+        // Track sent reminders, so that a new leader does not repeat them.
         for (const call of calls)
           for (const { approval, kind } of call.method === 'putNotices' ? call.parameters[0] : []) {
             const open = approvals.get(approval);
@@ -75,7 +75,7 @@ export class SharedApprovals implements Sharing {
     let wasAway = this.isAway;
     this.#following.use(
       cluster.watch(() => {
-        // Who waits here would hear of no vote: refused, it can ask another broker.
+        // Waiting callers would no longer see votes. Wake them, so that they fail and can try another broker.
         if (this.isAway && !wasAway) notices.changed();
         wasAway = this.isAway;
       }),
@@ -118,7 +118,10 @@ export class SharedApprovals implements Sharing {
     await this.refresh();
   }
 
-  /** Not at the start: a copy that is behind the journal is behind the log too, and nothing was lost. */
+  /**
+   * Voids approvals whose rows miss an audited action. Runs only after catching up: a stale replica also lags the audit
+   * log, although nothing was lost.
+   */
   async #holdAgainstLog(deeds: ReadonlyMap<string, Deeds>): Promise<void> {
     const { store, notices, clock, log } = this.#parts;
     const at = clock.now();
@@ -161,7 +164,7 @@ export class SharedApprovals implements Sharing {
   lastUsed(id: string): OpenApproval | undefined {
     const row = this.#copy.find(id);
     if (row?.state !== 'used' || row.reason !== '') return undefined;
-    // Whatever the policy here says of it: its use may be out under another.
+    // Ignore the local policy: another broker may have reserved the use under a different one.
     const open = { ...approvalOf(row, []), isOfOtherPolicy: true };
     return this.#parts.validity.isOver(open) ? undefined : open;
   }
@@ -188,10 +191,13 @@ export class SharedApprovals implements Sharing {
     if (isDue && (await this.#shared.forgettable(before)).length > 0) await this.#shared.forget(before);
   }
 
-  /** Tells of votes whose keys are gone; and of an approval that is complete, where the broker of its last vote did not. */
+  /**
+   * Reports votes whose keys are no longer enrolled, and marks an approval as approved if the broker that took its last
+   * vote did not.
+   */
   async #recount(): Promise<void> {
     const { approvals, validity, audit, policy } = this.#parts;
-    // A loss that is in the rows is not told again, so its entry has to be possible.
+    // A loss is reported only once after the rows record it, so the audit log must be writable first.
     if (audit.failure !== undefined) return;
     const told = Map.groupBy(await this.#shared.lostVotes(), ({ approval }) => approval);
     const tallies = [...approvals.values()].flatMap((open) => {

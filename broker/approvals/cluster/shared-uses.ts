@@ -1,6 +1,6 @@
 /**
- * Uses of approvals in a cluster. Each is one step of the journal, and none is taken in advance: what one broker held would be
- * missing at the others. Nothing is kept of a use that is out; whether it may still run, its row says.
+ * Reserves uses of approvals in a cluster. Each use is one journal write. None are reserved in advance, because other
+ * brokers could not use them. The row, not memory, determines whether an in-flight use may still run.
  */
 
 import type { EntryValue } from '../../audit/entry/entry.ts';
@@ -30,7 +30,7 @@ interface Options extends UsingOptions {
 export class SharedUses implements Uses {
   readonly #options: Options;
   readonly #entitlement: Entitlement;
-  /** How many uses of each are on their way into the journal. */
+  /** Number of reservations per approval that are being written to the journal. */
   readonly #underway = new WeakMap<OpenApproval, number>();
   emergencyUses = 0;
 
@@ -49,13 +49,13 @@ export class SharedUses implements Uses {
     const cited = await copies.cite(open, entitled.counting);
     const { number, record, isWritten } = await this.#takeOne(open, petition, entitled, cited);
     try {
-      // Much can happen while log and database answer.
+      // Check again: the approval may have changed during the audit and journal writes.
       const objection = this.#objection(open);
       if (objection !== undefined) throw objection;
       if (validity.isOver(open)) throw required(id, 'the approval has expired');
       this.#entitlement.ever(open, petition);
     } catch (error) {
-      // Where something says who has it, it stays used.
+      // If a stored record assigns the use to this request, it stays spent.
       if (!isWritten) await this.#giveBack(open, number);
       throw error;
     }
@@ -75,7 +75,10 @@ export class SharedUses implements Uses {
     };
   }
 
-  /** Where an answer gets lost the use may be taken, and stays so. @throws Failure */
+  /**
+   * Reserves one use. If the journal's response is lost, the use may be reserved and stays spent.
+   * @throws Failure
+   */
   async #takeOne(open: OpenApproval, petition: Petition, entitled: Entitled, cited: Cited) {
     const { copy, shared, writer, notices, mirror, clock } = this.#options;
     const { row, act, quorum } = open;
@@ -100,7 +103,8 @@ export class SharedUses implements Uses {
     const { record, writes } = number === likely.number ? likely : told(number);
     if (number !== likely.number)
       await answered(writer.write(writes)).catch(async (failure: Failure) => {
-        // Refused, as when another broker has gone on with the same request: nothing says who has it.
+        // The write was definitely refused, for example because another broker took over the request. No record assigns
+        // the use, so release it.
         if (failure.reason !== 'STATE_UNAVAILABLE') await this.#giveBack(open, number);
         throw failure;
       });
@@ -112,7 +116,7 @@ export class SharedUses implements Uses {
     return this.#entitlement.record({ row }, { ...entitled, counting: votes }, number);
   }
 
-  /** Taken at whichever broker: its entry here cites this log. */
+  /** Accepts a use reserved at any broker. The returned record cites the local audit log. */
   async takenBefore(
     petition: Petition,
     { id, use: number, record }: { readonly id: string; readonly use: number; readonly record: EntryValue },
@@ -130,7 +134,8 @@ export class SharedUses implements Uses {
     const objection = this.#objection(open);
     if (objection !== undefined) throw objection;
     const cited = await copies.cite(open, entitled.counting);
-    // Its time may be over: it was not when the use was taken, by a clock that may be ahead of this one.
+    // The approval may have expired since. Check the time of reservation, which came from a clock that may be ahead of
+    // this one.
     const { at, doubt = 0 } = citedApproval({ inputs: { approval: record } }) ?? {};
     const doubtMs = Math.max(doubt, Date.parse(open.act.notBefore) - clock.now());
     return {
@@ -140,12 +145,12 @@ export class SharedUses implements Uses {
     };
   }
 
-  /** By the row: an approval whose last use is out is in no broker's memory. */
+  /** Reads the row, because no broker keeps an approval in memory once its last use is in flight. */
   #objection(open: OpenApproval): Failure | undefined {
     const { copy, validity } = this.#options;
     const { id } = open.row;
     const row = copy.find(id);
-    // Open, used up and over have no other reason.
+    // Open and exhausted rows have no reason, and expiry does not stop a reserved use. Any other reason does.
     if (row === undefined || (row.reason !== '' && row.reason !== IS_OVER)) return requiredOfEnded(id, row);
     return validity.fits(open) ? objectionTo(open) : required(id, HAS_CHANGED);
   }

@@ -1,4 +1,4 @@
-/** The document that approvers sign: made, read, compared and rendered. */
+/** Defines, parses, hashes and renders the approval request: the document that approvers sign. */
 
 import { isUtf8 } from 'node:buffer';
 import { createHash } from 'node:crypto';
@@ -7,73 +7,83 @@ import { folded, quoted } from '../../../policy/names/visible.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 
 /**
- * What is approved: one canonical document (RFC 8785). Every approver is shown it and signs it, and the broker makes it
- * again from the actual request at the moment of use: an approval serves for nothing else.
+ * An approval request, serialised as canonical JSON (RFC 8785). Every approver reviews and signs it. The broker
+ * rebuilds it from the actual request at the time of use, so an approval cannot be used for anything else. The API and
+ * the audit log call it `act`.
  */
 export interface Act {
   readonly v: 1;
-  /** Origin of the broker's log: an approval for one deployment is none for another. */
+  /** Origin of the broker's audit log. It prevents reuse of an approval in another deployment. */
   readonly origin: string;
-  /** SPIFFE ID of who asks. */
+  /** The requester's SPIFFE ID. */
   readonly requester: string;
-  /** SPIFFE ID of whom the requester acts for, and who acted for them before it, latest first. Absent: it acts for itself. */
+  /** With delegation, the subject's SPIFFE ID and the prior actors, latest first. */
   readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
-  /** `sign`, `Admin.CreateKey`, `policy.activate`. */
+  /** For example `sign`, `Admin.CreateKey` or `policy.activate`. */
   readonly operation: string;
-  /** Key name; empty where there is none. */
+  /** The key name, or empty if the operation has no key. */
   readonly key: string;
-  /** Pinned version; 0: the one that is active at use. */
+  /** The pinned key version, or 0 for the version that is active at use. */
   readonly version: number;
   readonly algorithm: string;
   readonly content: ActContent;
   /** Id of the deciding rule. */
   readonly rule: string;
-  /** SHA-256, base64url, of everything that gives the rule its meaning (`PolicySet.authorityOf`) and of the key's catalog entry. */
+  /**
+   * SHA-256 (base64url) of the policy inputs that define the rule (`PolicySet.authorityOf`) and of the key's catalog
+   * entry.
+   */
   readonly authority: string;
   /** RFC 3339, UTC, seconds. */
   readonly notBefore: string;
   readonly notAfter: string;
   readonly uses: number;
-  /** 128 random bits, base64url: the same request asked again later is another act. */
+  /** 128 random bits in base64url, so that a later identical request yields a different document. */
   readonly nonce: string;
 }
 
-/** Who asks, and for whom. */
+/** The requester and its delegation chain. */
 export type Requesting = Pick<Act, 'requester' | 'onBehalfOf'>;
 
-/** For lists, which have one place for both. */
+/** Formats the requester and its subject for a single table column. */
 export function whoAsks({ requester, onBehalfOf }: Requesting): string {
   return onBehalfOf === undefined ? requester : `${requester} for ${onBehalfOf.subject}`;
 }
 
 export type ActContent =
-  /** Typed signing, a new key, a policy: everything that is signed or done, for people. At most 16 KiB as JSON. */
+  /** A readable description of a typed signature, a new key or a policy. At most 16 KiB as JSON. */
   | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
-  /** A message that is text: shown as it is. */
+  /** A text message, shown verbatim. */
   | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
-  /** Above 16 KiB, or no text: its digest; the content lies beside the act for approvers to fetch. */
+  /**
+   * Binary content, or content above 16 KiB. The request holds only the digest, and approvers fetch the content
+   * separately.
+   */
   | { readonly kind: 'attached'; readonly sha256: string; readonly bytes: number }
-  /** A bare digest, where the rule says `blind: true`. */
+  /** A bare digest. Allowed only if the rule sets `blind: true`. */
   | { readonly kind: 'not-shown'; readonly sha256: string; readonly bytes: number }
-  /** A standing grant: whatever the rule allows. */
+  /** A standing grant, which covers every request that the rule allows. */
   | { readonly kind: 'any' };
 
-/** Before the SHA-256 that passkeys sign; SSHSIG and JWS sign the document itself under a namespace and type of their own. */
+/**
+ * Domain separator for the digest that passkeys sign. SSHSIG and JWS sign the document itself, under their own
+ * namespace and type.
+ */
 export const ACT_DOMAIN = 'lastmile-act-v1\0';
-/** Before what shows that content was fetched. */
+/** Domain separator for `contentProof`. */
 const CONTENT_DOMAIN = 'lastmile-content-v1\0';
 /** Operation and algorithm of a standing grant. */
 export const ANY = '*';
 export const SSHSIG_NAMESPACE = 'lastmile-approval@v1';
 export const JWS_TYPE = 'lastmile-approval+jws';
 
-/** A signature as it was handed in, and as the log keeps it: anybody can check it again. */
+/** A vote's signature, as submitted and as stored in the audit log for offline verification. */
 export type VoteSignature =
-  /** Armored SSH signature over the canonical act (PROTOCOL.sshsig). */
+  /** An armored SSH signature over the canonical document (PROTOCOL.sshsig). */
   | { readonly method: 'sshsig'; readonly signature: string }
-  /** Compact JWS with detached payload (RFC 7797), or with the act as its payload. */
+  /** A compact JWS whose payload is the document, attached or detached (RFC 7797). */
   | { readonly method: 'jws'; readonly signature: string }
-  /** AuthenticatorAssertionResponse, base64url each; the challenge is the SHA-256 of domain and act. */
+  /** An AuthenticatorAssertionResponse with base64url members. The challenge is `actDigest` of the document. */
   | {
       readonly method: 'webauthn';
       readonly credentialId: string;
@@ -84,40 +94,40 @@ export type VoteSignature =
 
 export type ApprovalState = 'open' | 'approved' | 'rejected' | 'withdrawn' | 'expired' | 'used';
 
-/** As JSON; longer content lies beside the act (`attached`). */
+/** Maximum JSON size of inline content. Larger content is `attached`. */
 export const MAX_SHOWN_BYTES = 16 * 1024;
 export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 const MAX_DOCUMENT_BYTES = 24 * 1024;
 
-/** Not an act, or not in canonical form. */
+/** The input is not an approval request in canonical form. */
 export class ActError extends Error {
   override readonly name = 'ActError';
 }
 
-/** The document: what SSHSIG and JWS sign, byte for byte, and what is shown. */
+/** Returns the canonical document: the exact bytes that SSHSIG and JWS sign. */
 export function actDocument(act: Act): string {
   return canonicalize(act);
 }
 
-/** SHA-256 of domain and document: what passkeys sign, as their challenge. */
+/** Returns the domain-separated SHA-256 of the document, which passkeys sign as their challenge. */
 export function actDigest(document: string): Buffer {
   return createHash('sha256').update(ACT_DOMAIN).update(document).digest();
 }
 
-/** What people call an approval: the first 128 bits of its digest, in hex. Whoever has the document can check it. */
+/** Returns the approval's id: the first 128 bits of its digest, in hex. It can be recomputed from the document. */
 export function approvalId(document: string): string {
   return actDigest(document).subarray(0, 16).toString('hex');
 }
 
 /**
- * What only somebody can say who has the content of an act that shows none (`attached`): an approval of it comes with this.
- * SHA-256 of a domain, the approval's id, a zero byte and the content; base64url.
+ * Returns the proof that an approver has the `attached` content. A vote on such content must include it. The proof is
+ * the SHA-256 (base64url) of the domain separator, the approval id, a zero byte and the content.
  */
 export function contentProof(id: string, content: Uint8Array): string {
   return createHash('sha256').update(`${CONTENT_DOMAIN}${id}\0`).update(content).digest('base64url');
 }
 
-/** `2026-11-21T08:00:00Z` of milliseconds; the fraction is cut. */
+/** Formats Unix milliseconds as `2026-11-21T08:00:00Z`, truncating the fraction. */
 export function actTime(ms: number): string {
   return `${new Date(Math.floor(ms / 1000) * 1000).toISOString().slice(0, 19)}Z`;
 }
@@ -149,8 +159,8 @@ const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/;
 const SHA256 = /^[A-Za-z0-9_-]{43}$/;
 
 /**
- * Reads a document strictly: exactly the members of this version, in canonical form. What it does not know it does not
- * read, as nobody should sign what is not shown.
+ * Parses a document strictly: it must be canonical and have exactly the members of this version. Unknown members are
+ * rejected, because approvers would sign them without seeing them.
  *
  * @throws ActError
  */
@@ -168,7 +178,10 @@ export function parseAct(document: string): Act {
   return value;
 }
 
-/** @throws ActError: `parseAct` for an act that has been read already, such as one in an entry of the log */
+/**
+ * Like `parseAct`, for a value that is already parsed, such as one from an audit entry.
+ * @throws ActError
+ */
 export function actOf(value: unknown): Act {
   if (!isAct(value)) throw new ActError('is not an act of version 1');
   return value;
@@ -209,7 +222,7 @@ function isContent(value: unknown): value is ActContent {
   if (bytes !== undefined && !isWhole(bytes)) return false;
   if (type !== undefined && typeof type !== 'string') return false;
   if (text === undefined) return true;
-  // What is read is what the digest is of, whoever made the act: otherwise one would be read and the other signed.
+  // The digest must match the text. Otherwise a crafted request could show one thing and authorise another.
   return (
     typeof text === 'string' &&
     sha256(Buffer.from(text)) === digest &&
@@ -229,7 +242,7 @@ function isMoment(value: unknown): value is string {
   return typeof value === 'string' && TIME.test(value) && parseInstant(value) !== undefined;
 }
 
-/** Why nobody can be asked to approve this content; undefined: they can. */
+/** Returns the reason why this content cannot be put to approvers, or undefined if it can. */
 export function contentProblem(content: ActContent, attachment: Uint8Array | undefined): string | undefined {
   if ('sha256' in content && !SHA256.test(content.sha256)) return 'its content has no digest';
   if (!isContent(content)) return 'its content is not what its digest says';
@@ -260,8 +273,8 @@ function sha256(bytes: Uint8Array): string {
 const NAME_COLUMNS = 12;
 
 /**
- * An act as a person reads it: everything that is in the document, from the document alone. Lines end in `\n`; nothing
- * in them is obeyed by a terminal.
+ * Renders every field of a request for an approver, using only the document. Lines end in `\n`, and terminal control
+ * characters are escaped.
  */
 export function renderAct(act: Act): string {
   const { content, onBehalfOf } = act;
@@ -320,16 +333,18 @@ export function renderAct(act: Act): string {
   return `${text.join('\n')}\n`;
 }
 
-/** Of what is no text, so much is shown: enough to tell what kind of file it is. */
+/** Bytes of binary content to show: enough to identify the file type. */
 const SHOWN_BYTES = 256;
-/** Of text. Who asks chooses it, and what does not show becomes many times longer when it is written out. */
+/**
+ * Bytes of text to show. The requester controls the text, and escaping invisible characters can multiply its length.
+ */
 const SHOWN_TEXT_BYTES = 64 * 1024;
 
-/** What lies beside an act, as a person reads it: by the same renderer as the act's own content. */
+/** Renders attached content for an approver, with the same escaping as inline content. */
 export function renderContent(content: Uint8Array): string {
   const { length } = content;
   if (isUtf8(content)) {
-    // As a stream: of a character that the end cuts in two, nothing is shown.
+    // Stream mode omits a character that the cut splits.
     const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(content.subarray(0, SHOWN_TEXT_BYTES), {
       stream: true,
     });
@@ -345,7 +360,7 @@ export function renderContent(content: Uint8Array): string {
   ].join('\n');
 }
 
-/** Typed content is JSON in one line: a person reads it in several. */
+/** Pretty-prints typed content, which is single-line JSON. */
 function indented(text: string): string {
   try {
     return JSON.stringify(JSON.parse(text), undefined, 2);

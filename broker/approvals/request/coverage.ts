@@ -1,9 +1,9 @@
 /**
- * Whether an act covers a use: part by part, the same for the broker just before the use and for whoever reads its entry
- * afterwards. Pure; owns nothing.
+ * Compares an approval request with a use, field by field. The broker runs this just before the use, and offline
+ * verifiers run it on the audit entry.
  *
- * `PARTS` and `CONTENTS` are typed by the act: a member or a kind of content that is added to it does not compile until
- * somebody has said here how it is compared (`coverage.test.ts` tries each).
+ * `PARTS` and `CONTENTS` take their keys from `Act`, so a new member or content kind does not compile until it has a
+ * comparison here. `coverage.test.ts` exercises each one.
  */
 
 import { createHash } from 'node:crypto';
@@ -12,43 +12,42 @@ import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { type Act, type ActContent, actDocument, approvalId } from './act.ts';
 import { factsInText } from './facts-for-approvers.ts';
 
-/** A use of an approval, as somebody tells of it. What is undefined is not told. */
+/** A use, as described by a request or an audit entry. Undefined members are unknown. */
 export interface UseReport {
-  /** Id of the approval. */
+  /** The approval's id. */
   readonly approval: string | undefined;
   readonly origin: string | undefined;
   readonly requester: string | undefined;
-  /** Here undefined means that the requester acted for itself. */
+  /** Unlike the other members, undefined means that there was no delegation. */
   readonly onBehalfOf?: { readonly subject?: unknown; readonly priorActors?: unknown } | undefined;
   readonly operation: string | undefined;
-  /** Empty: of no key. */
+  /** Empty if the operation has no key. */
   readonly key: string | undefined;
-  /** As the request pins it; 0: it does not. */
+  /** The version that the request pins, or 0. */
   readonly version: number | undefined;
   readonly algorithm: string | undefined;
   readonly rule: string | undefined;
   readonly authority: string | undefined;
-  /** Of the use, from 1. */
+  /** The use number, from 1. */
   readonly number: number | undefined;
-  /** When it was taken, milliseconds of the Unix epoch, and how far that may be wrong. */
+  /** When the use was reserved, in Unix milliseconds, and the clock uncertainty at that time. */
   readonly at: number | undefined;
   readonly doubtMs: number;
   readonly content: ContentReport;
 }
 
-/** What a use was about. */
 interface ContentReport {
-  /** SHA-256, base64url, of what approvers are shown of it. */
+  /** SHA-256 (base64url) of the content shown to approvers. */
   readonly shownSha256: string | undefined;
-  /** What the key was used on, where that is the content itself and nothing that was built from it. */
+  /** The input to the key operation. Set only if it is the content itself, and not an object built from it. */
   readonly input?: DigestedContent | undefined;
-  /** Where approvers are shown something by its type: all of its facts, or some members of what it says. */
+  /** For typed content: either all of its facts, or a subset of its members. */
   readonly typed?:
     | { readonly type: string; readonly facts?: object | undefined; readonly members?: object | undefined }
     | undefined;
 }
 
-/** `other`: it is told otherwise. `untold`: nobody can say. */
+/** `other` is a mismatch, and `untold` means that the report lacks the value. */
 type Finding = 'other' | 'untold' | undefined;
 
 interface Uncovered {
@@ -56,7 +55,10 @@ interface Uncovered {
   readonly finding: 'other' | 'untold';
 }
 
-/** The first part in which the act and the use differ, else the first that is not told; undefined: the act covers it. */
+/**
+ * Returns the first field that differs, or else the first that is unknown. Returns undefined if the request covers the
+ * use.
+ */
 export function uncovered(act: Act, use: UseReport): Uncovered | undefined {
   let untold: Uncovered | undefined;
   for (const part of Object.keys(PARTS) as (keyof Act)[]) {
@@ -67,7 +69,7 @@ export function uncovered(act: Act, use: UseReport): Uncovered | undefined {
   return untold;
 }
 
-/** Whether this moment is within the time of the act, also when the clock is wrong by as much as it may be. */
+/** True if `at + doubtMs`, the latest possible true time, is within the validity period. */
 export function isWithin(
   { notBefore, notAfter }: Pick<Act, 'notBefore' | 'notAfter'>,
   at: number,
@@ -76,12 +78,12 @@ export function isWithin(
   return isBegun({ notBefore }, at, doubtMs) && isNotOver({ notAfter }, at, doubtMs);
 }
 
-/** Not certainly before it. */
+/** True unless `at` is certainly before `notBefore`. */
 function isBegun({ notBefore }: Pick<Act, 'notBefore'>, at: number, doubtMs: number): boolean {
   return at + doubtMs >= Date.parse(notBefore);
 }
 
-/** Certainly before its end. */
+/** True only if `at` is certainly before `notAfter`. */
 function isNotOver({ notAfter }: Pick<Act, 'notAfter'>, at: number, doubtMs: number): boolean {
   return at + doubtMs < Date.parse(notAfter);
 }
@@ -91,7 +93,7 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Fin
   origin: ({ origin }, use) => same(origin, use.origin),
   requester: ({ requester }, use) => same(requester, use.requester),
   onBehalfOf: (act, use) => same(chainOf(act), chainOf(use)),
-  // Of a standing grant the rule says which operations, versions and algorithms there are.
+  // For a standing grant, the rule restricts the operation, version and algorithm.
   operation: (act, use) => (isGrant(act) ? undefined : same(act.operation, use.operation)),
   key: ({ key }, use) => same(key, use.key),
   version: (act, use) => (isGrant(act) ? undefined : same(act.version, use.version)),
@@ -109,7 +111,7 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Fin
       : Number.isSafeInteger(number) && number >= 1 && number <= uses
         ? undefined
         : 'other',
-  // What tells two acts apart that say the same: only the id of the very document has it.
+  // The nonce distinguishes otherwise identical requests. A use reports it only through the approval id.
   nonce: (act, use) =>
     use.approval === undefined ? 'untold' : same(approvalId(actDocument(act)), use.approval),
 };
@@ -127,7 +129,7 @@ const CONTENTS: {
 };
 
 function compareContent(content: ActContent, use: ContentReport): Finding {
-  // The kind is the member of the union that its comparison takes.
+  // TypeScript cannot correlate `content.kind` with the parameter type of its comparison.
   const compare = CONTENTS[content.kind] as (content: ActContent, use: ContentReport) => Finding;
   return compare(content, use);
 }
@@ -149,7 +151,7 @@ function contentAnd(sha256: string, { shownSha256 }: ContentReport, rest: Findin
   return rest ?? same(sha256, shownSha256);
 }
 
-/** What a key was used on, where the entry has it: bytes of one kind, by their digest. */
+/** Compares the key operation's input by kind, length and digest, if the entry records it. */
 function compareInput(
   kind: DigestedContent['kind'],
   sha256: string,
@@ -159,7 +161,7 @@ function compareInput(
   if (input === undefined) return undefined;
   if (input.kind !== kind || input.bytes !== bytes) return 'other';
   if (input.sha256 === undefined) return 'untold';
-  // Entries name a SHA-256 by itself, and every other digest by the SHA-256 of it.
+  // An entry records a SHA-256 digest input as it is, and any other digest by its SHA-256.
   const isSame =
     input.sha256 === sha256 ||
     (kind === 'digest' && sha256Of(Buffer.from(input.sha256, 'base64url')) === sha256);

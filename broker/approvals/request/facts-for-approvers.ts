@@ -1,17 +1,17 @@
 /**
- * Facts as approvers are shown them, and what they were shown as facts again: whoever reads an entry can compare the two.
- * Pure.
+ * Converts typed-signing facts into the form that approvers see, and back, so that a verifier can compare the approved
+ * content with an audit entry.
  */
 
-/** The moment of a request is not what people agree to: asked for again a minute later it is the same act. */
+/** Timestamps are left out of the approved content, so that a retry a minute later matches the same approval. */
 const MOMENTS: Readonly<Record<string, readonly string[]>> = {
   x509: ['notBefore', 'notAfter'],
   jwt: ['iat', 'exp', 'nbf'],
 };
-/** What is not shown as JSON: the first lines of a change of the policy. */
+/** Matches the first lines of a policy change, the only typed content that is not JSON. */
 const POLICY_CHANGE = /^in force: (.*)\nproposed: (.*)\n/;
 
-/** What typed signing builds, but for the moment: a lifetime is there, and what it begins with is not. */
+/** Returns the typed-signing facts without absolute timestamps. The lifetime is kept. */
 export function timelessFacts(type: string, facts: object): Readonly<Record<string, unknown>> {
   const moments = MOMENTS[type] ?? [];
   return Object.fromEntries(
@@ -21,7 +21,7 @@ export function timelessFacts(type: string, facts: object): Readonly<Record<stri
   );
 }
 
-/** Of the text of an act: what it says, as the facts say it. Undefined: it says nothing of this type. */
+/** Parses the facts from an approval request's text. Returns undefined if the text is not valid for `type`. */
 export function factsInText(type: string, text: string): Readonly<Record<string, unknown>> | undefined {
   if (type === 'policy') {
     const [, before, after] = POLICY_CHANGE.exec(text) ?? [];
@@ -37,7 +37,7 @@ export function factsInText(type: string, text: string): Readonly<Record<string,
   if (!isObject(content)) return undefined;
   switch (type) {
     case 'jwt': {
-      // Approvers see claims as they are signed; conditions see an audience as a list, and the rest beside them.
+      // Approvers see the claims as signed. Policy conditions see a flat object in which `aud` is always a list.
       const { claims, ...rest } = content;
       return isObject(claims) ? { ...claims, aud: listOf(claims['aud']), ...rest } : undefined;
     }
@@ -59,7 +59,10 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** Whole numbers of facts are bigints; beyond what JSON holds exactly they are marked, so that none is like a text. */
+/**
+ * Converts a fact to JSON. A bigint outside the safe range becomes `{ integer }`, so that it cannot be confused with a
+ * string.
+ */
 function plain(value: unknown): unknown {
   if (typeof value === 'bigint')
     return Number.isSafeInteger(Number(value)) ? Number(value) : { integer: value.toString() };

@@ -1,4 +1,4 @@
-/** What whoever needs people to agree says of a request, and gets from approvals: the port for key use, keys and policy. */
+/** Defines the interface through which key use, key administration and policy activation request and use approvals. */
 
 import type { Allowance } from '../../../policy/decision.ts';
 import type { EntryValue } from '../../audit/entry/entry.ts';
@@ -6,7 +6,7 @@ import type { Failure } from '../../common/errors/failure.ts';
 import type { Write } from '../../state/tables/writes.ts';
 import type { Act, ActContent } from './act.ts';
 
-/** A request that needs people to agree, as whoever decided on it describes it. */
+/** An approval requirement: a request that the policy allows only with approval. */
 export interface Petition {
   readonly requester: string;
   readonly onBehalfOf?: Act['onBehalfOf'] | undefined;
@@ -15,73 +15,77 @@ export interface Petition {
   readonly version: number;
   readonly algorithm: string;
   readonly content: ActContent;
-  /** Bytes for approvers to fetch where the act has only their digest; at most 1 MiB. */
+  /** The content for approvers to fetch if the approval request has only its digest. At most 1 MiB. */
   readonly attachment?: Uint8Array | undefined;
   readonly allowance: Pick<Allowance, 'rule' | 'quorum'>;
-  /** The key's catalog entry as canonical JSON; empty where there is no key. */
+  /** The key's catalog entry as canonical JSON, or empty if the operation has no key. */
   readonly catalogEntry: string;
-  /** For approvers, beside what they sign: why it is asked for. */
+  /** The requester's justification. It is shown to approvers but not signed. */
   readonly why?: string | undefined;
-  /** What is written in the very step that takes a use, given its approval, its number and what its entry says of it. */
+  /** Returns writes to commit atomically with the reservation, given the approval id, use number and audit record. */
   readonly alongside?: ((id: string, use: number, record: EntryValue) => readonly Write[]) | undefined;
 }
 
-/** An approval that was used for one request: taken durably before the token is asked. */
+/** One use of an approval, reserved durably before the token is called. */
 export interface ApprovalUse {
   readonly id: string;
-  /** From 1: which use of the approval it is. */
+  /** The use number, from 1. */
   readonly use: number;
-  /** Leaf indices of the votes that counted: the entry of the use cites them. */
+  /** Leaf indexes of the counted votes, which the use's audit entry cites. */
   readonly votes: readonly number[];
   readonly isEmergency: boolean;
-  /** What the entry of the use says of it (`UsedApproval`): everything by which it can be checked again. */
+  /** The `UsedApproval` record for the use's audit entry. */
   readonly record: EntryValue;
-  /** Why nothing more may be done under it: it was rejected or withdrawn meanwhile. Undefined: it stands. */
+  /** Returns a failure if the approval has been rejected, withdrawn or voided since the reservation. */
   objection(): Failure | undefined;
   /**
-   * Once, and only when the operation provably did not run. Never rejects: what cannot be written stays used.
+   * Releases the use. Call it at most once, and only if the operation provably did not run. Never rejects: if the write
+   * fails, the use stays spent.
    *
-   * @param write makes durable what it is given, with whatever else goes back for the same request, as one list
+   * @param write commits the given writes together with the request's other releases
    */
   giveBack(write?: (writes: readonly Write[]) => Promise<void>): Promise<void>;
-  /** Once, when the operation ran or may have run: it is not given back any more. */
+  /** Marks the use as spent. Call it once if the operation ran or may have run. */
   keep(): void;
 }
 
-/** Taken for the request, by whichever try: none of them gives it back. */
+/** A use that an earlier attempt of the request reserved. A retry cannot release it. */
 export type ApprovalBefore = Pick<ApprovalUse, 'record' | 'objection' | 'keep'>;
 
-/** What policy activation needs: a proposal asks, an activation takes. */
+/** The interface for policy activation: a proposal calls `ask`, and the activation calls `take`. */
 export interface AskedApprovals extends Pick<Approvals, 'take'> {
   /**
-   * Finds the request for exactly this, or opens one, and uses nothing of it.
+   * Finds or opens the approval for exactly this request, without reserving a use.
    *
-   * @throws Failure BUSY when the state is away; RATE_LIMITED
+   * @throws Failure BUSY if the state is unavailable; RATE_LIMITED
    */
   ask(petition: Petition): Promise<{ readonly id: string; readonly isApproved: boolean }>;
 }
 
-/** What key use and key administration need. */
+/** The interface for key use and key administration. */
 export interface Approvals {
   /**
-   * Takes one use of an approval for exactly this, or opens a request for it. Verifies the approvers' signatures again
-   * over the act made from this very petition; durable before it resolves.
+   * Durably reserves one use of the approval for exactly this request, or opens an approval if there is none. Checks
+   * the votes against a document rebuilt from `petition`.
    *
-   * @throws Failure APPROVAL_REQUIRED with `approval` (its id) in its metadata; BUSY when the state is away
+   * @throws Failure APPROVAL_REQUIRED with the id in `metadata.approval`; BUSY if the state is unavailable
    */
   take(petition: Petition): Promise<ApprovalUse>;
   /**
-   * A use that was taken before for this very request. Verifies the approvers' signatures again, as `take` does, and takes
-   * nothing. `record` is what `take` said of it: it was taken then, and its time may be over by now.
+   * Revalidates a use that an earlier attempt of this request reserved. Checks the votes as `take` does, but reserves
+   * nothing. `record` is the one that `take` returned. The approval may have expired since.
    *
-   * @throws Failure APPROVAL_REQUIRED when it is not one any more, or was rejected since; BUSY when the state is away
+   * @throws Failure APPROVAL_REQUIRED if the approval is no longer valid or was rejected; BUSY if the state is
+   * unavailable
    */
   takenBefore(
     petition: Petition,
     used: { readonly id: string; readonly use: number; readonly record: EntryValue },
   ): Promise<ApprovalBefore>;
-  /** Whether people have agreed to exactly this already. Opens nothing, and says nothing of whether a use is left. */
+  /** True if exactly this request is already approved. Opens nothing, and does not check that a use remains. */
   isApproved(petition: Petition): Promise<boolean>;
-  /** Resolves when the request is approved; rejects when it is rejected, withdrawn or expired, or when the signal fires. */
+  /**
+   * Resolves when the approval reaches its quorum. Rejects on rejection, withdrawal or expiry, or when `signal` aborts.
+   */
   approved(id: string, signal: AbortSignal): Promise<void>;
 }

@@ -1,6 +1,6 @@
 /**
- * What a petition asks for, as an act: but for times and nonce the same for the same request, so that it is found again
- * when it is asked again, and made again when it is used. Pure.
+ * Derives an approval request's terms from an approval requirement. Identical requests have identical terms, so a retry
+ * finds the same approval and a use can rebuild the signed document.
  */
 
 import { createHash } from 'node:crypto';
@@ -9,7 +9,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { type Act, ANY, contentProblem, type Requesting } from './act.ts';
 import type { Petition } from './petition.ts';
 
-/** An act before it has times and a nonce. */
+/** An approval request without its origin, validity period and nonce. */
 export type ActTerms = Pick<
   Act,
   | 'requester'
@@ -25,7 +25,7 @@ export type ActTerms = Pick<
 >;
 
 /**
- * What is asked for. `authority` says what gives the rule its meaning for this requester and key.
+ * Returns the terms of `petition`. `authority` computes the rule's authority digest for this requester and key.
  *
  * @throws Failure REQUEST_INVALID, POLICY_DENIED
  */
@@ -38,7 +38,7 @@ export function termsOf(
   const { rule, quorum } = allowance;
   if (quorum === undefined || !Number.isSafeInteger(quorum.approvals) || quorum.approvals < 1)
     throw new Failure('POLICY_DENIED', 'the policy does not allow this');
-  // By name alone: the subject's token is renewed while people decide.
+  // Use only the names: the subject's token may be renewed while approvers decide.
   const who =
     onBehalfOf === undefined
       ? { requester }
@@ -78,7 +78,7 @@ export function termsOf(
   };
 }
 
-/** The act at this broker: `origin` is that of its log. */
+/** Builds the approval request for the broker whose audit log is `origin`. */
 export function actOf(
   origin: string,
   terms: ActTerms,
@@ -87,12 +87,12 @@ export function actOf(
   return { v: 1, origin, ...terms, notBefore, notAfter, nonce };
 }
 
-/** The same for the same request asked again. */
+/** Returns a key that is equal for identical requests. */
 export function requestKeyOf(terms: ActTerms): string {
   return sha256(canonicalize(terms));
 }
 
-/** `authority` of an act: of what the policy says the rule means here, and of the key's catalog entry. */
+/** Computes `Act.authority` from the rule's definition in the policy and the key's catalog entry. */
 export function authorityDigest(meaning: string, catalogEntry: string): string {
   return sha256(canonicalize({ rule: meaning, catalogEntry }));
 }

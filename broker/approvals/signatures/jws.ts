@@ -1,4 +1,4 @@
-/** Approvals as JWS (RFC 7515, RFC 7797), for approvers with a key file or a signing service of their own. */
+/** Verifies votes signed as JWS (RFC 7515, RFC 7797), for approvers who use a key file or their own signing service. */
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { decodeProtectedHeader } from 'jose/decode/protected_header';
@@ -11,12 +11,12 @@ import { JWS_TYPE } from '../request/act.ts';
 
 const MAX_JWS_BYTES = 40 * 1024;
 
-/** What is there is no JWS that an approval can be. */
+/** The input is not a JWS that can be used as a vote. */
 export class JwsFormatError extends Error {
   override readonly name = 'JwsFormatError';
 }
 
-/** Everything else in a header either names a key, which is enrolled and nothing else, or is not understood. */
+/** Other headers are rejected: they are either unknown or supply a key, and only enrolled keys are trusted. */
 const HEADER_MEMBERS = new Set(['alg', 'typ', 'kid', 'crit', 'b64']);
 
 interface JwsParts {
@@ -63,10 +63,10 @@ function parse(compact: string): JwsParts {
 }
 
 /**
- * Whether this enrolled key signed the document: as a detached payload, encoded or not, or as the very payload.
+ * True if the enrolled key signed the document. The payload may be attached, or detached with or without encoding.
  *
  * @param enrolled a public JWK as JSON
- * @throws JwsFormatError for what is no JWS of an approval, and for an enrolled key that is none
+ * @throws JwsFormatError if the JWS or the enrolled key is malformed
  */
 export async function verifyJws(compact: string, enrolled: string, document: string): Promise<boolean> {
   const { header, payload, signature, algorithm, isUnencoded } = parse(compact);
@@ -91,13 +91,13 @@ export async function verifyJws(compact: string, enrolled: string, document: str
   }
 }
 
-/** The same signature without the payload, which whoever checks it has: an entry of the log has no room for it twice. */
+/** Removes the payload. Verifiers already have the document, and an audit entry has no space for a second copy. */
 export function detached(compact: string): string {
   const [header, , signature] = compact.trim().split('.');
   return `${header}..${signature}`;
 }
 
-/** The text that such a JWS says it is over; undefined: it is detached. */
+/** Returns the unverified payload, or undefined if it is detached. */
 export function payloadOf(compact: string): string | undefined {
   const [, payload = ''] = compact.trim().split('.');
   return payload === '' ? undefined : Buffer.from(payload, 'base64url').toString('utf8');

@@ -1,18 +1,21 @@
-/** Verifies WebAuthn assertions whose challenge is the digest of an act: Web Authentication level 3, section 7.2. */
+/**
+ * Verifies WebAuthn assertions whose challenge is an approval request's digest (Web Authentication level 3, section
+ * 7.2).
+ */
 
 import { createPublicKey } from 'node:crypto';
 import { readCborMap } from '../../../policy/load/approver-key.ts';
 import type { Presence } from './sshsig.ts';
 
-/** Where passkeys are used: what authenticators and browsers are held to. */
+/** The WebAuthn relying party that assertions must name. */
 export interface RelyingParty {
-  /** Host name: passkeys are bound to it. */
+  /** The host name to which passkeys are bound. */
   readonly id: string;
-  /** `https://approvals.example.org:8445` */
+  /** For example `https://approvals.example.org:8445`. */
   readonly origins: readonly string[];
 }
 
-/** Base64url each. */
+/** All members are base64url. */
 export interface Assertion {
   readonly credentialId: string;
   readonly authenticatorData: string;
@@ -29,11 +32,11 @@ const FLAGS_AT = 32;
 const COUNTER_AT = 33;
 
 /**
- * Whether the passkey signed this challenge on a page of ours; undefined when it did not. Flags are told, not judged:
- * the caller knows whether presence is asked for.
+ * Verifies that the passkey signed `challenge` on one of the relying party's origins, and returns undefined if not.
+ * Returns the presence flags without enforcing them, because only the caller knows whether the rule requires presence.
  *
  * @param publicKey COSE key, base64url
- * @throws AssertionFormatError for what cannot be an assertion
+ * @throws AssertionFormatError if the assertion is malformed
  */
 export async function verifyAssertion(
   assertion: Assertion,
@@ -69,7 +72,8 @@ async function verified(
   challenge: Uint8Array,
   party: RelyingParty,
 ): Promise<boolean> {
-  // Some 300 modules, which a broker without passkeys never needs. Outside of `try`: a broken installation is no bad signature.
+  // Import lazily: the library has about 300 modules. Keep this outside `try`, so that a broken installation is not
+  // reported as a bad signature.
   const { verifyAuthenticationResponse } = await import('@simplewebauthn/server');
   try {
     const result = await verifyAuthenticationResponse({
@@ -83,7 +87,8 @@ async function verified(
       expectedChallenge: Buffer.from(challenge).toString('base64url'),
       expectedOrigin: [...party.origins],
       expectedRPID: party.id,
-      // The counter is judged with the flags, by whoever knows what this credential said before.
+      // Disable the library's counter check. The counter is returned with the flags, for a caller that knows its
+      // previous value.
       credential: {
         id: credentialId,
         publicKey: new Uint8Array(Buffer.from(publicKey, 'base64url')),
@@ -93,13 +98,13 @@ async function verified(
     });
     return result.verified;
   } catch (error) {
-    // The library throws plain errors for everything that is wrong with an assertion: it does not count.
+    // The library throws a plain Error for every kind of invalid assertion.
     if (error instanceof Error) return false;
     throw error;
   }
 }
 
-/** In a frame of somebody else's page, a person may not see what is approved. */
+/** True if the assertion was made in a cross-origin frame, where the approver might not see the request. */
 function isFromAnotherPage(clientDataJson: string): boolean {
   try {
     const { crossOrigin, topOrigin } = JSON.parse(
@@ -114,7 +119,10 @@ function isFromAnotherPage(clientDataJson: string): boolean {
   }
 }
 
-/** SubjectPublicKeyInfo, DER, of a COSE key. @throws AssertionFormatError */
+/**
+ * Converts a COSE key to a DER SubjectPublicKeyInfo.
+ * @throws AssertionFormatError
+ */
 export function coseToSpki(publicKey: string): Buffer {
   try {
     const cose = readCborMap(Buffer.from(publicKey, 'base64url'));

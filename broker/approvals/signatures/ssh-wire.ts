@@ -36,7 +36,7 @@ export function parseSshPublicKey(line: string): SshPublicKey {
   return { ...parsed, blob: Buffer.from(parsed.blob), key };
 }
 
-/** As `ssh-keygen -l` prints it. */
+/** Returns the fingerprint in the format of `ssh-keygen -l`. */
 export function keyFingerprint(blob: Uint8Array): string {
   return `SHA256:${createHash('sha256').update(blob).digest('base64').replace(/=+$/, '')}`;
 }

@@ -1,15 +1,15 @@
-/** Verifies SSH signatures as `ssh-keygen -Y sign` makes them: PROTOCOL.sshsig and PROTOCOL.u2f of OpenSSH. */
+/** Verifies SSH signatures from `ssh-keygen -Y sign`, following OpenSSH's PROTOCOL.sshsig and PROTOCOL.u2f. */
 
 import { constants, createHash, verify } from 'node:crypto';
 import { SSH_CURVES, type SshCurveType, SshFormatError, SshReader } from '../../../policy/load/ssh-key.ts';
 import { parseSshPublicKey, type SshPublicKey, sshString } from './ssh-wire.ts';
 
 export interface Presence {
-  /** The authenticator saw somebody touch it. */
+  /** The user touched the authenticator. */
   readonly userPresent: boolean;
-  /** It knew who: a PIN, a finger. */
+  /** The authenticator verified the user, for example by PIN or fingerprint. */
   readonly userVerified: boolean;
-  /** Signatures that this authenticator or credential has made; 0: it does not count. */
+  /** The authenticator's or credential's signature counter, or 0 if it keeps none. */
   readonly counter: number;
 }
 
@@ -35,7 +35,7 @@ function parseSshSignature(armored: string): SshSignature {
     throw new SshFormatError('is not between BEGIN SSH SIGNATURE and END SSH SIGNATURE');
   const encoded = body.join('');
   const blob = Buffer.from(encoded, 'base64');
-  // Node skips what is no base64: the same bytes must come out of what was read.
+  // Node silently skips invalid base64 characters, so require an exact round trip.
   if (blob.toString('base64') !== encoded) throw new SshFormatError('is not base64');
   const reader = new SshReader(blob);
   if (reader.text(MAGIC.length) !== MAGIC) throw new SshFormatError('is no SSH signature');
@@ -52,10 +52,10 @@ function parseSshSignature(armored: string): SshSignature {
 }
 
 /**
- * Whether this enrolled key signed the message under the namespace; undefined when it did not. `presence` is there for
- * FIDO keys, which say it; others cannot.
+ * Verifies that the enrolled key signed `message` under `namespace`, and returns undefined if not. Only FIDO keys
+ * report `presence`.
  *
- * @throws SshFormatError for what is no signature at all, and for an enrolled key that is none
+ * @throws SshFormatError if the signature or the enrolled key is malformed
  */
 export function verifySshSignature(
   armored: string,
@@ -76,7 +76,10 @@ export function verifySshSignature(
   return verifyBlob(key, parsed, signed);
 }
 
-/** Under what, and with what key, a signature says that it was made. @throws SshFormatError */
+/**
+ * Returns the key and namespace that a signature claims, without verifying it.
+ * @throws SshFormatError
+ */
 export function sshSignatureOrigin(armored: string): {
   readonly publicKey: Buffer;
   readonly keyType: string;
@@ -127,7 +130,7 @@ function verifyBlob(
     : undefined;
 }
 
-/** Two numbers as SSH writes them, as r and s of fixed length. */
+/** Converts two SSH mpints to fixed-length r and s (IEEE P1363). */
 function fixedEcdsa(bytes: Uint8Array, type: SshCurveType): Buffer {
   const length = SSH_CURVES[type].bytes;
   const reader = new SshReader(bytes);

@@ -1,23 +1,23 @@
-/** Whose approvals count, now: a pure function of the act, the votes and the policy in force. */
+/** Determines which votes count, as a pure function of the approval request, the votes and the active policy. */
 
 import type { ApprovalPolicy, Approver, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { Requesting, VoteSignature } from '../request/act.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
-/** An approval as it was handed in. */
+/** A submitted vote. */
 export interface CastVote {
   readonly approver: string;
   readonly signature: VoteSignature;
-  /** The key it was made with, as it was enrolled then. */
+  /** The signing key, as it was enrolled at the time of the vote. */
   readonly key: ApproverKey;
-  /** Of its entry. */
+  /** Leaf index of the vote's audit entry. */
   readonly leafIndex: number;
-  /** Of the log that has the entry; absent: the one that the act names. */
+  /** Origin of the audit log that holds the entry. Defaults to the request's origin. */
   readonly origin?: string | undefined;
 }
 
-/** Tells the votes on one approval apart: those of two logs may have the same leaf index. */
+/** Returns a key that is unique among an approval's votes. Leaf indexes alone can collide across logs. */
 export function placeOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 'leafIndex'>): string {
   return `${origin} ${leafIndex}`;
 }
@@ -26,13 +26,13 @@ export type IsFrozen = (approver: Pick<Approver, 'id' | 'spiffeId'>) => boolean;
 
 export interface TallyContext {
   readonly policy: ApprovalPolicy;
-  /** By its id, its SPIFFE ID or the trust domain of that: who has none can be frozen, too. */
+  /** Matches by approver id, SPIFFE ID or trust domain, so that approvers without a SPIFFE ID can also be frozen. */
   readonly isFrozen: IsFrozen;
-  /** Whether the broker can log in to a token that has this enrolled key: then it could approve for itself. */
+  /** True if the key is in a token that the broker can log in to. The broker could forge votes with such a key. */
   readonly isBrokersOwn: (key: ApproverKey) => boolean;
 }
 
-/** Why this person's approval does not count for this quorum and requester; undefined: it can. */
+/** Returns the reason why this approver may not vote on the request, or undefined if they may. */
 export function approverObjection(
   id: string,
   quorum: Pick<Quorum, 'groups'>,
@@ -47,13 +47,13 @@ export function approverObjection(
   if (policy.isOwnRequest(id, requester)) return 'is who asks';
   if (onBehalfOf === undefined) return undefined;
   if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is whom it is asked for';
-  // A prior actor's name need not be a SPIFFE ID; one that is none is nobody's here.
+  // A prior actor's name need not be a SPIFFE ID. Other names cannot match an approver.
   const priors = onBehalfOf.priorActors.filter((name) => spiffeIdOrUndefined(name) !== undefined);
   if (priors.some((name) => policy.isOwnRequest(id, name))) return 'is a prior actor of the request';
   return undefined;
 }
 
-/** Why a signature with this key does not count; undefined: it can. */
+/** Returns the reason why votes signed with this key do not count, or undefined if they do. */
 export function keyObjection(
   id: string,
   key: ApproverKey,
@@ -66,7 +66,7 @@ export function keyObjection(
   return undefined;
 }
 
-/** What the signature itself says of the person in front of it. */
+/** Returns a rejection reason if the signature lacks the user presence or verification that the rule requires. */
 export function presenceObjection(
   vote: Pick<CastVote, 'signature'>,
   { presence }: VerifiedVote,
@@ -80,8 +80,8 @@ export function presenceObjection(
 }
 
 /**
- * The votes that count, one for each person, oldest first. `verified` says what came of checking a signature over the
- * very act in question; undefined: it is not one.
+ * Returns the votes that count, one per approver, oldest first. `verified` returns the result of verifying a vote over
+ * this exact request, or undefined if the signature is invalid.
  */
 export function countingVotes(
   votes: readonly CastVote[],
@@ -106,7 +106,7 @@ export function countingVotes(
   return [...people.values()];
 }
 
-/** A quorum that asks for nobody is none that anything fulfils: such a rule is refused at load, and here. */
+/** A quorum below one is never met. The policy loader also rejects such a rule. */
 export function isQuorate(counting: readonly CastVote[], quorum: Quorum): boolean {
   return (
     Number.isSafeInteger(quorum.approvals) && quorum.approvals >= 1 && counting.length >= quorum.approvals

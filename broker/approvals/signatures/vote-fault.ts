@@ -1,6 +1,7 @@
 /**
- * Why a signature is none of an approver's over an act: each cause has its own way out. It is said to who has proven to be
- * an approver, and tells of the signature that was handed in and of that person's own enrolled keys, and of nobody else.
+ * Diagnoses why a vote's signature failed to verify, because each cause has a different fix. Only authenticated
+ * approvers see the result. It describes the submitted signature and the named signer's enrolled keys, and no other
+ * approver.
  */
 
 import type { ApproverKey } from '../../../policy/quorum.ts';
@@ -10,13 +11,13 @@ import type { RelyingParty } from './passkey.ts';
 import { keyFingerprint, parseSshPublicKey } from './ssh-wire.ts';
 import { sshSignatureOrigin } from './sshsig.ts';
 
-/** For `signature_fault` in ErrorInfo, and in words that may follow `the signature`. */
+/** `kind` becomes `signature_fault` in ErrorInfo. `text` completes a sentence that starts with "the signature". */
 interface VoteFault {
   readonly kind: 'method' | 'certificate' | 'key' | 'namespace' | 'document' | 'page';
   readonly text: string;
 }
 
-/** @param keys those of the person whose signature it is said to be; none of them made it over `document` */
+/** @param keys the claimed signer's enrolled keys, none of which verified the signature over `document` */
 export async function voteFault(
   signature: VoteSignature,
   keys: readonly ApproverKey[],
@@ -69,7 +70,7 @@ function sshFault(armored: string, keys: readonly ApproverKey[]): VoteFault {
   return { kind: 'namespace', text: `is under the namespace ${beginning}, not ${SSHSIG_NAMESPACE}` };
 }
 
-/** Without the payload it cannot be told whether the key or the document is another. */
+/** With a detached payload, a wrong key cannot be distinguished from a wrong document. */
 async function jwsFault(compact: string, keys: readonly ApproverKey[]): Promise<VoteFault> {
   const own = payloadOf(compact);
   if (own === undefined) {
@@ -92,7 +93,7 @@ function passkeyFault(
     return { kind: 'page', text: 'is by a passkey, and this broker has no pages where those are used' };
   if (!keys.some((key) => key.method === 'webauthn' && key.credentialId === credentialId))
     return { kind: 'key', text: 'was made with a passkey that is not enrolled' };
-  // It has been read before, by who found that it does not count.
+  // Verification has already parsed this JSON, so parsing cannot fail.
   const { challenge, origin } = JSON.parse(Buffer.from(clientDataJson, 'base64url').toString('utf8')) as {
     readonly challenge?: unknown;
     readonly origin?: unknown;

@@ -1,6 +1,6 @@
 /**
- * One approver's signature over one act, whatever its format. Needs nothing but what the log has: anybody can check it
- * again, offline.
+ * Verifies an approver's signature over an approval request, in any supported format. It needs only data from the audit
+ * log, so it also works offline.
  */
 
 import { createHash } from 'node:crypto';
@@ -13,19 +13,19 @@ import { parseSshPublicKey } from './ssh-wire.ts';
 import { type Presence, verifySshSignature } from './sshsig.ts';
 
 export interface VerifiedVote {
-  /** What the authenticator says of its user; undefined: keys of this kind cannot say. */
+  /** The authenticator's presence flags, or undefined if this kind of key has none. */
   readonly presence: Presence | undefined;
 }
 
-/** Why something handed in is no signature of any act; in words that may follow `the signature`. */
+/** A malformed signature. The message completes a sentence that starts with "the signature". */
 export class VoteFormatError extends Error {
   override readonly name = 'VoteFormatError';
 }
 
 /**
- * Whether this enrolled key made this signature over this document; undefined when it did not.
+ * Verifies that `key` signed `document`, and returns undefined if not.
  *
- * @throws VoteFormatError for what is no signature at all
+ * @throws VoteFormatError if the signature is malformed
  */
 export async function verifyVote(
   signature: VoteSignature,
@@ -61,12 +61,18 @@ export async function verifyVote(
   }
 }
 
-/** Of one that verifies: as rows and the log keep it, which have the document already. */
+/**
+ * Returns the stored form of a verified signature. Rows and audit entries already hold the document, so a JWS is
+ * detached.
+ */
 export function keptSignature(signature: VoteSignature): VoteSignature {
   return signature.method === 'jws' ? { method: 'jws', signature: detached(signature.signature) } : signature;
 }
 
-/** SubjectPublicKeyInfo, DER. @throws VoteFormatError for an enrolled key that is none */
+/**
+ * Returns the key as a DER SubjectPublicKeyInfo.
+ * @throws VoteFormatError if the enrolled key is malformed
+ */
 export function spkiOf(key: ApproverKey): Buffer {
   try {
     switch (key.method) {
@@ -84,7 +90,7 @@ export function spkiOf(key: ApproverKey): Buffer {
   }
 }
 
-/** A format's own error as the one that callers know; whatever else went wrong stays what it is. */
+/** Wraps a format-specific error in `VoteFormatError`, and returns other errors unchanged. */
 function asVoteFormatError(cause: unknown): unknown {
   return cause instanceof SshFormatError ||
     cause instanceof JwsFormatError ||
@@ -93,7 +99,7 @@ function asVoteFormatError(cause: unknown): unknown {
     : cause;
 }
 
-/** SHA-256, base64url: what the entry of a use cites beside the leaf index of the vote. */
+/** Returns the SHA-256 (base64url) by which a use's audit entry identifies the signature. */
 export function signatureDigest(signature: VoteSignature): string {
   let digest = digests.get(signature);
   if (digest === undefined) {

@@ -1,4 +1,4 @@
-/** An approval as it is shown, and as others are told of it. */
+/** Builds the API view of an approval and the payload of its notifications. */
 
 import { visible } from '../../../policy/names/visible.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
@@ -10,28 +10,30 @@ export interface ApprovalView {
   readonly id: string;
   readonly state: ApprovalState;
   readonly act: Act;
-  /** What is signed. */
+  /** The exact text that approvers sign. */
   readonly document: string;
   readonly quorum: Quorum;
-  /** Every vote on record, whether it still counts or not. */
+  /** Every audited vote, whether or not it still counts. */
   readonly votes: readonly {
     readonly approver: string;
     readonly method: VoteSignature['method'];
     readonly leafIndex: number;
-    /** Of the log that has that entry; absent: the one that the act names. */
+    /** Origin of the audit log that holds the vote's entry. Defaults to the request's origin. */
     readonly origin?: string;
     readonly counts: boolean;
-    /** Why it counts no more, such as `is frozen`; empty where nothing speaks against it, or the approval is closed. */
+    /**
+     * Why the vote no longer counts, such as `is frozen`. Empty if there is no such reason or the approval is closed.
+     */
     readonly lost: string;
   }[];
-  /** How many people's approvals count now. */
+  /** The number of approvers whose votes currently count. */
   readonly approvals: number;
   readonly used: number;
-  /** Why it was asked for, in the words of who did: no part of what is signed. Empty: nobody said. */
+  /** The requester's justification, or empty. It is not signed. */
   readonly why: string;
   /** RFC 3339. */
   readonly openedAt: string;
-  /** Why it was closed, and by whom: an approver's id, who asked, or `lastmile`. */
+  /** Why the approval was closed, and by whom: an approver's id, the requester's SPIFFE ID or `lastmile`. */
   readonly reason: string;
   readonly closedBy: string;
   readonly openedLeaf: number;
@@ -88,9 +90,9 @@ export type NoticeKind =
   | 'expired'
   | 'emergency-used';
 
-/** What approvers and others are told: enough to know that there is something to look at, and none of its content. */
+/** A notification about an approval. It identifies the request but never includes its content. */
 export interface Notice {
-  /** The same notice told twice has the same id. */
+  /** Stable across redeliveries, so that receivers can deduplicate. */
   readonly id: string;
   readonly kind: NoticeKind;
   /** RFC 3339. */
@@ -98,7 +100,7 @@ export interface Notice {
   readonly approval: string;
   readonly origin: string;
   readonly requester: string;
-  /** SPIFFE ID of whom the requester acts for. */
+  /** With delegation, the subject's SPIFFE ID. */
   readonly onBehalfOf?: string | undefined;
   readonly operation: string;
   readonly key: string;
@@ -108,7 +110,7 @@ export interface Notice {
   readonly approvalsNeeded: number;
   readonly groups: readonly string[];
   readonly isEmergency: boolean;
-  /** Of a rejection. */
+  /** The closing reason, such as that of a rejection. */
   readonly reason: string;
 }
 

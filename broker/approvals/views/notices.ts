@@ -1,6 +1,6 @@
 /**
- * Who is told what of approvals: people by notices, durably and once at least; those who wait inside the broker by being
- * woken to look again. Owns who waits; which notices are still to be told is in the rows.
+ * Announces changes to approvals. External notifications are queued in the state and delivered at least once. Callers
+ * that wait inside the broker are woken to check again.
  */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
@@ -10,14 +10,14 @@ import { type ApprovalView, type Notice, type NoticeKind, noticeOf } from './app
 
 export interface NoticeOptions {
   readonly store: ApprovalStore;
-  /** Resolves once it is somebody else's to deliver; what it rejects for is told again. */
+  /** Resolves once the receiver has taken responsibility for delivery. If it rejects, the notification is retried. */
   readonly notify?: ((notice: Notice) => Promise<void>) | undefined;
   readonly log: Log;
-  /** In a cluster the steward delivers for all. */
+  /** In a cluster only the leader delivers notifications. */
   readonly others?: { readonly isSteward: boolean } | undefined;
 }
 
-/** Notices read at once. */
+/** Notifications per query. */
 const PAGE = 100;
 
 export class Notices {
@@ -33,32 +33,32 @@ export class Notices {
   }
 
   /**
-   * Written in the step of what it tells of: whoever is to know will be told, also when the broker is killed now. Undefined:
-   * there is nobody to tell.
+   * Returns the outbox row to write atomically with the change, so that the notification survives a crash. Returns
+   * undefined if notifications are not configured.
    */
   row(approval: string, kind: NoticeKind, at: number): ApprovalNoticeRow | undefined {
     return this.#options.notify && { approval, kind, at };
   }
 
-  /** To be read before what is looked at: what changes while that is read is not slept through. */
+  /** A change counter. Read it before checking a condition and pass it to `nextChange`, so that no wakeup is lost. */
   get changes(): number {
     return this.#changes;
   }
 
-  /** Once what has changed is durable: wakes who waits for it, and delivers. */
+  /** Wakes waiting callers and starts delivery. Call it after the change is durable. */
   changed(): void {
     this.#changes++;
     for (const wake of [...this.#watchers]) wake();
     void this.deliver();
   }
 
-  /** Hands out what nobody has been told yet. Never rejects: what fails is tried again by the next call. */
+  /** Delivers pending notifications. Never rejects: the next call retries any failure. */
   async deliver(): Promise<void> {
     const { notify, store, others } = this.#options;
     if (notify === undefined || this.#isDelivering || others?.isSteward === false) return;
     this.#isDelivering = true;
     try {
-      // Until there are none: what comes meanwhile does not wait for the next second.
+      // Drain the queue, so that notifications added meanwhile do not wait for the next tick.
       for (let rows = await store.notices(PAGE); rows.length > 0; rows = await store.notices(PAGE)) {
         for (const row of rows) {
           const approval = await store.find(row.approval);
@@ -76,7 +76,7 @@ export class Notices {
     }
   }
 
-  /** Resolves when something has changed since `changes` was `seen`, or when the signal fires. */
+  /** Resolves once `changes` differs from `seen`, or when `signal` aborts. */
   nextChange(seen: number, signal: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       const done = (): void => {
