@@ -25,7 +25,7 @@ interface ListOptions {
 
 /** Rows per query, and the maximum number of rows scanned for one list. */
 const PAGE = 200;
-const MAX_LOOKED_AT = 20_000;
+const MAX_SCANNED_ROWS = 20_000;
 
 export class ApprovalLists {
   readonly #options: ListOptions;
@@ -136,7 +136,7 @@ export class ApprovalLists {
   /** Reads pages lazily, so that the caller can stop early. */
   async *#newestRows(): AsyncGenerator<ApprovalRow> {
     let before = Number.MAX_SAFE_INTEGER;
-    for (let seen = 0; seen < MAX_LOOKED_AT; seen += PAGE) {
+    for (let seen = 0; seen < MAX_SCANNED_ROWS; seen += PAGE) {
       const rows = await answered(this.#options.store.changedBefore(before, PAGE));
       yield* rows;
       if (rows.length < PAGE) return;

@@ -157,9 +157,9 @@ export class ApprovalService implements Approvals, AskedApprovals {
     await this.#ticking;
     try {
       await this.#snapshot(READ_AFTER_CLOSE);
-      await this.#putProgress();
+      await this.#saveProgress();
     } catch (error) {
-      this.#options.log('warn', 'how much of the log approvals have seen is not written', {
+      this.#options.log('warn', 'could not save the audit log position of the approval state', {
         error: String(error),
       });
     }
@@ -290,11 +290,11 @@ export class ApprovalService implements Approvals, AskedApprovals {
       }
       await this.#endings.run();
       if (this.#stopped === undefined && others === undefined) await this.#lostVotes.run();
-      await this.#putProgress();
+      await this.#saveProgress();
       if (this.#options.audit.size - this.#snapshotAt >= READ_AFTER_CRASH)
         await this.#snapshot(READ_AFTER_CRASH);
     } catch (error) {
-      this.#options.log('warn', 'the state of approvals cannot be written', { error: String(error) });
+      this.#options.log('warn', 'could not write the approval state', { error: String(error) });
     }
     void this.#notices.deliver();
   }
@@ -322,7 +322,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
    * Saves the log size up to which the state is current. This is safe because rows are written before their audit
    * entries.
    */
-  async #putProgress(): Promise<void> {
+  async #saveProgress(): Promise<void> {
     await this.#endings.repeat();
     const { size } = this.#options.audit;
     if (this.#options.others?.agreesWithLog === false) return;
@@ -343,7 +343,10 @@ export class ApprovalService implements Approvals, AskedApprovals {
   ): Promise<{ readonly voided: number; readonly leafIndex: number }> {
     requireReason(why);
     if (this.#stopped === undefined)
-      throw new Failure('REQUEST_INVALID', 'state and log agree: there is nothing to accept');
+      throw new Failure(
+        'REQUEST_INVALID',
+        'the approval state matches the audit log: there is nothing to accept',
+      );
     const { store, audit, clock } = this.#options;
     const open = await answered(store.inStates(OPEN_STATES));
     const leafIndex = await appended(audit, acceptDraft(by, why, this.#stopped, open.length));
@@ -359,9 +362,9 @@ export class ApprovalService implements Approvals, AskedApprovals {
   }
 
   #requireState(): void {
-    if (this.#timer === undefined) throw new Failure('BUSY', 'approvals are not yet served');
+    if (this.#timer === undefined) throw new Failure('BUSY', 'the approval service has not started yet');
     if (this.#stopped !== undefined)
-      throw new Failure('BUSY', 'approvals are stopped until an operator has looked at their state');
+      throw new Failure('BUSY', 'approvals are stopped until an operator reviews and accepts their state');
     this.#options.others?.requireReach();
   }
 }

@@ -20,101 +20,103 @@ export interface AskingLimits {
   readonly maxPauseMs: number;
 }
 
-type Asker = Pick<Act, 'requester' | 'onBehalfOf' | 'rule'>;
+type Requester = Pick<Act, 'requester' | 'onBehalfOf' | 'rule'>;
 
 /**
  * Maximum open approvals per tenant, because a tenant can write any number of rules. 100 tenants fill half the default
  * total.
  */
-const MAX_OF_TENANT = 100;
+const MAX_OPEN_PER_TENANT = 100;
 const HOUR_MS = 3_600_000;
 /** The `retry_after` when too many approvals are open: long enough for a vote to free capacity. */
-const ROOM_MS = 60_000;
+const RETRY_WHEN_FULL_MS = 60_000;
 /** Rejections and withdrawals remembered per requester. More would not lengthen the cooldown. */
 const MAX_REMEMBERED = 16;
 
 /** Holds counters only: the service reports open approvals through `enter` and `leave`. Times are Unix milliseconds. */
 export class AskingQuota {
   readonly #limits: AskingLimits;
-  readonly #byAsker = new Map<string, number>();
+  readonly #byRequester = new Map<string, number>();
   readonly #byRule = new Map<string, number>();
   #total = 0;
   /** Timestamps, oldest first. */
-  readonly #askings = new Map<string, number[]>();
-  readonly #endings = new Map<string, number[]>();
+  readonly #requestTimes = new Map<string, number[]>();
+  readonly #closeTimes = new Map<string, number[]>();
   /** How the most recent request ended. */
-  readonly #how = new Map<string, string>();
+  readonly #lastOutcome = new Map<string, string>();
 
   constructor(limits: AskingLimits) {
     this.#limits = limits;
   }
 
-  enter(one: Asker): void {
+  enter(one: Requester): void {
     this.#count(one, 1);
   }
 
-  leave(one: Asker): void {
+  leave(one: Requester): void {
     this.#count(one, -1);
   }
 
-  #count(one: Asker, by: 1 | -1): void {
-    add(this.#byAsker, askerOf(one), by);
+  #count(one: Requester, by: 1 | -1): void {
+    add(this.#byRequester, requesterKey(one), by);
     add(this.#byRule, one.rule, by);
     this.#total += by;
   }
 
   /** Resets all counters before they are rebuilt from the rows. */
   clear(): void {
-    this.#byAsker.clear();
+    this.#byRequester.clear();
     this.#byRule.clear();
     this.#total = 0;
-    this.#askings.clear();
-    this.#endings.clear();
-    this.#how.clear();
+    this.#requestTimes.clear();
+    this.#closeTimes.clear();
+    this.#lastOutcome.clear();
   }
 
-  countAsking(one: Asker, at: number): void {
-    note(this.#askings, askerOf(one), at, Math.max(1, this.#limits.askedPerHour));
+  countAsking(one: Requester, at: number): void {
+    recordTime(this.#requestTimes, requesterKey(one), at, Math.max(1, this.#limits.askedPerHour));
   }
 
   /** Reverts `countAsking` for a request that was not opened after all. */
-  uncountAsking(one: Asker, at: number): void {
-    const times = this.#askings.get(askerOf(one)) ?? [];
+  uncountAsking(one: Requester, at: number): void {
+    const times = this.#requestTimes.get(requesterKey(one)) ?? [];
     const counted = times.lastIndexOf(at);
     const left = times.filter((_, i) => i !== counted);
-    if (left.length > 0) this.#askings.set(askerOf(one), left);
-    else this.#askings.delete(askerOf(one));
+    if (left.length > 0) this.#requestTimes.set(requesterKey(one), left);
+    else this.#requestTimes.delete(requesterKey(one));
   }
 
   /**
    * @param how for example `rejected: not our account` or `withdrawn`; shown only to the same requester during the
    * cooldown
    */
-  countEnding(one: Asker, at: number, how: string): void {
-    note(this.#endings, pausedOf(one), at, MAX_REMEMBERED);
-    this.#how.set(pausedOf(one), how);
+  countEnding(one: Requester, at: number, how: string): void {
+    recordTime(this.#closeTimes, cooldownKey(one), at, MAX_REMEMBERED);
+    this.#lastOutcome.set(cooldownKey(one), how);
   }
 
   /** Drops history that is older than an hour. */
   sweep(now: number): void {
-    for (const times of [this.#askings, this.#endings])
+    for (const times of [this.#requestTimes, this.#closeTimes])
       for (const [name, all] of times) if (now - all.at(-1)! >= HOUR_MS) times.delete(name);
-    for (const name of this.#how.keys()) if (!this.#endings.has(name)) this.#how.delete(name);
+    for (const name of this.#lastOutcome.keys())
+      if (!this.#closeTimes.has(name)) this.#lastOutcome.delete(name);
   }
 
   /**
    * Checks that the requester may open another approval.
    * @throws Failure RATE_LIMITED with `retry_after`
    */
-  demand(one: Asker, now: number, tenants: readonly { readonly id: string }[] = []): void {
+  demand(one: Requester, now: number, tenants: readonly { readonly id: string }[] = []): void {
     const tenant = tenants.find((each) => isIdOf(each, one.rule));
     const ofTenant = tenant === undefined ? [] : [...this.#byRule].filter(([rule]) => isIdOf(tenant, rule));
-    if (ofTenant.reduce((sum, [, open]) => sum + open, 0) >= MAX_OF_TENANT)
-      throw rateLimited("too many requests wait for approval under this tenant's rules", ROOM_MS);
+    if (ofTenant.reduce((sum, [, open]) => sum + open, 0) >= MAX_OPEN_PER_TENANT)
+      throw rateLimited("too many approval requests are open under this tenant's rules", RETRY_WHEN_FULL_MS);
     const { total, perRule, perRequesterAndRule, askedPerHour } = this.#limits;
-    const name = askerOf(one);
-    const own = this.#byAsker.get(name) ?? 0;
-    if (own >= perRequesterAndRule) throw rateLimited('too many of your requests wait for approval', ROOM_MS);
+    const name = requesterKey(one);
+    const own = this.#byRequester.get(name) ?? 0;
+    if (own >= perRequesterAndRule)
+      throw rateLimited('you have too many open approval requests', RETRY_WHEN_FULL_MS);
     const ofRule = this.#byRule.get(one.rule) ?? 0;
     // Reserve the second half of the capacity for requesters with no open request, so that a few identities cannot fill
     // it.
@@ -122,20 +124,23 @@ export class AskingQuota {
     // The reserve does not apply if the limits let one requester fill a rule.
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
     if (ofRule >= perRule || this.#total >= total || (isShared && isHalf && own > 0))
-      throw rateLimited('too many requests wait for approval', ROOM_MS);
-    const pauseMs = this.#pause(pausedOf(one), now);
+      throw rateLimited('too many approval requests are open', RETRY_WHEN_FULL_MS);
+    const pauseMs = this.#cooldownMs(cooldownKey(one), now);
     if (pauseMs > 0)
       throw rateLimited(
-        `there is a pause before you can ask again: your last request was ${this.#how.get(pausedOf(one))}`,
+        `wait before requesting approval again: your last request was ${this.#lastOutcome.get(cooldownKey(one))}`,
         pauseMs,
       );
-    const recent = within(this.#askings.get(name), now);
+    const recent = lastHour(this.#requestTimes.get(name), now);
     if (recent.length >= askedPerHour)
-      throw rateLimited('you have asked for too many approvals within an hour', recent[0]! + HOUR_MS - now);
+      throw rateLimited(
+        'you have made too many approval requests in the last hour',
+        recent[0]! + HOUR_MS - now,
+      );
   }
 
-  #pause(name: string, now: number): number {
-    const recent = within(this.#endings.get(name), now);
+  #cooldownMs(name: string, now: number): number {
+    const recent = lastHour(this.#closeTimes.get(name), now);
     const last = recent.at(-1);
     if (last === undefined) return 0;
     const pauseMs = Math.min(this.#limits.maxPauseMs, this.#limits.pauseMs * 2 ** (recent.length - 1));
@@ -148,7 +153,7 @@ export function howEnded(state: string, reason: string): string {
   return state === 'rejected' ? `rejected: ${visible(reason)}` : state;
 }
 
-function askerOf({ requester, rule }: Asker): string {
+function requesterKey({ requester, rule }: Requester): string {
   return JSON.stringify([requester, rule]);
 }
 
@@ -156,7 +161,7 @@ function askerOf({ requester, rule }: Asker): string {
  * Cooldowns are per subject, because a rejection and its reason concern one subject. The counters are per requester,
  * across all its subjects.
  */
-function pausedOf({ requester, onBehalfOf, rule }: Asker): string {
+function cooldownKey({ requester, onBehalfOf, rule }: Requester): string {
   return JSON.stringify([requester, onBehalfOf?.subject, rule]);
 }
 
@@ -166,15 +171,15 @@ function add(counts: Map<string, number>, name: string, by: 1 | -1): void {
   else counts.delete(name);
 }
 
-function note(times: Map<string, number[]>, name: string, at: number, most: number): void {
-  const all = within(times.get(name), at);
+function recordTime(times: Map<string, number[]>, name: string, at: number, most: number): void {
+  const all = lastHour(times.get(name), at);
   all.push(at);
   if (all.length > most) all.shift();
   times.set(name, all);
 }
 
 /** Drops timestamps older than an hour, in place. A backward clock step drops nothing. */
-function within(times: number[] | undefined, now: number): number[] {
+function lastHour(times: number[] | undefined, now: number): number[] {
   const all = times ?? [];
   while (all.length > 0 && now - all[0]! >= HOUR_MS) all.shift();
   return all;

@@ -36,7 +36,7 @@ export interface EndingOptions extends ValidityOptions {
 }
 
 /** Number of runs between two purges of old closed approvals. */
-const PRUNE_RUNS = 600;
+const PRUNE_INTERVAL_RUNS = 600;
 /** The reminder is due in the last 1/N of the validity period. */
 const REMINDER_SHARE = 5;
 
@@ -104,8 +104,8 @@ export class Endings {
       );
       const found = isClosed === true ? undefined : await answered(store.find(row.id));
       open.closings.delete(name);
-      if (isClosed === true) this.#ended(open, ending);
-      else this.#follow(open, found);
+      if (isClosed === true) this.#markEnded(open, ending);
+      else this.#applyRow(open, found);
       notices.changed();
       if (isClosed !== true) return false;
       if (!isCounted) quota.countEnding(act, at, howEnded(ending.state, ending.reason));
@@ -170,18 +170,18 @@ export class Endings {
    * @throws Failure BUSY if the row cannot be read
    */
   async readAgain(open: OpenApproval): Promise<void> {
-    this.#follow(open, await answered(this.#options.store.find(open.row.id)));
+    this.#applyRow(open, await answered(this.#options.store.find(open.row.id)));
   }
 
-  #follow(open: OpenApproval, row: ApprovalRow | undefined): void {
+  #applyRow(open: OpenApproval, row: ApprovalRow | undefined): void {
     // A closing in progress will get a more recent result than this row.
     if (open.closings.size > 0) return;
-    if (row === undefined) this.#ended(open, { state: 'expired', reason: 'it is not known any more' });
+    if (row === undefined) this.#markEnded(open, { state: 'expired', reason: 'it no longer exists' });
     else if (row.state === 'used') this.#options.approvals.exhaust(open);
-    else if (!OPEN_STATES.includes(row.state as 'open')) this.#ended(open, row as Ending);
+    else if (!OPEN_STATES.includes(row.state as 'open')) this.#markEnded(open, row as Ending);
   }
 
-  #ended(open: OpenApproval, ending: Ending): void {
+  #markEnded(open: OpenApproval, ending: Ending): void {
     open.ending ??= ending;
     this.#options.approvals.forget(open);
   }
@@ -227,7 +227,7 @@ export class Endings {
     for (const open of due) open.isReminded = true;
     // After expiry it no longer matters whether the last use is released.
     for (const open of approvals.spent()) if (validity.isCertainlyOver(open)) approvals.settled(open);
-    if (others === undefined && this.#runs++ % PRUNE_RUNS === 0) {
+    if (others === undefined && this.#runs++ % PRUNE_INTERVAL_RUNS === 0) {
       await answered(store.prune(now - this.#options.retentionMs));
       quota.sweep(now);
     }

@@ -61,7 +61,7 @@ export class Entitlement {
     const doubtMs = validity.doubtMs(act);
     const withinMs = Date.parse(act.notAfter) - Date.parse(act.notBefore);
     if (actDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
-      throw required(id, 'what is asked for is not what was approved');
+      throw required(id, 'the request differs from the approved one');
     const counting = votes.counting(open, quorum);
     if (!isQuorate(counting, quorum)) throw required(id, standing(open, counting));
     const { requester, operation, key, version, algorithm, content, allowance } = petition;
@@ -95,7 +95,7 @@ export class Entitlement {
   ): EntryValue {
     const difference = uncovered(act, { ...use, number });
     if (difference !== undefined)
-      throw required(row.id, `what is asked for is not what was approved: ${difference.part}`);
+      throw required(row.id, `the request differs from the approved one: ${difference.part}`);
     const { at, doubtMs, authority, content } = use;
     return useRecord(
       {

@@ -33,11 +33,13 @@ export class LostVotes {
     const changed = [...approvals.values()].flatMap((open) => {
       for (const { leafIndex } of lostBy(open, this.#options.policy())) lost.add(leafIndex);
       // Votes lost since the last run, or restored by a vote with another key or by re-enrolment.
-      const news = open.votes.filter(({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex));
-      if (news.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
+      const changedVotes = open.votes.filter(
+        ({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex),
+      );
+      if (changedVotes.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
       const counting = votes.counting(open, open.quorum);
       const isApproved = isQuorate(counting, open.quorum);
-      const gone = news.filter(({ leafIndex }) => lost.has(leafIndex));
+      const gone = changedVotes.filter(({ leafIndex }) => lost.has(leafIndex));
       const kind = gone.length > 0 ? 'vote-lost' : isApproved && !open.isApproved ? 'approved' : undefined;
       // Clear the flag now: a vote that restores the quorum may arrive during the store write.
       if (!isApproved) open.isApproved = false;
@@ -62,8 +64,8 @@ export class LostVotes {
 
 /** Returns the last vote of each approver who has no vote with an enrolled key. */
 export function lostBy({ votes }: OpenApproval, policy: ApprovalPolicy): readonly CastVote[] {
-  const holds = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
-  if (votes.every(holds)) return [];
+  const hasEnrolledKey = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
+  if (votes.every(hasEnrolledKey)) return [];
   const byPerson = Map.groupBy(votes, ({ approver }) => approver);
-  return [...byPerson.values()].flatMap((own) => (own.some(holds) ? [] : own.slice(-1)));
+  return [...byPerson.values()].flatMap((own) => (own.some(hasEnrolledKey) ? [] : own.slice(-1)));
 }

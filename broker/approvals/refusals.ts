@@ -13,16 +13,16 @@ import { contentProof } from './request/act.ts';
 /** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
 export const CHANGED = 'the rule or the key has changed';
 /** The message that a requester gets for `CHANGED`. */
-export const HAS_CHANGED = 'the rule or the key has changed since: ask again';
+export const HAS_CHANGED = 'the rule or the key has changed since approval was requested: request it again';
 export const IS_OVER = 'its time is over';
 export const SET_BACK = 'somebody else has set its uses back';
 export const PUT_BACK = 'the state was put back';
 
 /** The message for a caller that arrives while the approval is being closed, or just after. */
-export const JUST_CLOSED = 'the approval was closed while you asked';
+export const JUST_CLOSED = 'the approval was closed during your request';
 
 /** Identical for a missing approval and for one that the caller may not see, so that existence is not revealed. */
-const NO_SUCH = 'there is no such approval that you may see';
+const NO_SUCH = 'the approval does not exist, or you may not see it';
 const MAX_REASON_BYTES = 500;
 
 export function required(id: string, message: string): Failure {
@@ -34,7 +34,7 @@ export function requiredOfEnded(
   id: string,
   ending: { readonly state: string; readonly reason: string } | undefined,
 ): Failure {
-  if (ending === undefined) return required(id, 'there is no such approval');
+  if (ending === undefined) return required(id, 'the approval does not exist');
   const { state, reason } = ending;
   return required(
     id,
@@ -45,11 +45,8 @@ export function requiredOfEnded(
 /** Describes an approval's progress towards its quorum. */
 export function standing({ quorum, act, votes }: OpenApproval, counting: readonly unknown[]): string {
   const lost = new Set(votes.map(({ approver }) => approver)).size - counting.length;
-  const more =
-    lost === 0
-      ? ''
-      : `; ${lost} more ${lost === 1 ? 'was given and counts' : 'were given and count'} no longer`;
-  return `${counting.length} of ${quorum.approvals} approvals are there${more}; until ${act.notAfter}`;
+  const more = lost === 0 ? '' : `; ${lost} more no longer ${lost === 1 ? 'counts' : 'count'}`;
+  return `${counting.length} of ${quorum.approvals} approvals received${more}; expires at ${act.notAfter}`;
 }
 
 export function noSuch(): Failure {
@@ -60,14 +57,14 @@ export function noSuch(): Failure {
 export function closedAlready({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
   return new Failure(
     'REQUEST_INVALID',
-    `the approval is ${state} already${reason === '' ? '' : `: ${visible(reason)}`}`,
+    `the approval is already ${state}${reason === '' ? '' : `: ${visible(reason)}`}`,
   );
 }
 
 /** @throws Failure REQUEST_INVALID */
 export function requireReason(reason: string): void {
   if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
-    throw new Failure('REQUEST_INVALID', 'a reason of at most 500 bytes is required: it goes into the log');
+    throw new Failure('REQUEST_INVALID', 'a reason of at most 500 bytes is required for the audit log');
 }
 
 /**
@@ -78,7 +75,7 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
   if (content === undefined || contentProof(id, content) !== proof)
     throw new Failure(
       'REQUEST_INVALID',
-      'the act has only the digest of its content: fetch the content and read it, then approve with the proof that you have it',
+      'the approval request contains only the digest of its content: fetch and read the content, then approve with the content proof',
     );
 }
 
@@ -91,7 +88,7 @@ export function requireRoom({ detail }: EntryDraft): void {
   if (Buffer.byteLength(canonicalize(detail)) > BOUNDS.detail)
     throw new Failure(
       'REQUEST_INVALID',
-      'the act, the key and the signature together are larger than an entry of the log: sign with a smaller key, or with a shorter header',
+      'the approval request, key and signature do not fit in an audit entry: sign with a smaller key or a shorter header',
     );
 }
 
@@ -109,7 +106,7 @@ export async function answered<T>(answer: Promise<T>): Promise<T> {
 
 export function asFailure(cause: unknown): Failure {
   if (cause instanceof Failure) return cause;
-  const message = isDiskFull(cause) ? whyNotStored(cause) : 'the state of approvals cannot be reached now';
+  const message = isDiskFull(cause) ? whyNotStored(cause) : 'the approval state is temporarily unavailable';
   return new Failure('BUSY', message, { cause });
 }
 

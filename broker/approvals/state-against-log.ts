@@ -40,8 +40,7 @@ export async function checkState(
 ): Promise<StateCheck> {
   const progress = await store.progress();
   const size = log.size;
-  if (progress > size)
-    return { problem: 'the state of approvals has seen more entries than the log has', unfounded: 0 };
+  if (progress > size) return { problem: 'the approval state is ahead of the audit log', unfounded: 0 };
   const open = await store.inStates(OPEN_STATES);
   const snapshot = await readSnapshot(log, open, await store.votes(open.map(({ id }) => id)));
   for (const { lost } of snapshot.approvals.values()) for (const leaf of lost) lostVotes.add(leaf);
@@ -51,7 +50,7 @@ export async function checkState(
     0,
     open.reduce((least, row) => Math.min(least, since(row)), progress),
   );
-  const findings = new Findings(store, progress);
+  const findings = new LogComparison(store, progress);
   for await (const { leafIndex, entry } of log.read(fromLeaf)) {
     if (leafIndex < fromLeaf || leafIndex >= size) continue;
     if (entry.kind === 'approval' && entry.operation === OPERATIONS.loseVote)
@@ -65,7 +64,7 @@ export async function checkState(
     const { id } = found;
     const before = snapshot.approvals.get(id);
     // Only entries before the snapshot could show that such a use was really released, so count it as spent.
-    const numbers = goneBefore(found, before);
+    const numbers = spentButFree(found, before);
     if (numbers.length > 0) {
       const { uses } = parseAct(found.act);
       await store.takeUses([
@@ -91,15 +90,15 @@ export async function checkState(
 }
 
 /** Returns the use numbers that the row lists as free but that were spent or in flight at the snapshot. */
-function goneBefore({ returned }: ApprovalRow, before: ApprovalSnapshot | undefined): readonly number[] {
-  return numbersIn(returned).filter((number) => wasGone(number, before));
+function spentButFree({ returned }: ApprovalRow, before: ApprovalSnapshot | undefined): readonly number[] {
+  return numbersIn(returned).filter((number) => wasSpent(number, before));
 }
 
-function wasGone(number: number, before: ApprovalSnapshot | undefined): boolean {
+function wasSpent(number: number, before: ApprovalSnapshot | undefined): boolean {
   return before !== undefined && number <= before.taken && !before.free.includes(number);
 }
 
-class Findings {
+class LogComparison {
   problem: string | undefined;
   readonly #store: ApprovalStore;
   readonly #progress: number;
@@ -116,7 +115,8 @@ class Findings {
 
   async look(leafIndex: number, entry: EntryDraft): Promise<void> {
     const cited = citedApproval(entry);
-    if (cited !== undefined) await this.#used(leafIndex, cited.id, cited.use ?? 0, entry.performed !== 'no');
+    if (cited !== undefined)
+      await this.#checkUse(leafIndex, cited.id, cited.use ?? 0, entry.performed !== 'no');
     if (entry.kind !== 'approval' || entry.decision !== 'allow' || entry.detail === undefined) return;
     const detail = entry.detail as unknown as ApprovalDetail;
     const row = await this.#store.find(detail.approval);
@@ -124,11 +124,11 @@ class Findings {
     switch (entry.operation) {
       case OPERATIONS.open:
         if (row === undefined) {
-          if (isNew) this.#lost(leafIndex, 'an approval that was asked for');
+          if (isNew) this.#reportMissing(leafIndex, 'an approval request');
           return;
         }
         if (canonicalize(detail.act) !== row.act) {
-          this.#lost(leafIndex, 'an approval of another act');
+          this.#reportMissing(leafIndex, 'a different approval request under the same id');
           return;
         }
         this.#opened.set(row.id, leafIndex);
@@ -138,7 +138,7 @@ class Findings {
         const cast = await this.#store.votes([detail.approval]);
         const vote = cast.find(({ number }) => number === detail.number);
         if (vote === undefined || vote.signature !== canonicalize(detail.signature)) {
-          if (isNew) this.#lost(leafIndex, 'an approval that was given');
+          if (isNew) this.#reportMissing(leafIndex, 'a vote');
           return;
         }
         if (vote.leaf === null) await this.#store.countVote({ ...vote, leaf: leafIndex }, false);
@@ -149,7 +149,7 @@ class Findings {
       case OPERATIONS.reject:
       case OPERATIONS.withdraw:
         if (row === undefined ? isNew : OPEN_STATES.includes(row.state as 'open'))
-          this.#lost(leafIndex, 'an approval that was refused or withdrawn');
+          this.#reportMissing(leafIndex, 'a rejection or withdrawal');
         return;
       default:
         return;
@@ -169,9 +169,9 @@ class Findings {
     if (before === undefined && this.#opened.get(row.id) !== row.openedLeaf)
       return 'the log does not know it';
     // A use that ran is never released, so a lower count in the row means tampering.
-    const ran = [...(this.#uses.get(row.id)?.ran ?? [])].filter((number) => !wasGone(number, before));
+    const ran = [...(this.#uses.get(row.id)?.ran ?? [])].filter((number) => !wasSpent(number, before));
     const { gone = 0, taken = 0 } = before ?? {};
-    if (row.used < gone + ran.length || row.taken < taken || goneBefore(row, before).length > 0)
+    if (row.used < gone + ran.length || row.taken < taken || spentButFree(row, before).length > 0)
       return 'the log has more uses than the state';
     const leaves = this.#votes.get(row.id);
     const isKnown = (await this.#store.votes([row.id])).every(
@@ -181,7 +181,7 @@ class Findings {
     return isKnown ? undefined : 'the log does not know one of its approvals';
   }
 
-  async #used(leafIndex: number, id: string, use: number, mayHaveRun: boolean): Promise<void> {
+  async #checkUse(leafIndex: number, id: string, use: number, mayHaveRun: boolean): Promise<void> {
     const uses = this.#uses.get(id) ?? { entries: 0, ran: new Set() };
     this.#uses.set(id, uses);
     uses.entries++;
@@ -189,12 +189,12 @@ class Findings {
     if (mayHaveRun) uses.ran.add(use > 0 ? use : -uses.entries);
     const row = await this.#store.find(id);
     if (row === undefined) {
-      if (leafIndex >= this.#progress) this.#lost(leafIndex, 'an approval that was used');
+      if (leafIndex >= this.#progress) this.#reportMissing(leafIndex, 'a use of an unknown approval');
     } else if (row.taken < (use > 0 ? use : uses.entries) || (mayHaveRun && isReturned(row, use)))
-      this.#lost(leafIndex, 'a use of an approval');
+      this.#reportMissing(leafIndex, 'a use of an approval');
   }
 
-  #lost(leafIndex: number, what: string): void {
-    this.problem ??= `the log has ${what} (entry ${leafIndex}) and the state has not: it was lost, or an older copy was put back`;
+  #reportMissing(leafIndex: number, what: string): void {
+    this.problem ??= `the audit log has ${what} (entry ${leafIndex}) that is missing from the state: the state was lost or restored from an older copy`;
   }
 }

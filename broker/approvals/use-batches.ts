@@ -10,12 +10,12 @@ import { freeNumbers, numbersIn, type UseCount, withTaken } from '../state/table
 import type { OpenApproval } from './open-approvals.ts';
 
 /** Minimum interval between two store writes, so that each write serves many requests under load. */
-const GATHER_MS = 3;
+const BATCH_INTERVAL_MS = 3;
 /**
  * One write reserves at most 256 uses, and at most 1/200 of the total. This bounds the uses that a crash can forfeit.
  */
-const MAX_DRAW = 256;
-const DRAW_SHARE = 200;
+const MAX_BLOCK_USES = 256;
+const BLOCK_DIVISOR = 200;
 
 export class Gathering<T> {
   readonly #serve: (all: readonly T[]) => Promise<void>;
@@ -39,7 +39,7 @@ export class Gathering<T> {
 
   /** An fsync blocks other work. Serve immediately after an idle period, and otherwise wait to collect a batch. */
   #serveSoon(): void {
-    const waitMs = this.#servedAt + GATHER_MS - performance.now();
+    const waitMs = this.#servedAt + BATCH_INTERVAL_MS - performance.now();
     if (waitMs <= 0) setImmediate(() => void this.#serveAll());
     else setTimeout(() => void this.#serveAll(), waitMs);
   }
@@ -64,7 +64,7 @@ export class Draw {
   #numbers: number[];
   #count: UseCount;
   #isDrawnOut: boolean;
-  #handed = 0;
+  #assigned = 0;
 
   constructor(open: OpenApproval) {
     this.#open = open;
@@ -81,7 +81,9 @@ export class Draw {
   next(): number | undefined {
     if (this.#numbers.length === 0) {
       const { act, quorum } = this.#open;
-      const most = quorum.emergency ? 1 : Math.max(1, Math.min(MAX_DRAW, Math.floor(act.uses / DRAW_SHARE)));
+      const most = quorum.emergency
+        ? 1
+        : Math.max(1, Math.min(MAX_BLOCK_USES, Math.floor(act.uses / BLOCK_DIVISOR)));
       this.#numbers = freeNumbers(this.#count, act.uses, most);
       this.#count = withTaken(this.#count, this.#numbers)!;
       this.#isDrawnOut = this.#count.used >= act.uses;
@@ -93,12 +95,12 @@ export class Draw {
   /** Assigns the number from `next` to a request. */
   hand(): void {
     this.#numbers.shift();
-    this.#handed++;
+    this.#assigned++;
   }
 
   /** True if the last use is assigned, according to the last known counts. */
   get isLast(): boolean {
-    return this.#handed > 0 && this.#isDrawnOut && this.#numbers.length === 0;
+    return this.#assigned > 0 && this.#isDrawnOut && this.#numbers.length === 0;
   }
 
   /**
@@ -106,7 +108,7 @@ export class Draw {
    * the approval.
    */
   get numbers(): readonly number[] {
-    return this.#handed === 0 ? [this.#count.taken + 1] : this.#fresh;
+    return this.#assigned === 0 ? [this.#count.taken + 1] : this.#fresh;
   }
 
   /** Applies a successful reservation. `before` holds the store's counts before the write. */
@@ -127,7 +129,7 @@ export class Draw {
 
   /** Handles an unknown outcome. Assigned numbers stay spent, because a stored record may tie them to a request. */
   lost(): void {
-    this.#open.drawn.unshift(...this.#before.slice(this.#handed));
+    this.#open.drawn.unshift(...this.#before.slice(this.#assigned));
   }
 }
 

@@ -43,7 +43,7 @@ export interface Uses extends Pick<Approvals, 'take' | 'takenBefore'> {
 }
 
 /** A request that is waiting for a use. */
-interface Taking {
+interface PendingUse {
   readonly id: string;
   readonly petition: Petition;
   readonly resolve: (use: ApprovalUse) => void;
@@ -53,27 +53,27 @@ interface Taking {
 }
 
 /** The reservations that one store write makes on one approval. */
-interface Step {
+interface ApprovalBatch {
   readonly open: OpenApproval;
   readonly draw: Draw;
   readonly handed: {
-    readonly taking: Taking;
+    readonly taking: PendingUse;
     readonly entitled: Entitled;
     readonly number: number;
     readonly record: EntryValue;
     readonly writes: readonly Write[];
   }[];
   /** Requests for which no use appears to be left. */
-  readonly late: Taking[];
+  readonly late: PendingUse[];
 }
 
 const MAX_TRIES = 20;
-const USED_UP = 'the approval is used up';
+const EXHAUSTED = 'the approval has no uses left';
 
 export class Using implements Uses {
   readonly #options: UsingOptions;
   readonly #entitlement: Entitlement;
-  readonly #waiting = new Gathering<Taking>((all) => this.#serve(all));
+  readonly #waiting = new Gathering<PendingUse>((all) => this.#serve(all));
   emergencyUses = 0;
 
   constructor(options: UsingOptions) {
@@ -88,16 +88,16 @@ export class Using implements Uses {
     if (open !== undefined) await votes.verify(open);
     // A pre-reserved use is already durable. It needs no write unless the caller has records to commit with it.
     if (open !== undefined && open.drawn.length > 0 && petition.alongside === undefined)
-      return this.#useDrawn(open, petition);
+      return this.#usePreReserved(open, petition);
     return new Promise<ApprovalUse>((resolve, reject) => {
       this.#waiting.add({ id, petition, resolve, reject, tries: 0 });
     });
   }
 
   /** Serves all waiting requests with one store write and one fsync. Never rejects. */
-  async #serve(all: readonly Taking[]): Promise<void> {
+  async #serve(all: readonly PendingUse[]): Promise<void> {
     const { approvals, store, notices, clock } = this.#options;
-    const byApproval = new Map<OpenApproval, Step>();
+    const byApproval = new Map<OpenApproval, ApprovalBatch>();
     for (const taking of all) {
       try {
         this.#plan(taking, byApproval);
@@ -114,25 +114,25 @@ export class Using implements Uses {
     const openBefore = approvals.size;
     let answers: readonly UseAnswer[];
     try {
-      answers = await store.takeUses(steps.map((step) => this.#asTaking(step, clock.now())));
+      answers = await store.takeUses(steps.map((step) => this.#toReservation(step, clock.now())));
     } catch (cause) {
       // The write may have committed. In that case the uses stay spent, and the next write finds that their numbers are
       // not free.
       for (const step of steps) {
         step.draw.lost();
-        notOut(step, ({ writes }) => writes.length === 0);
+        clearInFlight(step, ({ writes }) => writes.length === 0);
         refuse(step, asFailure(cause));
       }
       return;
     }
-    await Promise.all(steps.map((step, i) => this.#answer(step, answers[i]!)));
+    await Promise.all(steps.map((step, i) => this.#applyResult(step, answers[i]!)));
     // Wake waiting callers only if an approval closed. An ordinary use changes nothing for them.
     if (approvals.size < openBefore) notices.changed();
     else if (steps.some(({ open }) => open.quorum.emergency)) void notices.deliver();
   }
 
   /** @throws Failure APPROVAL_REQUIRED */
-  #plan(taking: Taking, steps: Map<OpenApproval, Step>): void {
+  #plan(taking: PendingUse, steps: Map<OpenApproval, ApprovalBatch>): void {
     const { id, petition } = taking;
     this.#options.requireState();
     const open = this.#options.approvals.get(id);
@@ -152,7 +152,7 @@ export class Using implements Uses {
     step.handed.push({ taking, entitled, number, record, writes });
   }
 
-  #asTaking({ open, draw, handed }: Step, at: number): UseTaking {
+  #toReservation({ open, draw, handed }: ApprovalBatch, at: number): UseTaking {
     const { row, act, quorum } = open;
     const isTold = quorum.emergency && handed.length > 0;
     return {
@@ -167,13 +167,13 @@ export class Using implements Uses {
   }
 
   /** Never rejects. */
-  async #answer(step: Step, { outcome, count }: UseAnswer): Promise<void> {
+  async #applyResult(step: ApprovalBatch, { outcome, count }: UseAnswer): Promise<void> {
     const { open, draw, handed, late } = step;
     const { approvals, endings } = this.#options;
     const { id } = open.row;
     if (outcome !== 'taken') {
       draw.notTaken();
-      notOut(step, () => true);
+      clearInFlight(step, () => true);
     }
     if (count !== undefined && isSetBack(open, count)) {
       const ended = endings.end(open, { state: 'expired', reason: SET_BACK });
@@ -182,23 +182,23 @@ export class Using implements Uses {
       refuse(step, await endings.readAgain(open).then(() => required(id, JUST_CLOSED), asFailure));
     } else if (outcome === 'used-up') {
       approvals.exhaust(open);
-      refuse(step, required(id, USED_UP));
+      refuse(step, required(id, EXHAUSTED));
     } else if (outcome === 'not-free') {
       // An earlier response was lost, or another write came first. Retry with the store's counts.
       open.count = count!;
-      this.#tryAgain([...handed.map((one) => one.taking), ...late]);
+      this.#retry([...handed.map((one) => one.taking), ...late]);
     } else {
       draw.taken(count!);
-      if (open.isDrawnOut) for (const taking of late) taking.reject(required(id, USED_UP));
-      else this.#tryAgain(late);
-      await this.#handOut(step);
+      if (open.isDrawnOut) for (const taking of late) taking.reject(required(id, EXHAUSTED));
+      else this.#retry(late);
+      await this.#grant(step);
     }
   }
 
-  #tryAgain(all: readonly Taking[]): void {
+  #retry(all: readonly PendingUse[]): void {
     for (const taking of all) {
       if (++taking.tries < MAX_TRIES) this.#waiting.add(taking);
-      else taking.reject(asFailure(new Error('others were faster each time')));
+      else taking.reject(asFailure(new Error('concurrent requests reserved the use on every attempt')));
     }
   }
 
@@ -206,9 +206,12 @@ export class Using implements Uses {
    * Grants the reserved uses in the turn in which the store responded. If a request no longer qualifies, its use is
    * released, unless a stored record already assigns it to that request.
    */
-  async #handOut({ open, draw, handed }: Step): Promise<void> {
-    const refused: { readonly taking: Taking; readonly error: unknown; readonly back: readonly number[] }[] =
-      [];
+  async #grant({ open, draw, handed }: ApprovalBatch): Promise<void> {
+    const refused: {
+      readonly taking: PendingUse;
+      readonly error: unknown;
+      readonly back: readonly number[];
+    }[] = [];
     for (const { taking, entitled, number, record, writes } of handed) {
       try {
         this.#entitlement.now(open, taking.petition);
@@ -219,13 +222,13 @@ export class Using implements Uses {
     }
     if (draw.isLast) this.#options.approvals.exhaust(open);
     for (const { taking, error, back } of refused) {
-      for (const number of back) await this.#giveBack(open, number);
+      for (const number of back) await this.#release(open, number);
       taking.reject(error);
     }
   }
 
   /** @throws Failure APPROVAL_REQUIRED */
-  async #useDrawn(open: OpenApproval, petition: Petition): Promise<ApprovalUse> {
+  async #usePreReserved(open: OpenApproval, petition: Petition): Promise<ApprovalUse> {
     const { store, approvals, notices, clock, log, requireState } = this.#options;
     requireState();
     const { id } = open.row;
@@ -249,7 +252,7 @@ export class Using implements Uses {
     try {
       await store.takeUses([last]);
     } catch (error) {
-      log('warn', 'that an approval is used up is not written', { approval: id, error: String(error) });
+      log('warn', 'could not mark an approval as exhausted', { approval: id, error: String(error) });
     }
     notices.changed();
     return use;
@@ -267,12 +270,12 @@ export class Using implements Uses {
     // read.
     const unsettled = approvals.unsettled(id);
     const row = await answered(store.find(id));
-    if (row === undefined) throw required(id, 'the approval is not known any more');
+    if (row === undefined) throw required(id, 'the approval no longer exists');
     // An approval that is not in memory can no longer be rejected, so its row is final.
     const open = unsettled ?? approvalOf(row, await answered(store.votes([id])));
     await votes.verify(open);
     const entitled = this.#entitlement.ever(open, petition);
-    if (number > row.taken) throw required(id, 'the approval was not used so often');
+    if (number > row.taken) throw required(id, 'the approval has no record of this use');
     const objection = objectionTo(open);
     if (objection !== undefined) throw objection;
     // The approval may have expired since, so check the time of reservation.
@@ -281,7 +284,7 @@ export class Using implements Uses {
     return {
       record: this.#entitlement.record(open, { ...entitled, use }, number),
       objection: () => objectionTo(open),
-      keep: () => this.#settled(open, number),
+      keep: () => this.#settle(open, number),
     };
   }
 
@@ -304,17 +307,17 @@ export class Using implements Uses {
       isEmergency: quorum.emergency,
       record,
       objection: () => objectionTo(open),
-      giveBack: (write) => this.#giveBack(open, number, write),
-      keep: () => this.#settled(open, number),
+      giveBack: (write) => this.#release(open, number, write),
+      keep: () => this.#settle(open, number),
     };
   }
 
-  #settled(open: OpenApproval, number: number): void {
+  #settle(open: OpenApproval, number: number): void {
     open.out.delete(number);
     if (open.out.size === 0) this.#options.approvals.settled(open);
   }
 
-  async #giveBack(
+  async #release(
     open: OpenApproval,
     number: number,
     write = (writes: readonly Write[]) => this.#options.writer.write(writes),
@@ -328,8 +331,8 @@ export class Using implements Uses {
     try {
       await write(isDrawn ? [] : [{ kind: 'give-uses', approval: id, numbers: [number], ending }]);
     } catch (error) {
-      this.#settled(open, number);
-      log('error', 'a use of an approval could not be given back, and stays used', {
+      this.#settle(open, number);
+      log('error', 'could not release a use of an approval; it stays spent', {
         approval: id,
         error: String(error),
       });
@@ -338,7 +341,7 @@ export class Using implements Uses {
     // Another request has already reserved this number again.
     if (!isDrawn && !open.returned.has(number)) return;
     // Settle only after the write: the approval must stay rejectable while the use is in flight.
-    this.#settled(open, number);
+    this.#settle(open, number);
     if (isDrawn) {
       open.drawn.push(number);
       return;
@@ -360,7 +363,7 @@ export class Using implements Uses {
         await writer.write([{ kind: 'give-uses', approval: open.row.id, numbers }]);
       } catch (error) {
         // The uses stay spent, as after a crash. Do not hold up the rest of the shutdown.
-        log('warn', 'unused uses of an approval could not be given back, and stay used', {
+        log('warn', 'could not release the pre-reserved uses of an approval; they stay spent', {
           approval: open.row.id,
           uses: numbers.length,
           error: String(error),
@@ -374,12 +377,15 @@ export function warnOfEmergency(log: Log, approval: string, { rule, requester }:
   log('warn', 'emergency access was used', { approval, rule, requester });
 }
 
-function refuse({ handed, late }: Step, failure: Failure): void {
+function refuse({ handed, late }: ApprovalBatch, failure: Failure): void {
   for (const { taking } of handed) taking.reject(failure);
   for (const taking of late) taking.reject(failure);
 }
 
-function notOut({ open, handed }: Step, isGone: (one: Step['handed'][number]) => boolean): void {
+function clearInFlight(
+  { open, handed }: ApprovalBatch,
+  isGone: (one: ApprovalBatch['handed'][number]) => boolean,
+): void {
   for (const one of handed) if (isGone(one)) open.out.delete(one.number);
 }
 

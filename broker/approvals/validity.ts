@@ -24,7 +24,7 @@ export interface ValidityOptions {
 export const OVER: Ending = { state: 'expired', reason: IS_OVER };
 export const VOID: Ending = { state: 'expired', reason: CHANGED };
 /** Maximum number of authority digests cached per policy. */
-const MAX_REMEMBERED = 10_000;
+const MAX_CACHED_AUTHORITIES = 10_000;
 
 export class Validity {
   readonly #options: ValidityOptions;
@@ -38,7 +38,7 @@ export class Validity {
   now(): number {
     const { clock } = this.#options;
     if (clock.doubtMs() > this.#options.policy().maxClockDoubtMs)
-      throw new Failure('BUSY', 'the clock is in doubt, so that nobody can say what has expired');
+      throw new Failure('BUSY', 'the clock is too uncertain to determine whether approvals have expired');
     return clock.now();
   }
 
@@ -96,7 +96,7 @@ export class Validity {
   authority(rule: string, { requester, onBehalfOf }: Requesting, key: string, catalogEntry: string): string {
     const policy = this.#options.policy();
     let known = this.#authorities.get(policy);
-    if (known === undefined || known.size > MAX_REMEMBERED) {
+    if (known === undefined || known.size > MAX_CACHED_AUTHORITIES) {
       known = new Map();
       this.#authorities.set(policy, known);
     }

@@ -107,7 +107,7 @@ export class VoteCheck {
       throw new Failure('REQUEST_INVALID', `the signature ${cause.message}`, { cause });
     }
     const { kind, text } = await voteFault(signature, keys, row.act, this.#options.relyingParty);
-    throw new Failure('POLICY_DENIED', `the signature, said to be of \`${person}\`, ${text}`, {
+    throw new Failure('POLICY_DENIED', `the signature submitted for \`${person}\` ${text}`, {
       metadata: { signature_fault: kind },
     });
   }

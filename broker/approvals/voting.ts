@@ -47,7 +47,7 @@ const WIDEST_NUMBER = 9999;
 export class Voting {
   readonly #options: VotingOptions;
   /** Votes whose rows may be written but whose audit entries are not. */
-  readonly #underway = new Set<{ readonly id: string; readonly person: string }>();
+  readonly #pending = new Set<{ readonly id: string; readonly person: string }>();
 
   constructor(options: VotingOptions) {
     this.#options = options;
@@ -67,11 +67,11 @@ export class Voting {
     by: Voter,
     proof: string,
   ): Promise<ApprovalView> {
-    return this.#onRecord(by, OPERATIONS.approve, id, async () => {
+    return this.#auditingRefusals(by, OPERATIONS.approve, id, async () => {
       const { store, votes, audit, others, requireState } = this.#options;
       requireState();
       if (others !== undefined) await others.catchUp();
-      const open = await this.#votable(this.#options.approvals.get(id), id, by);
+      const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
       if (open.act.content.kind === 'attached')
         requireContent(id, await answered(store.attachment(id)), proof);
       const context = votes.context();
@@ -84,7 +84,7 @@ export class Voting {
         presenceObjection({ signature }, verification, open.quorum);
       if (problem !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`);
       // Check again: a rejection may have arrived during signature verification.
-      await this.#votable(this.#options.approvals.get(id), id, by);
+      await this.#requireVotable(this.#options.approvals.get(id), id, by);
       const draft = (number: number) =>
         voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
       requireRoom(draft(WIDEST_NUMBER));
@@ -93,7 +93,7 @@ export class Voting {
       if (others !== undefined)
         requireRoom(voteCopyDraft(id, open.act, { ...cast, leafIndex: Number.MAX_SAFE_INTEGER }));
       const underway = { id, person };
-      this.#underway.add(underway);
+      this.#pending.add(underway);
       try {
         const number = await this.#add(open, underway, cast);
         const leafIndex = await appended(audit, draft(number));
@@ -101,7 +101,7 @@ export class Voting {
         votes.verified(vote, verification);
         await this.#count(open, number, vote);
       } finally {
-        this.#underway.delete(underway);
+        this.#pending.delete(underway);
       }
       return this.#view(id);
     });
@@ -127,8 +127,8 @@ export class Voting {
     const isRenewal =
       isQuorate(counting, open.quorum) &&
       !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
-    if (!isRenewal && counting.some(({ approver }) => approver === person)) throw votedAlready(person);
-    const isAlone = ![...this.#underway].some(
+    if (!isRenewal && counting.some(({ approver }) => approver === person)) throw alreadyVoted(person);
+    const isAlone = ![...this.#pending].some(
       (other) => other !== underway && other.id === id && other.person === person,
     );
     // Allow the vote alongside rows that no longer count or never got an audit entry, so that a failed vote can be
@@ -146,8 +146,8 @@ export class Voting {
         beside,
       ),
     );
-    if (added === 'voted') throw votedAlready(person);
-    if (added === 'closed') throw await this.#closed(id);
+    if (added === 'voted') throw alreadyVoted(person);
+    if (added === 'closed') throw await this.#closedFailure(id);
     return added;
   }
 
@@ -182,13 +182,13 @@ export class Voting {
    * request could be replayed as a vote.
    */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
-    return this.#onRecord(by, OPERATIONS.reject, id, async () => {
+    return this.#auditingRefusals(by, OPERATIONS.reject, id, async () => {
       const { votes, others, requireState } = this.#options;
       requireState();
       requireReason(reason);
       if (others !== undefined) await others.catchUp();
       // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
-      const open = await this.#votable(this.#unsettled(id), id, by);
+      const open = await this.#requireVotable(this.#unsettled(id), id, by);
       const objection = approverObjection(by.approver, open.quorum, open.act, votes.context());
       if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${objection}`);
       return this.#end(open, 'rejected', reason, by, by.approver);
@@ -221,7 +221,7 @@ export class Voting {
     const { id } = open.row;
     // The store picks the winner of concurrent closings. The loser gets the approval's final state.
     if (!(await this.#options.endings.close(open, { state, reason }, by, approver)))
-      throw await this.#closed(id);
+      throw await this.#closedFailure(id);
     return this.#view(id);
   }
 
@@ -229,7 +229,7 @@ export class Voting {
    * Returns the approval if `by` may still vote on it.
    * @throws Failure
    */
-  async #votable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
+  async #requireVotable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
     const { store, votes, validity, endings } = this.#options;
     if (open === undefined) {
       const row = await answered(store.find(id));
@@ -245,13 +245,13 @@ export class Voting {
       await endings.end(open, VOID);
       throw new Failure(
         'REQUEST_INVALID',
-        'the rule or the key has changed since: it has to be asked for again',
+        'the rule or the key has changed since approval was requested: it must be requested again',
       );
     }
     return open;
   }
 
-  async #closed(id: string): Promise<Failure> {
+  async #closedFailure(id: string): Promise<Failure> {
     const row = await answered(this.#options.store.find(id));
     return row === undefined ? noSuch() : closedAlready(row);
   }
@@ -263,7 +263,7 @@ export class Voting {
   }
 
   /** Runs `run`, and writes an audit entry if it refuses the vote. */
-  async #onRecord<T>(
+  async #auditingRefusals<T>(
     by: Voter,
     operation: Parameters<typeof refusalDraft>[0],
     id: string,
@@ -283,6 +283,9 @@ export class Voting {
   }
 }
 
-function votedAlready(person: string): Failure {
-  return new Failure('REQUEST_INVALID', `\`${person}\` has approved this already: another person is needed`);
+function alreadyVoted(person: string): Failure {
+  return new Failure(
+    'REQUEST_INVALID',
+    `\`${person}\` has already approved this request: a different approver is needed`,
+  );
 }

@@ -80,7 +80,7 @@ export function voteDraft(
       act: entryAct(act),
       number: vote.number,
       approver: vote.approver,
-      ...broughtBy(actor),
+      ...submittedBy(actor),
       key: { ...vote.key },
       signature: { ...vote.signature },
     },
@@ -170,7 +170,7 @@ export function closeDraft(
     credential: actor.credential,
     authorities: actor.authorities,
     peer: actor.peer,
-    detail: { approval: id, approver, ...(approver === undefined ? {} : broughtBy(actor)), why },
+    detail: { approval: id, approver, ...(approver === undefined ? {} : submittedBy(actor)), why },
   };
 }
 
@@ -209,7 +209,7 @@ export function refusalDraft(
     detail: {
       approval: id.slice(0, 64),
       approver: voter.approver,
-      ...broughtBy(voter),
+      ...submittedBy(voter),
       why: message,
     },
   };
@@ -224,7 +224,7 @@ function subjectOf({ spiffeId }: Actor, approver: string | undefined): string {
 }
 
 /** Names the submitter's SPIFFE ID, if it has one. */
-function broughtBy({ spiffeId }: Actor): { readonly by?: string } {
+function submittedBy({ spiffeId }: Actor): { readonly by?: string } {
   return spiffeId === '' ? {} : { by: spiffeId };
 }
 

@@ -115,10 +115,10 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
     if (checked.cast !== undefined) cast.push(checked.cast);
     act ??= checked.act;
   }
-  if (entries.length === 0) problems.push('it cites no approvals');
+  if (entries.length === 0) problems.push('it cites no votes');
   if (cited.votes.join() !== entries.map(({ leafIndex }) => leafIndex).join())
-    problems.push('it cites other approvals than these');
-  problems.push(...repeated(votes));
+    problems.push('the votes it cites differ from those supplied');
+  problems.push(...duplicateProblems(votes));
   if (cited.signatures === undefined && cited.signatureDigests === undefined)
     untold.push('which signatures were counted');
   else if (
@@ -126,11 +126,11 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
     cast.length === entries.length &&
     cited.signatures !== signaturesDigest(cast.map(({ vote }) => vote.signature))
   )
-    problems.push('its approvals have other signatures than those that were counted');
+    problems.push('the signatures of its votes differ from those that were counted');
   if (act !== undefined) {
     const report = reportOf(evidence, cited, act);
     const difference = uncovered(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
-    if (difference?.finding === 'other') problems.push(`the act says otherwise: ${difference.part}`);
+    if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
     problems.push(...openProblems(act, evidence));
@@ -175,7 +175,7 @@ async function checkVote(
   readonly cast?: { readonly vote: CastVote; readonly verification: VerifiedVote };
   readonly act?: Act;
 }> {
-  const detail = partsOf(entry['detail']);
+  const detail = asObject(entry['detail']);
   const signature = detail['signature'] as VoteSignature;
   const key = detail['key'] as ApproverKey;
   const page = pageOf(signature);
@@ -183,27 +183,27 @@ async function checkVote(
     leafIndex,
     copiedFrom: copiedFrom(entry, OPERATIONS.copyVote),
     approver: String(detail['approver'] ?? ''),
-    method: String(partsOf(detail['signature'])['method'] ?? ''),
+    method: String(asObject(detail['signature'])['method'] ?? ''),
     ...(page === undefined ? {} : { page: page.origin }),
   };
   const bad = (problem: string) => ({ checked: { ...about, problem } });
-  if (!isDone(entry, OPERATIONS.approve, about.copiedFrom)) return bad('is no approval');
+  if (!isAllowedEntry(entry, OPERATIONS.approve, about.copiedFrom)) return bad('is not an approving vote');
   let act: Act;
   try {
     act = actOf(detail['act']);
   } catch (error) {
-    if (error instanceof ActError) return bad(`has no act: it ${error.message}`);
+    if (error instanceof ActError) return bad(`has an invalid approval request: it ${error.message}`);
     throw error;
   }
   const document = actDocument(act);
-  if (approvalId(document) !== cited.id) return bad('is of another act');
+  if (approvalId(document) !== cited.id) return bad('is for a different approval request');
   const given = Date.parse(String(entry['time']));
   if (leafIndex >= use.leafIndex) return bad('was given after the use');
   if (about.copiedFrom === undefined && (Number.isNaN(given) || !isWithin(act, given, 0)))
-    return bad('was given before or after the time of the act');
+    return bad("was given outside the approval request's validity period");
   const digest = cited.signatureDigests?.[at];
   if (digest !== undefined && digest !== signatureDigest(signature))
-    return bad('has another signature than the one that was counted');
+    return bad('has a different signature from the one that was counted');
   try {
     const party = page === undefined ? undefined : { id: page.hostname, origins: [page.origin] };
     const verification = await verifyVote(signature, key, document, party);
@@ -217,7 +217,7 @@ async function checkVote(
 }
 
 /** Reports any vote or approver that is counted twice. */
-function repeated(votes: readonly CheckedVote[]): string[] {
+function duplicateProblems(votes: readonly CheckedVote[]): string[] {
   const seen = new Set<string | number>();
   const problems: string[] = [];
   for (const { leafIndex, approver } of votes) {
@@ -231,14 +231,14 @@ function repeated(votes: readonly CheckedVote[]): string[] {
 /** Extracts a `UseReport` from the use's audit entry. */
 function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
   const { entry } = use;
-  const detail = partsOf(entry['detail']);
+  const detail = asObject(entry['detail']);
   const common = {
     approval: cited.id,
     origin: copiedFrom(opened?.entry, OPERATIONS.copyRequest)?.origin ?? origin,
-    requester: textOf(entry['subject']),
-    onBehalfOf: partsOf(partsOf(entry['attested'])['onBehalfOf']),
-    operation: textOf(entry['operation']),
-    key: textOf(entry['key']) ?? '',
+    requester: asString(entry['subject']),
+    onBehalfOf: asObject(asObject(entry['attested'])['onBehalfOf']),
+    operation: asString(entry['operation']),
+    key: asString(entry['key']) ?? '',
     version: 0,
     algorithm: '',
     rule: cited.rule,
@@ -256,8 +256,8 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
       return {
         ...common,
         version,
-        algorithm: textOf(entry['algorithm']) ?? '',
-        rule: agreed(textOf(entry['rule']), cited.rule),
+        algorithm: asString(entry['algorithm']) ?? '',
+        rule: mergeReported(asString(entry['rule']), cited.rule),
         content: {
           shownSha256,
           // In typed signing the input is the built object, which differs from the content that approvers saw.
@@ -272,7 +272,7 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
       const { before, after, by } = detail;
       return {
         ...common,
-        requester: textOf(by),
+        requester: asString(by),
         operation: `policy.${common.operation}`,
         content: { shownSha256, typed: { type: 'policy', members: { before, after } } },
       };
@@ -288,17 +288,17 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
 /** Returns the fields of a new key's entry that are complete. The entry truncates long lists and names. */
 function keyMembers(key: string, detail: LoggedValue): LoggedValue {
   const names = ['algorithms', 'tokens', 'token', 'source', 'verify'] as const;
-  const whole = names.filter((name) => isWhole(detail[name]));
+  const whole = names.filter((name) => isUntruncated(detail[name]));
   return { key, ...Object.fromEntries(whole.map((name) => [name, detail[name]])) };
 }
 
-function isWhole(value: unknown): boolean {
-  if (Array.isArray(value)) return value.length < MAX_LISTED && value.every(isWhole);
+function isUntruncated(value: unknown): boolean {
+  if (Array.isArray(value)) return value.length < MAX_LISTED && value.every(isUntruncated);
   return typeof value === 'string' && !value.endsWith('…');
 }
 
 /** Merges two reports of one value. A conflict yields the empty string, which matches no request. */
-function agreed(one: string | undefined, other: string | undefined): string | undefined {
+function mergeReported(one: string | undefined, other: string | undefined): string | undefined {
   return one === undefined || other === undefined || one === other ? (one ?? other) : '';
 }
 
@@ -312,27 +312,33 @@ function timeProblems(
   entry: LoggedValue,
 ): string[] {
   const entered = timeOf(entry);
-  if (entered === undefined) return ['its entry has no time'];
+  if (entered === undefined) return ['its entry has no timestamp'];
   const problems: string[] = [];
   if (entered + doubt < Date.parse(notBefore) || entered - doubt >= Date.parse(notAfter) + MAX_USE_MS)
-    problems.push('its entry is not from the time of the act');
+    problems.push("its entry was written outside the approval request's validity period");
   if (at !== undefined && Math.abs(entered - at) > MAX_USE_MS + doubt)
-    problems.push('its entry is from another time than it says that it was used');
+    problems.push("its entry's timestamp does not match the recorded time of use");
   return problems;
 }
 
 function openProblems(act: Act, { opened, votes, use }: UseEvidence): string[] {
   if (opened === undefined) return [];
   const { leafIndex, entry } = opened;
-  const detail = partsOf(entry['detail']);
-  if (!isDone(entry, OPERATIONS.open, copiedFrom(entry, OPERATIONS.copyRequest)))
-    return ['what it says was its request is none'];
+  const detail = asObject(entry['detail']);
+  if (!isAllowedEntry(entry, OPERATIONS.open, copiedFrom(entry, OPERATIONS.copyRequest)))
+    return ['the entry it cites as the request is not an approval request'];
   const isOfAct = isSameAct(detail['act'], act) && entry['subject'] === act.requester;
-  if (!isOfAct) return ['what it says was its request asked for another act'];
-  return [...votes, use].every((later) => later.leafIndex > leafIndex) ? [] : ['it was asked for afterwards'];
+  if (!isOfAct) return ['the entry it cites as the request is for a different approval request'];
+  return [...votes, use].every((later) => later.leafIndex > leafIndex)
+    ? []
+    : ['the request was logged after a vote or after the use'];
 }
 
-function isDone({ kind, operation, decision }: LoggedValue, what: string, copy?: CopiedFrom): boolean {
+function isAllowedEntry(
+  { kind, operation, decision }: LoggedValue,
+  what: string,
+  copy?: CopiedFrom,
+): boolean {
   return kind === 'approval' && decision === 'allow' && (operation === what || copy !== undefined);
 }
 
@@ -356,18 +362,18 @@ function tally(
 ): void {
   if (policy === undefined) {
     untold.push('who was enrolled then');
-    const needed = partsOf(opened?.entry['detail'])['approvals'];
-    if (typeof needed !== 'number') untold.push('how many had to agree');
+    const needed = asObject(opened?.entry['detail'])['approvals'];
+    if (typeof needed !== 'number') untold.push('the required number of approvals');
     else if (!(needed >= 1) || cast.length < needed)
-      problems.push(`${cast.length} of ${needed} approvals are there`);
+      problems.push(`${cast.length} of ${needed} approvals received`);
     return;
   }
-  if (cited.policy !== policy.policy.hash) problems.push('its votes were counted by another policy');
+  if (cited.policy !== policy.policy.hash) problems.push('its votes were counted under a different policy');
   if (use.entry['kind'] === 'key-use' && use.entry['policy'] !== cited.policy)
-    problems.push('its votes were counted by another policy than it was decided by');
+    problems.push('its votes were counted under a different policy from the one that decided the request');
   const quorum = policy.quorumOf(act.rule);
   if (quorum === undefined) {
-    problems.push(`the policy of then asks nobody under \`${act.rule}\``);
+    problems.push(`rule \`${act.rule}\` required no approval in the policy at the time`);
     return;
   }
   problems.push(...quorumProblems(act, quorum, cited));
@@ -377,7 +383,8 @@ function tally(
       approverObjection(vote.approver, quorum, act, context) ??
       keyObjection(vote.approver, vote.key, quorum, context) ??
       presenceObjection(vote, verification, quorum);
-    if (objection !== undefined) problems.push(`by the policy of then, \`${vote.approver}\` ${objection}`);
+    if (objection !== undefined)
+      problems.push(`under the policy at the time, \`${vote.approver}\` ${objection}`);
   }
   if (
     !isQuorate(
@@ -385,7 +392,7 @@ function tally(
       quorum,
     )
   )
-    problems.push(`${cast.length} of ${quorum.approvals} approvals are there`);
+    problems.push(`${cast.length} of ${quorum.approvals} approvals received`);
 }
 
 /** Lists the differences between the approval request and its rule's quorum at the time. */
@@ -395,24 +402,24 @@ function quorumProblems(
   cited: CitedApproval,
 ): string[] {
   const problems: string[] = [];
-  if (quorum.uses !== uses) problems.push('the rule of then gives another number of uses');
+  if (quorum.uses !== uses) problems.push('the rule at the time allowed a different number of uses');
   // Both timestamps are truncated to whole seconds.
   if (Date.parse(notAfter) - Date.parse(notBefore) > quorum.withinMs + 1000)
-    problems.push('the rule of then gives less time');
+    problems.push('the rule at the time allowed a shorter validity period');
   if ((quorum.covers === 'rule') !== (content.kind === 'any'))
-    problems.push('the rule of then takes no such act');
+    problems.push('the rule at the time did not accept this kind of approval request');
   if (content.kind === 'not-shown' && !quorum.blind)
-    problems.push('the rule of then takes no content that is not shown');
+    problems.push('the rule at the time did not allow blind approval');
   if (quorum.emergency !== cited.emergency)
-    problems.push('the rule of then says otherwise whether it is for emergencies');
+    problems.push('the rule at the time had a different emergency setting');
   return problems;
 }
 
-function partsOf(value: unknown): LoggedValue {
+function asObject(value: unknown): LoggedValue {
   return typeof value === 'object' && value !== null ? (value as LoggedValue) : {};
 }
 
-function textOf(value: unknown): string | undefined {
+function asString(value: unknown): string | undefined {
   return typeof value === 'string' ? value : undefined;
 }
 

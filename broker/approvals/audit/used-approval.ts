@@ -64,7 +64,7 @@ export function useRecord(
   if (Buffer.byteLength(JSON.stringify(record)) > MAX_RECORD_BYTES)
     throw new Failure(
       'POLICY_DENIED',
-      'the rule asks for more approvals than an entry of the log has room for: ask for fewer',
+      'the rule requires more approvals than fit in an audit entry: require fewer',
     );
   return record;
 }

@@ -36,10 +36,11 @@ export class Mirror {
     const since = clock.now() - HOUR_MS;
     this.#change = copy.lastChange();
     for (const row of copy.openedSince(since))
-      if (this.#isNews(`asked ${row.id}`, row.openedAt)) quota.countAsking(parseAct(row.act), row.openedAt);
+      if (this.#markIfNew(`asked ${row.id}`, row.openedAt))
+        quota.countAsking(parseAct(row.act), row.openedAt);
     const ended = ['rejected', 'withdrawn'].flatMap((state) => copy.closedSince(state, since));
-    for (const row of ended.sort((a, b) => a.closedAt - b.closedAt)) this.#take(row);
-    for (const row of copy.inStates(OPEN_STATES)) this.#take(row);
+    for (const row of ended.sort((a, b) => a.closedAt - b.closedAt)) this.#applyRow(row);
+    for (const row of copy.inStates(OPEN_STATES)) this.#applyRow(row);
     await this.refresh();
   }
 
@@ -52,12 +53,12 @@ export class Mirror {
     const { copy, votes, notices } = this.#options;
     const before = this.#change;
     for (let rows = copy.changedSince(before, PAGE); rows.length > 0; ) {
-      for (const row of rows) this.#take(row);
+      for (const row of rows) this.#applyRow(row);
       this.#change = rows.at(-1)!.change;
       rows = rows.length < PAGE ? [] : copy.changedSince(this.#change, PAGE);
     }
     const named = id === undefined ? undefined : copy.find(id);
-    if (named !== undefined) this.#take(named);
+    if (named !== undefined) this.#applyRow(named);
     if (this.#change !== before) notices.changed();
     for (const open of [...this.#unverified]) {
       const cast = open.votes;
@@ -70,7 +71,7 @@ export class Mirror {
     for (const [name, at] of this.#counted) if (now - at >= HOUR_MS) this.#counted.delete(name);
   }
 
-  #take(row: ApprovalRow): void {
+  #applyRow(row: ApprovalRow): void {
     if (row.openedLeaf === null) return;
     const { approvals, copy, validity, origin } = this.#options;
     const known = approvals.get(row.id);
@@ -101,12 +102,12 @@ export class Mirror {
    */
   #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: Act): void {
     const { quota, origin } = this.#options;
-    if (act.origin !== origin && this.#isNews(`asked ${id}`, openedAt)) quota.countAsking(act, openedAt);
-    if ((state === 'rejected' || state === 'withdrawn') && this.#isNews(`ended ${id}`, closedAt))
+    if (act.origin !== origin && this.#markIfNew(`asked ${id}`, openedAt)) quota.countAsking(act, openedAt);
+    if ((state === 'rejected' || state === 'withdrawn') && this.#markIfNew(`ended ${id}`, closedAt))
       quota.countEnding(act, closedAt, howEnded(state, reason));
   }
 
-  #isNews(name: string, at: number): boolean {
+  #markIfNew(name: string, at: number): boolean {
     if (this.#counted.has(name) || this.#options.clock.now() - at >= HOUR_MS) return false;
     this.#counted.set(name, at);
     return true;

@@ -22,30 +22,30 @@ import { type Deeds, deedsIn, isBehind } from './own-log.ts';
 import { SharedUses } from './shared-uses.ts';
 
 /** Number of runs between two purges of old closed approvals. */
-const FORGET_RUNS = 600;
+const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
-const LEAST_SKEW_MS = 1000;
+const MIN_SKEW_MS = 1000;
 
 export class SharedApprovals implements Sharing {
   readonly #cluster: Cluster;
-  readonly #copy: ApprovalRows;
+  readonly #replica: ApprovalRows;
   readonly #shared: Port<SharedApprovalRows>;
-  readonly #following = new DisposableStack();
+  readonly #subscriptions = new DisposableStack();
   #parts!: SharedParts;
   #mirror!: Mirror;
   #copies!: Copies;
   /** Actions from the local audit log. Undefined once the rows have been compared with them. */
-  #deeds: ReadonlyMap<string, Deeds> | undefined = new Map();
+  #loggedActions: ReadonlyMap<string, Deeds> | undefined = new Map();
   #runs = 0;
 
   constructor(cluster: Cluster, store: StateStore) {
     this.#cluster = cluster;
-    this.#copy = new ApprovalRows(store);
+    this.#replica = new ApprovalRows(store);
     this.#shared = portOf(SharedApprovalRows, store);
   }
 
   join(parts: SharedParts & UsingOptions): Uses {
-    const all = { ...parts, copy: this.#copy, shared: this.#shared, origin: parts.audit.origin };
+    const all = { ...parts, copy: this.#replica, shared: this.#shared, origin: parts.audit.origin };
     this.#parts = parts;
     this.#mirror = new Mirror(all);
     this.#copies = new Copies(all);
@@ -55,13 +55,13 @@ export class SharedApprovals implements Sharing {
   async start(log: ApprovalLog): Promise<void> {
     const { store, approvals, notices } = this.#parts;
     const cluster = this.#cluster;
-    this.#deeds = await deedsIn(log, await store.progress());
+    this.#loggedActions = await deedsIn(log, await store.progress());
     await this.#mirror.load();
     const refresh = () => this.refresh();
-    this.#following.use(cluster.follow(SharedApprovalRows, refresh));
+    this.#subscriptions.use(cluster.follow(SharedApprovalRows, refresh));
     // Releasing a use can reopen its approval.
-    this.#following.use(cluster.follow(WriteRows, refresh));
-    this.#following.use(
+    this.#subscriptions.use(cluster.follow(WriteRows, refresh));
+    this.#subscriptions.use(
       cluster.follow(ApprovalRows, async (calls) => {
         await refresh();
         // Track sent reminders, so that a new leader does not repeat them.
@@ -73,7 +73,7 @@ export class SharedApprovals implements Sharing {
       }),
     );
     let wasAway = this.isAway;
-    this.#following.use(
+    this.#subscriptions.use(
       cluster.watch(() => {
         // Waiting callers would no longer see votes. Wake them, so that they fail and can try another broker.
         if (this.isAway && !wasAway) notices.changed();
@@ -83,7 +83,7 @@ export class SharedApprovals implements Sharing {
   }
 
   close(): void {
-    this.#following.dispose();
+    this.#subscriptions.dispose();
   }
 
   get isAway(): boolean {
@@ -95,7 +95,7 @@ export class SharedApprovals implements Sharing {
   }
 
   get agreesWithLog(): boolean {
-    return this.#deeds === undefined;
+    return this.#loggedActions === undefined;
   }
 
   requireReach(): void {
@@ -103,7 +103,7 @@ export class SharedApprovals implements Sharing {
     if (obstacle !== undefined)
       throw new Failure(
         'STATE_UNAVAILABLE',
-        'approvals are shared with other brokers, and this one cannot change what they share at the moment',
+        "approvals are replicated, and this broker cannot currently write to the cluster's shared state",
         { performed: 'no', cause: new Error(obstacle) },
       );
   }
@@ -114,7 +114,7 @@ export class SharedApprovals implements Sharing {
 
   async catchUp(): Promise<void> {
     await this.#cluster.catchUp();
-    if (this.#deeds !== undefined) await this.#holdAgainstLog(this.#deeds);
+    if (this.#loggedActions !== undefined) await this.#compareWithLog(this.#loggedActions);
     await this.refresh();
   }
 
@@ -122,10 +122,10 @@ export class SharedApprovals implements Sharing {
    * Voids approvals whose rows miss an audited action. Runs only after catching up: a stale replica also lags the audit
    * log, although nothing was lost.
    */
-  async #holdAgainstLog(deeds: ReadonlyMap<string, Deeds>): Promise<void> {
+  async #compareWithLog(deeds: ReadonlyMap<string, Deeds>): Promise<void> {
     const { store, notices, clock, log } = this.#parts;
     const at = clock.now();
-    const closings = this.#copy
+    const closings = this.#replica
       .inStates(OPEN_STATES)
       .filter((row) => deeds.has(row.id) && isBehind(row, deeds.get(row.id)!))
       .map(({ id }) => ({
@@ -136,18 +136,22 @@ export class SharedApprovals implements Sharing {
       }));
     if (closings.length > 0) {
       await answered(store.close(closings));
-      log('error', 'approvals are void: the log has a use or a rejection that the shared state has not', {
-        approvals: closings.map(({ id }) => id).join(' '),
-      });
+      log(
+        'error',
+        'voided approvals: the audit log has a use or rejection that is missing from the shared state',
+        {
+          approvals: closings.map(({ id }) => id).join(' '),
+        },
+      );
     }
-    this.#deeds = undefined;
+    this.#loggedActions = undefined;
   }
 
   lagMs({ origin, notBefore }: Pick<Act, 'origin' | 'notBefore'>): number {
     const { audit, clock } = this.#parts;
     if (origin === audit.origin) return 0;
     const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
-    return Math.max(0, skewMs < LEAST_SKEW_MS ? 0 : skewMs, Date.parse(notBefore) - clock.now());
+    return Math.max(0, skewMs < MIN_SKEW_MS ? 0 : skewMs, Date.parse(notBefore) - clock.now());
   }
 
   async publish(
@@ -162,7 +166,7 @@ export class SharedApprovals implements Sharing {
   }
 
   lastUsed(id: string): OpenApproval | undefined {
-    const row = this.#copy.find(id);
+    const row = this.#replica.find(id);
     if (row?.state !== 'used' || row.reason !== '') return undefined;
     // Ignore the local policy: another broker may have reserved the use under a different one.
     const open = { ...approvalOf(row, []), isOfOtherPolicy: true };
@@ -183,7 +187,7 @@ export class SharedApprovals implements Sharing {
     await (this.agreesWithLog ? this.refresh() : this.catchUp());
     this.#copies.sweep();
     const now = clock.now();
-    const isDue = this.#runs++ % FORGET_RUNS === 0;
+    const isDue = this.#runs++ % PRUNE_INTERVAL_RUNS === 0;
     if (isDue) for (const remembering of [quota, this.#mirror]) remembering.sweep(now);
     if (!this.isSteward) return;
     await this.#recount();

@@ -31,7 +31,7 @@ export class SharedUses implements Uses {
   readonly #options: Options;
   readonly #entitlement: Entitlement;
   /** Number of reservations per approval that are being written to the journal. */
-  readonly #underway = new WeakMap<OpenApproval, number>();
+  readonly #pending = new WeakMap<OpenApproval, number>();
   emergencyUses = 0;
 
   constructor(options: Options) {
@@ -47,16 +47,16 @@ export class SharedUses implements Uses {
     await votes.verify(open);
     const entitled = this.#entitlement.now(open, petition);
     const cited = await copies.cite(open, entitled.counting);
-    const { number, record, isWritten } = await this.#takeOne(open, petition, entitled, cited);
+    const { number, record, isWritten } = await this.#reserveOne(open, petition, entitled, cited);
     try {
       // Check again: the approval may have changed during the audit and journal writes.
-      const objection = this.#objection(open);
+      const objection = this.#rejectionOf(open);
       if (objection !== undefined) throw objection;
       if (validity.isOver(open)) throw required(id, 'the approval has expired');
       this.#entitlement.ever(open, petition);
     } catch (error) {
       // If a stored record assigns the use to this request, it stays spent.
-      if (!isWritten) await this.#giveBack(open, number);
+      if (!isWritten) await this.#release(open, number);
       throw error;
     }
     if (entitled.quorum.emergency) {
@@ -69,8 +69,8 @@ export class SharedUses implements Uses {
       votes: cited.votes.map(({ leafIndex }) => leafIndex),
       isEmergency: entitled.quorum.emergency,
       record,
-      objection: () => this.#objection(open),
-      giveBack: (write) => this.#giveBack(open, number, write),
+      objection: () => this.#rejectionOf(open),
+      giveBack: (write) => this.#release(open, number, write),
       keep: () => undefined,
     };
   }
@@ -79,7 +79,7 @@ export class SharedUses implements Uses {
    * Reserves one use. If the journal's response is lost, the use may be reserved and stays spent.
    * @throws Failure
    */
-  async #takeOne(open: OpenApproval, petition: Petition, entitled: Entitled, cited: Cited) {
+  async #reserveOne(open: OpenApproval, petition: Petition, entitled: Entitled, cited: Cited) {
     const { copy, shared, writer, notices, mirror, clock } = this.#options;
     const { row, act, quorum } = open;
     const { id } = row;
@@ -87,15 +87,15 @@ export class SharedUses implements Uses {
       const record = this.#record(open, entitled, cited, number);
       return { number, record, writes: petition.alongside?.(id, number, record) ?? [] };
     };
-    const before = this.#underway.get(open) ?? 0;
+    const before = this.#pending.get(open) ?? 0;
     const count = copy.find(id) ?? open.count;
     const likely = told(freeNumbers(count, act.uses, before + 1).at(-1) ?? act.uses);
     const at = clock.now();
     const notice = quorum.emergency ? notices.row(id, 'emergency-used', at) : undefined;
     const taking = { approval: id, number: likely.number, uses: act.uses, at, writes: likely.writes, notice };
-    this.#underway.set(open, before + 1);
+    this.#pending.set(open, before + 1);
     const number = await answered(shared.takeUse(taking)).finally(() =>
-      this.#underway.set(open, this.#underway.get(open)! - 1),
+      this.#pending.set(open, this.#pending.get(open)! - 1),
     );
     await mirror.refresh();
     if (number === undefined) throw requiredOfEnded(id, copy.find(id));
@@ -105,7 +105,7 @@ export class SharedUses implements Uses {
       await answered(writer.write(writes)).catch(async (failure: Failure) => {
         // The write was definitely refused, for example because another broker took over the request. No record assigns
         // the use, so release it.
-        if (failure.reason !== 'STATE_UNAVAILABLE') await this.#giveBack(open, number);
+        if (failure.reason !== 'STATE_UNAVAILABLE') await this.#release(open, number);
         throw failure;
       });
     return { number, record, isWritten: writes.length > 0 };
@@ -125,13 +125,13 @@ export class SharedUses implements Uses {
     requireState();
     await others!.catchUp();
     const row = copy.find(id);
-    if (row === undefined) throw required(id, 'the approval is not known any more');
+    if (row === undefined) throw required(id, 'the approval no longer exists');
     const open = approvalOf(row, copy.votes([id]));
     await votes.verify(open);
     const entitled = this.#entitlement.ever(open, petition);
     if (number > row.taken || isReturned(row, number))
-      throw required(id, 'the approval was not used so often');
-    const objection = this.#objection(open);
+      throw required(id, 'the approval has no record of this use');
+    const objection = this.#rejectionOf(open);
     if (objection !== undefined) throw objection;
     const cited = await copies.cite(open, entitled.counting);
     // The approval may have expired since. Check the time of reservation, which came from a clock that may be ahead of
@@ -140,13 +140,13 @@ export class SharedUses implements Uses {
     const doubtMs = Math.max(doubt, Date.parse(open.act.notBefore) - clock.now());
     return {
       record: this.#record(open, { ...entitled, use: { ...entitled.use, at, doubtMs } }, cited, number),
-      objection: () => this.#objection(open),
+      objection: () => this.#rejectionOf(open),
       keep: () => undefined,
     };
   }
 
   /** Reads the row, because no broker keeps an approval in memory once its last use is in flight. */
-  #objection(open: OpenApproval): Failure | undefined {
+  #rejectionOf(open: OpenApproval): Failure | undefined {
     const { copy, validity } = this.#options;
     const { id } = open.row;
     const row = copy.find(id);
@@ -155,7 +155,7 @@ export class SharedUses implements Uses {
     return validity.fits(open) ? objectionTo(open) : required(id, HAS_CHANGED);
   }
 
-  async #giveBack(
+  async #release(
     open: OpenApproval,
     number: number,
     write = (writes: readonly Write[]) => this.#options.writer.write(writes),
@@ -167,7 +167,7 @@ export class SharedUses implements Uses {
       await write([{ kind: 'give-uses', approval: id, numbers: [number], ending }]);
       await mirror.refresh();
     } catch (error) {
-      log('error', 'a use of an approval could not be given back, and stays used', {
+      log('error', 'could not release a use of an approval; it stays spent', {
         approval: id,
         error: String(error),
       });

@@ -165,7 +165,8 @@ const SHA256 = /^[A-Za-z0-9_-]{43}$/;
  * @throws ActError
  */
 export function parseAct(document: string): Act {
-  if (Buffer.byteLength(document) > MAX_DOCUMENT_BYTES) throw new ActError('is too long for an act');
+  if (Buffer.byteLength(document) > MAX_DOCUMENT_BYTES)
+    throw new ActError('is too long for an approval request');
   let value: unknown;
   try {
     value = JSON.parse(document);
@@ -174,7 +175,7 @@ export function parseAct(document: string): Act {
     if (cause instanceof ActError) throw cause;
     throw new ActError('is not JSON', { cause });
   }
-  if (!isAct(value)) throw new ActError('is not an act of version 1');
+  if (!isAct(value)) throw new ActError('is not a version 1 approval request');
   return value;
 }
 
@@ -183,7 +184,7 @@ export function parseAct(document: string): Act {
  * @throws ActError
  */
 export function actOf(value: unknown): Act {
-  if (!isAct(value)) throw new ActError('is not an act of version 1');
+  if (!isAct(value)) throw new ActError('is not a version 1 approval request');
   return value;
 }
 
@@ -196,10 +197,10 @@ function isAct(value: unknown): value is Act {
   return (
     value['v'] === 1 &&
     texts.every((name) => typeof value[name] === 'string') &&
-    isMoment(value['notBefore']) &&
-    isMoment(value['notAfter']) &&
-    isWhole(value['version']) &&
-    isWhole(value['uses']) &&
+    isTimestamp(value['notBefore']) &&
+    isTimestamp(value['notAfter']) &&
+    isNonNegativeInteger(value['version']) &&
+    isNonNegativeInteger(value['uses']) &&
     value['uses'] >= 1 &&
     isContent(value['content'])
   );
@@ -219,7 +220,7 @@ function isContent(value: unknown): value is ActContent {
   if (kind === 'any') return true;
   const { sha256: digest, bytes, text, type } = value;
   if (typeof digest !== 'string' || !SHA256.test(digest)) return false;
-  if (bytes !== undefined && !isWhole(bytes)) return false;
+  if (bytes !== undefined && !isNonNegativeInteger(bytes)) return false;
   if (type !== undefined && typeof type !== 'string') return false;
   if (text === undefined) return true;
   // The digest must match the text. Otherwise a crafted request could show one thing and authorise another.
@@ -234,18 +235,18 @@ function isObject(value: unknown): value is Record<string, unknown> {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-function isWhole(value: unknown): value is number {
+function isNonNegativeInteger(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) >= 0;
 }
 
-function isMoment(value: unknown): value is string {
+function isTimestamp(value: unknown): value is string {
   return typeof value === 'string' && TIME.test(value) && parseInstant(value) !== undefined;
 }
 
 /** Returns the reason why this content cannot be put to approvers, or undefined if it can. */
 export function contentProblem(content: ActContent, attachment: Uint8Array | undefined): string | undefined {
   if ('sha256' in content && !SHA256.test(content.sha256)) return 'its content has no digest';
-  if (!isContent(content)) return 'its content is not what its digest says';
+  if (!isContent(content)) return 'its content does not match its digest';
   switch (content.kind) {
     case 'any':
     case 'not-shown':
@@ -253,14 +254,14 @@ export function contentProblem(content: ActContent, attachment: Uint8Array | und
     case 'shown':
     case 'message':
       return Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES
-        ? 'its content is too long to be shown in the act'
+        ? 'its content is too long to show in the approval request'
         : undefined;
     case 'attached':
       if (attachment === undefined) return 'its content is not attached';
       if (attachment.length > MAX_ATTACHMENT_BYTES) return 'its content is over 1 MiB';
       return attachment.length === content.bytes && sha256(attachment) === content.sha256
         ? undefined
-        : 'what is attached is not what its digest says';
+        : 'its attachment does not match its digest';
     default:
       return content satisfies never;
   }

@@ -48,7 +48,7 @@ interface ContentReport {
 }
 
 /** `other` is a mismatch, and `untold` means that the report lacks the value. */
-type Finding = 'other' | 'untold' | undefined;
+type Comparison = 'other' | 'untold' | undefined;
 
 interface Uncovered {
   readonly part: keyof Act;
@@ -75,20 +75,20 @@ export function isWithin(
   at: number,
   doubtMs: number,
 ): boolean {
-  return isBegun({ notBefore }, at, doubtMs) && isNotOver({ notAfter }, at, doubtMs);
+  return hasStarted({ notBefore }, at, doubtMs) && isUnexpired({ notAfter }, at, doubtMs);
 }
 
 /** True unless `at` is certainly before `notBefore`. */
-function isBegun({ notBefore }: Pick<Act, 'notBefore'>, at: number, doubtMs: number): boolean {
+function hasStarted({ notBefore }: Pick<Act, 'notBefore'>, at: number, doubtMs: number): boolean {
   return at + doubtMs >= Date.parse(notBefore);
 }
 
 /** True only if `at` is certainly before `notAfter`. */
-function isNotOver({ notAfter }: Pick<Act, 'notAfter'>, at: number, doubtMs: number): boolean {
+function isUnexpired({ notAfter }: Pick<Act, 'notAfter'>, at: number, doubtMs: number): boolean {
   return at + doubtMs < Date.parse(notAfter);
 }
 
-const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Finding } = {
+const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Comparison } = {
   v: ({ v }) => same(v, 1),
   origin: ({ origin }, use) => same(origin, use.origin),
   requester: ({ requester }, use) => same(requester, use.requester),
@@ -102,9 +102,9 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Fin
   rule: ({ rule }, use) => same(rule, use.rule),
   authority: ({ authority }, use) => same(authority, use.authority),
   notBefore: (act, { at, doubtMs }) =>
-    at === undefined ? 'untold' : isBegun(act, at, doubtMs) ? undefined : 'other',
+    at === undefined ? 'untold' : hasStarted(act, at, doubtMs) ? undefined : 'other',
   notAfter: (act, { at, doubtMs }) =>
-    at === undefined ? 'untold' : isNotOver(act, at, doubtMs) ? undefined : 'other',
+    at === undefined ? 'untold' : isUnexpired(act, at, doubtMs) ? undefined : 'other',
   uses: ({ uses }, { number }) =>
     number === undefined
       ? 'untold'
@@ -118,7 +118,7 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Fin
 
 type ContentOf<Kind extends ActContent['kind']> = Extract<ActContent, { readonly kind: Kind }>;
 const CONTENTS: {
-  readonly [Kind in ActContent['kind']]: (content: ContentOf<Kind>, use: ContentReport) => Finding;
+  readonly [Kind in ActContent['kind']]: (content: ContentOf<Kind>, use: ContentReport) => Comparison;
 } = {
   any: () => undefined,
   message: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
@@ -128,9 +128,9 @@ const CONTENTS: {
   shown: ({ type, text, sha256 }, use) => contentAnd(sha256, use, compareTyped(type, text, use)),
 };
 
-function compareContent(content: ActContent, use: ContentReport): Finding {
+function compareContent(content: ActContent, use: ContentReport): Comparison {
   // TypeScript cannot correlate `content.kind` with the parameter type of its comparison.
-  const compare = CONTENTS[content.kind] as (content: ActContent, use: ContentReport) => Finding;
+  const compare = CONTENTS[content.kind] as (content: ActContent, use: ContentReport) => Comparison;
   return compare(content, use);
 }
 
@@ -142,12 +142,12 @@ function isGrant({ content }: Act): boolean {
   return content.kind === 'any';
 }
 
-function same<T>(agreed: T, actual: T | undefined): Finding {
+function same<T>(agreed: T, actual: T | undefined): Comparison {
   if (actual === undefined) return 'untold';
   return agreed === actual ? undefined : 'other';
 }
 
-function contentAnd(sha256: string, { shownSha256 }: ContentReport, rest: Finding): Finding {
+function contentAnd(sha256: string, { shownSha256 }: ContentReport, rest: Comparison): Comparison {
   return rest ?? same(sha256, shownSha256);
 }
 
@@ -157,7 +157,7 @@ function compareInput(
   sha256: string,
   bytes: number,
   { input }: ContentReport,
-): Finding {
+): Comparison {
   if (input === undefined) return undefined;
   if (input.kind !== kind || input.bytes !== bytes) return 'other';
   if (input.sha256 === undefined) return 'untold';
@@ -168,7 +168,7 @@ function compareInput(
   return isSame ? undefined : 'other';
 }
 
-function compareTyped(type: string, text: string, { typed }: ContentReport): Finding {
+function compareTyped(type: string, text: string, { typed }: ContentReport): Comparison {
   if (typed === undefined) return undefined;
   if (typed.type !== type) return 'other';
   const { facts, members } = typed;

@@ -4,7 +4,7 @@
  */
 
 /** Timestamps are left out of the approved content, so that a retry a minute later matches the same approval. */
-const MOMENTS: Readonly<Record<string, readonly string[]>> = {
+const TIMESTAMP_FACTS: Readonly<Record<string, readonly string[]>> = {
   x509: ['notBefore', 'notAfter'],
   jwt: ['iat', 'exp', 'nbf'],
 };
@@ -13,11 +13,11 @@ const POLICY_CHANGE = /^in force: (.*)\nproposed: (.*)\n/;
 
 /** Returns the typed-signing facts without absolute timestamps. The lifetime is kept. */
 export function timelessFacts(type: string, facts: object): Readonly<Record<string, unknown>> {
-  const moments = MOMENTS[type] ?? [];
+  const moments = TIMESTAMP_FACTS[type] ?? [];
   return Object.fromEntries(
     Object.entries(facts)
       .filter(([name]) => !moments.includes(name))
-      .map(([name, value]) => [name, plain(value)]),
+      .map(([name, value]) => [name, toJsonValue(value)]),
   );
 }
 
@@ -63,12 +63,12 @@ function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
  * Converts a fact to JSON. A bigint outside the safe range becomes `{ integer }`, so that it cannot be confused with a
  * string.
  */
-function plain(value: unknown): unknown {
+function toJsonValue(value: unknown): unknown {
   if (typeof value === 'bigint')
     return Number.isSafeInteger(Number(value)) ? Number(value) : { integer: value.toString() };
   if (value instanceof Date) return value.toISOString();
-  if (Array.isArray(value)) return value.map(plain);
+  if (Array.isArray(value)) return value.map(toJsonValue);
   if (isObject(value))
-    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, plain(member)]));
+    return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, toJsonValue(member)]));
   return value;
 }

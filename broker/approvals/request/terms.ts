@@ -58,13 +58,9 @@ export function termsOf(
     };
   }
   const problem = contentProblem(content, attachment);
-  if (problem !== undefined)
-    throw new Failure('REQUEST_INVALID', `nobody can be asked to approve this: ${problem}`);
+  if (problem !== undefined) throw new Failure('REQUEST_INVALID', `cannot request approval: ${problem}`);
   if (content.kind === 'not-shown' && !quorum.blind)
-    throw new Failure(
-      'POLICY_DENIED',
-      'approvers would not see what they approve: send the message, not its digest',
-    );
+    throw new Failure('POLICY_DENIED', 'approvers cannot review a bare digest: send the message instead');
   return {
     ...who,
     operation,

@@ -47,12 +47,12 @@ function parse(compact: string): JwsParts {
   }
   for (const name of Object.keys(members)) {
     if (!HEADER_MEMBERS.has(name))
-      throw new JwsFormatError(`has the header \`${name.slice(0, 32)}\`, which approvals do not take`);
+      throw new JwsFormatError(`has the unsupported header \`${name.slice(0, 32)}\``);
   }
   const { alg, typ, b64 } = members;
   if (alg === undefined || jwkKindFor(alg) === undefined)
-    throw new JwsFormatError('is of an algorithm that approvals do not take');
-  if (typ !== JWS_TYPE) throw new JwsFormatError(`has another \`typ\` than ${JWS_TYPE}`);
+    throw new JwsFormatError('uses an unsupported algorithm');
+  if (typ !== JWS_TYPE) throw new JwsFormatError(`has a \`typ\` other than ${JWS_TYPE}`);
   return {
     header: header!,
     payload: payload!,
@@ -108,6 +108,6 @@ export function jwkToKey(enrolled: string): KeyObject {
   try {
     return createPublicKey({ key: JSON.parse(enrolled) as object as never, format: 'jwk' });
   } catch (cause) {
-    throw new JwsFormatError('is enrolled with a key that is no public JWK', { cause });
+    throw new JwsFormatError('is enrolled with a key that is not a public JWK', { cause });
   }
 }

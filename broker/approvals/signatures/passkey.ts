@@ -28,8 +28,8 @@ export class AssertionFormatError extends Error {
 }
 
 const MAX_ASSERTION_BYTES = 6 * 1024;
-const FLAGS_AT = 32;
-const COUNTER_AT = 33;
+const FLAGS_OFFSET = 32;
+const COUNTER_OFFSET = 33;
 
 /**
  * Verifies that the passkey signed `challenge` on one of the relying party's origins, and returns undefined if not.
@@ -51,22 +51,21 @@ export async function verifyAssertion(
   if (parts.join('').length > MAX_ASSERTION_BYTES)
     throw new AssertionFormatError('is too long for an assertion');
   const data = Buffer.from(authenticatorData, 'base64url');
-  if (data.length < COUNTER_AT + 4)
-    throw new AssertionFormatError('has authenticator data that is cut short');
-  if (isFromAnotherPage(clientDataJson)) return undefined;
-  const isValid = await verified(assertion, publicKey, challenge, party);
+  if (data.length < COUNTER_OFFSET + 4) throw new AssertionFormatError('has truncated authenticator data');
+  if (isCrossOrigin(clientDataJson)) return undefined;
+  const isValid = await isValidAssertion(assertion, publicKey, challenge, party);
   if (!isValid) return undefined;
-  const flags = data[FLAGS_AT]!;
+  const flags = data[FLAGS_OFFSET]!;
   return {
     presence: {
       userPresent: (flags & 1) !== 0,
       userVerified: (flags & 4) !== 0,
-      counter: data.readUInt32BE(COUNTER_AT),
+      counter: data.readUInt32BE(COUNTER_OFFSET),
     },
   };
 }
 
-async function verified(
+async function isValidAssertion(
   { credentialId, authenticatorData, clientDataJson, signature }: Assertion,
   publicKey: string,
   challenge: Uint8Array,
@@ -105,7 +104,7 @@ async function verified(
 }
 
 /** True if the assertion was made in a cross-origin frame, where the approver might not see the request. */
-function isFromAnotherPage(clientDataJson: string): boolean {
+function isCrossOrigin(clientDataJson: string): boolean {
   try {
     const { crossOrigin, topOrigin } = JSON.parse(
       Buffer.from(clientDataJson, 'base64url').toString('utf8'),
@@ -141,6 +140,6 @@ export function coseToSpki(publicKey: string): Buffer {
           : { kty: 'RSA', n: text(-1), e: text(-2) };
     return createPublicKey({ key: jwk as never, format: 'jwk' }).export({ type: 'spki', format: 'der' });
   } catch (cause) {
-    throw new AssertionFormatError('is enrolled with a key that is no COSE key', { cause });
+    throw new AssertionFormatError('is enrolled with a key that is not a COSE key', { cause });
   }
 }

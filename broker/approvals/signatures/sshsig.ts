@@ -38,14 +38,14 @@ function parseSshSignature(armored: string): SshSignature {
   // Node silently skips invalid base64 characters, so require an exact round trip.
   if (blob.toString('base64') !== encoded) throw new SshFormatError('is not base64');
   const reader = new SshReader(blob);
-  if (reader.text(MAGIC.length) !== MAGIC) throw new SshFormatError('is no SSH signature');
-  if (reader.uint32() !== 1) throw new SshFormatError('is of another version than 1');
+  if (reader.text(MAGIC.length) !== MAGIC) throw new SshFormatError('is not an SSH signature');
+  if (reader.uint32() !== 1) throw new SshFormatError('has a version other than 1');
   const publicKey = Buffer.from(reader.string());
   const namespace = reader.text();
   if (reader.string().length > 0) throw new SshFormatError('uses a reserved field');
   const hash = reader.text();
   if (hash !== 'sha256' && hash !== 'sha512')
-    throw new SshFormatError('uses another hash than sha256 and sha512');
+    throw new SshFormatError('uses a hash other than sha256 or sha512');
   const signature = new SshReader(reader.string());
   reader.end();
   return { publicKey, namespace, hash, algorithm: signature.text(), signature };
@@ -98,7 +98,7 @@ function verifyBlob(
   if (type === 'ssh-rsa') {
     // `ssh-rsa` as a signature algorithm is SHA-1.
     const hash = { 'rsa-sha2-256': 'sha256', 'rsa-sha2-512': 'sha512' }[algorithm];
-    if (hash === undefined) throw new SshFormatError('is an RSA signature with another hash than SHA-2');
+    if (hash === undefined) throw new SshFormatError('is an RSA signature with a hash other than SHA-2');
     const bytes = reader.string();
     reader.end();
     const length = Math.ceil((key.key.asymmetricKeyDetails?.modulusLength ?? 0) / 8);
@@ -107,7 +107,7 @@ function verifyBlob(
     const options = { key: key.key, padding: constants.RSA_PKCS1_PADDING };
     return verify(hash, signed, options, padded) ? { presence: undefined } : undefined;
   }
-  if (algorithm !== type) throw new SshFormatError('is of another kind than its key');
+  if (algorithm !== type) throw new SshFormatError('uses an algorithm that does not match its key');
   const bytes = reader.string();
   let presence: Presence | undefined;
   let data: Uint8Array = signed;

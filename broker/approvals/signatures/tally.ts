@@ -40,13 +40,13 @@ export function approverObjection(
   { policy, isFrozen }: TallyContext,
 ): string | undefined {
   const approver = policy.approvers.get(id);
-  if (approver === undefined) return 'is no approver';
+  if (approver === undefined) return 'is not an enrolled approver';
   if (!quorum.groups.some((group) => policy.groupMembers(group).has(id)))
-    return 'is in none of the groups of the rule';
+    return "is not in any of the rule's groups";
   if (isFrozen(approver)) return 'is frozen';
-  if (policy.isOwnRequest(id, requester)) return 'is who asks';
+  if (policy.isOwnRequest(id, requester)) return 'is the requester';
   if (onBehalfOf === undefined) return undefined;
-  if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is whom it is asked for';
+  if (policy.isOwnRequest(id, onBehalfOf.subject)) return 'is the subject of the request';
   // A prior actor's name need not be a SPIFFE ID. Other names cannot match an approver.
   const priors = onBehalfOf.priorActors.filter((name) => spiffeIdOrUndefined(name) !== undefined);
   if (priors.some((name) => policy.isOwnRequest(id, name))) return 'is a prior actor of the request';
@@ -60,7 +60,8 @@ export function keyObjection(
   quorum: Pick<Quorum, 'methods'>,
   { policy, isBrokersOwn }: TallyContext,
 ): string | undefined {
-  if (!quorum.methods.includes(key.method)) return `signs by ${key.method}, which the rule does not take`;
+  if (!quorum.methods.includes(key.method))
+    return `signs with the method ${key.method}, which the rule does not allow`;
   if (!isEnrolled(id, key, policy)) return 'signs with a key that is not enrolled';
   if (isBrokersOwn(key)) return 'signs with a key in a token that the broker can log in to';
   return undefined;
@@ -73,7 +74,7 @@ export function presenceObjection(
   quorum: Pick<Quorum, 'withoutPresence'>,
 ): string | undefined {
   if (quorum.withoutPresence || presence === undefined) return undefined;
-  if (!presence.userPresent) return 'signs without anybody present at the authenticator';
+  if (!presence.userPresent) return 'signs without user presence at the authenticator';
   if (vote.signature.method === 'webauthn' && !presence.userVerified)
     return 'signs with a passkey that did not verify its user';
   return undefined;

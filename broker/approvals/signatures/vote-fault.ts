@@ -26,10 +26,10 @@ export async function voteFault(
 ): Promise<VoteFault> {
   const ofMethod = keys.filter(({ method }) => method === signature.method);
   if (ofMethod.length === 0) {
-    const enrolled = [...new Set(keys.map(({ method }) => method))].join(', ') || 'none at all';
+    const enrolled = [...new Set(keys.map(({ method }) => method))].join(', ') || 'none';
     return {
       kind: 'method',
-      text: `is of the method ${signature.method}, for which no key is enrolled; enrolled: ${enrolled}`,
+      text: `uses the method ${signature.method}, for which no key is enrolled; enrolled: ${enrolled}`,
     };
   }
   switch (signature.method) {
@@ -46,7 +46,7 @@ export async function voteFault(
 
 const OTHER_DOCUMENT: VoteFault = {
   kind: 'document',
-  text: 'is by an enrolled key, but not over this act as the broker has it, byte for byte',
+  text: 'was made with an enrolled key, but not over the exact bytes of this approval request',
 };
 
 function sshFault(armored: string, keys: readonly ApproverKey[]): VoteFault {
@@ -67,7 +67,7 @@ function sshFault(armored: string, keys: readonly ApproverKey[]): VoteFault {
   }
   if (namespace === SSHSIG_NAMESPACE) return OTHER_DOCUMENT;
   const beginning = JSON.stringify(namespace.slice(0, 64));
-  return { kind: 'namespace', text: `is under the namespace ${beginning}, not ${SSHSIG_NAMESPACE}` };
+  return { kind: 'namespace', text: `uses the namespace ${beginning}, not ${SSHSIG_NAMESPACE}` };
 }
 
 /** With a detached payload, a wrong key cannot be distinguished from a wrong document. */
@@ -76,7 +76,7 @@ async function jwsFault(compact: string, keys: readonly ApproverKey[]): Promise<
   if (own === undefined) {
     return {
       kind: 'document',
-      text: 'is not by an enrolled key over this act: the key is another, or what was signed is not the act byte for byte',
+      text: 'does not verify: either the key is not enrolled, or the signed bytes differ from this approval request',
     };
   }
   for (const key of keys) if (await verifyJws(compact, key.publicKey, own)) return OTHER_DOCUMENT;
@@ -90,7 +90,10 @@ function passkeyFault(
   party: RelyingParty | undefined,
 ): VoteFault {
   if (party === undefined)
-    return { kind: 'page', text: 'is by a passkey, and this broker has no pages where those are used' };
+    return {
+      kind: 'page',
+      text: 'was made with a passkey, but this broker does not serve the approval pages',
+    };
   if (!keys.some((key) => key.method === 'webauthn' && key.credentialId === credentialId))
     return { kind: 'key', text: 'was made with a passkey that is not enrolled' };
   // Verification has already parsed this JSON, so parsing cannot fail.
@@ -101,6 +104,6 @@ function passkeyFault(
   if (!party.origins.some((known) => known === origin))
     return { kind: 'page', text: `was not made on the approvers' pages, ${party.origins.join(', ')}` };
   return challenge === Buffer.from(actDigest(document)).toString('base64url')
-    ? { kind: 'key', text: 'does not verify with the passkey as it is enrolled' }
+    ? { kind: 'key', text: 'does not verify with the enrolled passkey' }
     : OTHER_DOCUMENT;
 }

@@ -68,7 +68,7 @@ export class Notices {
         await nextTurn();
       }
     } catch (error) {
-      this.#options.log('warn', 'approvers could not be told, and will be told again', {
+      this.#options.log('warn', 'could not notify approvers; will retry', {
         error: String(error),
       });
     } finally {
