@@ -1,51 +1,51 @@
 /**
- * What the broker knows of a token: everything else (PKCS#11, sessions, the worker process) is behind this.
+ * Defines `TokenAdapter`, the broker's interface to one token, which hides PKCS#11, sessions and the worker process.
  *
- * Bytes are Uint8Array. Times are milliseconds of `performance.now()` in the broker (a monotonic clock); only
- * durations cross the pipe. An `ObjectRef` is a number that the broker chooses and the worker maps to an
- * objectHandle; it lives as long as one login of one worker.
+ * Times are milliseconds on the broker's monotonic clock (`performance.now()`). Deadlines reach the worker as
+ * durations. An `ObjectRef` is a number that the broker chooses and the worker maps to an object handle. It is valid
+ * for one login of one worker.
  */
 
 import type { Algorithm, KeyPurpose, KeySpec } from './algorithms.ts';
 
-/** One place changes it: the supervisor of that token. */
+/** Only the token's supervisor changes its state. */
 export const TOKEN_STATES = ['starting', 'ready', 'degraded', 'draining', 'blocked', 'down'] as const;
 export type TokenState = (typeof TOKEN_STATES)[number];
 
-/** Whether it takes work: `degraded` is slow, or fails now and then. */
+/** True if the token accepts work. A `degraded` token is slow or fails intermittently. */
 export function isServing({ state }: { readonly state: TokenState }): boolean {
   return state === 'ready' || state === 'degraded';
 }
 
-/** Why a token did not do what it was asked. The broker's `failure.ts` maps each to a public reason. */
+/** The reason that a token operation failed. `broker/common/errors/adapter-failure.ts` maps each to a public reason. */
 export type AdapterReason =
-  /** the data does not fit the mechanism */
+  /** The input is invalid for the mechanism. */
   | 'REQUEST_INVALID'
-  /** did not decrypt; never counts against the token */
+  /** Decryption failed. This never counts against the token's health. */
   | 'CIPHERTEXT_REJECTED'
-  /** catalog and token disagree about the key */
+  /** The object on the token does not match the key catalog. */
   | 'KEY_UNUSABLE'
   | 'KEY_MISSING_ON_TOKEN'
-  /** PIN wrong, locked or expired, or an attempt is already spent; only an operator's unblock helps */
+  /** The PIN is wrong, locked or expired, or an earlier login has no known outcome. Requires `tokens unblock`. */
   | 'TOKEN_LOGIN_BLOCKED'
   | 'SESSION_LOST'
   | 'SESSION_LIMIT'
   | 'QUEUE_FULL'
   | 'TOKEN_UNREACHABLE'
   | 'OPERATION_UNSUPPORTED'
-  /** a programming error of ours, or a code that no table lists */
+  /** A bug in Lastmile, or an unknown return code. */
   | 'INVARIANT_BROKEN'
   | 'DEADLINE_EXCEEDED'
   | 'CANCELLED';
 
-/** `no`: provably did not run, may be tried anywhere. `unknown`: it may have. */
+/** `no`: the operation provably did not run and is safe to retry on any token. `unknown`: it may have run. */
 export type Performed = 'no' | 'unknown';
 
 export class AdapterError extends Error {
   override readonly name = 'AdapterError';
   readonly reason: AdapterReason;
   readonly performed: Performed;
-  /** CKR_ name, or hex for vendor codes. For the operator's log and the audit entry, never for a caller. */
+  /** The CKR_ name, or hex for a vendor code. It goes to the operational log and the audit log, never to the caller. */
   readonly ckr: string | undefined;
 
   constructor(
@@ -63,13 +63,13 @@ export class AdapterError extends Error {
 export type ObjectRef = number;
 
 /**
- * Where the key material is: in the memory of a process (SoftHSM, NSS), in hardware, or nobody here can know it. What needs
- * hardware takes `hardware` alone.
+ * Where key material is held: in process memory (SoftHSM, NSS), in hardware, or unknown. Only `hardware` satisfies a
+ * requirement for hardware keys.
  */
 export const CUSTODIES = ['software', 'hardware', 'unknown'] as const;
 export type Custody = (typeof CUSTODIES)[number];
 
-/** `fips`: the token says that it is validated by the NIST programme, and so in that mode. Most modules do not say. */
+/** `fips`: the token reports a NIST CMVP validation, which implies FIPS mode. Most modules report nothing. */
 export const TOKEN_MODES = ['fips', 'unknown'] as const;
 export type TokenMode = (typeof TOKEN_MODES)[number];
 
@@ -81,26 +81,28 @@ export interface TokenInfo {
   readonly firmware: string;
   readonly hardware: string;
   readonly mode: TokenMode;
-  /** Shown in `status` and in entries. */
+  /** Shown by `status` and recorded in audit entries. */
   readonly custody: Custody;
   /** CKF_USER_PIN_COUNT_LOW, CKF_USER_PIN_FINAL_TRY, CKF_USER_PIN_LOCKED. */
   readonly pinCountLow: boolean;
   readonly pinFinalTry: boolean;
   readonly pinLocked: boolean;
-  /** Sessions the worker may hold: the configured number, or what the token grants if that is less. */
+  /** The size of the session pool: the configured number, capped by the token's limit. */
   readonly sessions: number;
-  /** Algorithms whose mechanism the token lists. Whether they work is found by doing them. */
+  /** Algorithms whose mechanism the token lists. Only a self-test shows whether they work. */
   readonly algorithms: readonly Algorithm[];
-  /** SHA-256 of the module file, hex: part of the software generation. */
+  /** SHA-256 of the module file, in hex. Recorded in the runtime manifest. */
   readonly moduleSha256: string;
-  /** Serials of other tokens with the configured label: they are there, and are not used. */
+  /** Serials of other tokens that have the configured label. They are present but unused. */
   readonly namesakes: readonly string[];
 }
 
-/** What a token says of itself before it gets a PIN, and is recognised by. `firmware` empty: only the serial was recorded. */
+/**
+ * Identifies a device by the values that it reports before login. `firmware` is empty if only the serial was recorded.
+ */
 export type Device = Pick<TokenInfo, 'serial' | 'firmware' | 'mode'>;
 
-/** What an operation needs of an AbortSignal; a hot path may bring something lighter. */
+/** The subset of AbortSignal that operations use, so that hot paths can pass a cheaper implementation. */
 export interface CancelSignal {
   readonly aborted: boolean;
   addEventListener(type: 'abort', listener: () => void, options?: { once?: boolean }): void;
@@ -108,22 +110,28 @@ export interface CancelSignal {
 }
 
 export interface OperationContext {
-  /** On the broker's monotonic clock; the call rejects with DEADLINE_EXCEEDED no later. */
+  /** On the broker's monotonic clock. The call rejects with DEADLINE_EXCEEDED by this time. */
   readonly deadline: number;
-  /** Aborted when the caller has gone: work not yet started is not done. */
+  /** Aborted when the caller disconnects or cancels. Work that has not started is dropped. */
   readonly signal?: CancelSignal | undefined;
-  /** A proof, a canary or a signature of the log's key: reconciliation expects no `key-use` entry for it. */
+  /**
+   * Marks the broker's own operations: self-tests, canaries and log key signatures. Reconciliation expects no `key-use`
+   * entry for them.
+   */
   readonly isOwn?: true;
-  /** Of a request that is traced. */
+  /** Set if the request is traced. */
   readonly trace?: TokenTrace | undefined;
 }
 
 export type TokenCall = 'C_Sign' | 'C_Encrypt' | 'C_Decrypt' | 'C_GenerateRandom';
 
-/** Hears of the operations of one request, which follow one another. */
+/** Receives trace events for the token operations of one request, which run sequentially. */
 export interface TokenTrace {
   calls(name: TokenCall): void;
-  /** That operation went well: when it got its session, and its result. On the broker's clock, by the worker's word. */
+  /**
+   * Reports when a successful operation got its session and its result. The worker supplies both times, converted to
+   * the broker's clock.
+   */
   called(began: number, ended: number): void;
 }
 
@@ -131,8 +139,8 @@ export interface SignOperation {
   readonly object: ObjectRef;
   readonly algorithm: Algorithm;
   /**
-   * The digest for ECDSA, RS and PS; the message for Ed25519, ML-DSA and HMAC, and for whatever the object permits with the
-   * message alone (`ObjectAttributes.permitted`).
+   * The digest for ECDSA, RS* and PS*. The message for Ed25519, ML-DSA and HMAC, and for any algorithm that
+   * `ObjectAttributes.permitted` marks as `message`.
    */
   readonly data: Uint8Array;
 }
@@ -142,7 +150,7 @@ export interface EncryptResult {
   readonly iv: Uint8Array;
   /** Ciphertext and 16-byte tag. */
   readonly sealed: Uint8Array;
-  /** Which of the worker's sessions did it, for `notSession` of the decryption that checks it. */
+  /** The session that encrypted. Pass it as `notSession` to the decryption that verifies the result. */
   readonly session: number;
 }
 
@@ -153,11 +161,11 @@ export interface DecryptOperation {
   readonly iv: Uint8Array;
   readonly sealed: Uint8Array;
   readonly associatedData: Uint8Array;
-  /** Use another session than this one, where there is another. */
+  /** Avoid this session if the pool has another. */
   readonly notSession?: number | undefined;
 }
 
-/** Attributes as read back from the object; what differs from the template is not bound. */
+/** An object's attributes as read from the token. An object that differs from the template is not bound. */
 export interface ObjectAttributes {
   readonly ckaId: string;
   readonly label: string;
@@ -172,26 +180,29 @@ export interface ObjectAttributes {
   readonly modifiable: boolean;
   readonly copyable: boolean;
   readonly alwaysAuthenticate: boolean;
-  /** SubjectPublicKeyInfo, DER, of the key pair; empty for secret keys. Claimed by the token: proven by use. */
+  /** DER SubjectPublicKeyInfo, or empty for a secret key. It is unverified until the key passes its self-test. */
   readonly publicKey: Uint8Array;
-  /** The object itself, a public key object or a certificate beside it, or who asked for it; `none` for secret keys. */
+  /**
+   * The source of `publicKey`: the private key object, a public key object or certificate with the same CKA_ID, or the
+   * caller. `none` for a secret key.
+   */
   readonly publicKeyFrom: 'itself' | 'object' | 'certificate' | 'given' | 'none';
-  /** Undefined: the object narrows nothing. */
+  /** Undefined if the object does not restrict its algorithms. */
   readonly permitted: PermittedAlgorithms | undefined;
 }
 
 /**
- * What an object leaves of its kind's algorithms, where it says so itself (CKA_ALLOWED_MECHANISMS, or a typed HMAC key):
- * each with what a signature is made of. `message`: the token makes the digest, and takes no other.
+ * The algorithms that an object allows through CKA_ALLOWED_MECHANISMS or a hash-specific HMAC key type, with the input
+ * that each takes. `message` means that the token hashes the input itself and accepts no precomputed digest.
  */
 export type PermittedAlgorithms = Readonly<Partial<Record<Algorithm, 'digest' | 'message'>>>;
 
 export interface ObjectQuery {
-  /** Exactly one of the two. */
+  /** Set exactly one of `ckaId` and `label`. */
   readonly ckaId?: string | undefined;
   readonly label?: string | undefined;
   readonly kind: 'private' | 'secret';
-  /** Of `bind`: those with the same number may be answered from one listing of the token. */
+  /** For `bind`: queries with the same number may share one listing of the token's keys. */
   readonly round?: number | undefined;
 }
 
@@ -203,7 +214,7 @@ export interface NewObject {
   readonly purpose: KeyPurpose;
 }
 
-/** What a source token hands over for one destination. Nothing in it is in the clear. */
+/** The wrapped key material that a source token produces for one destination. It contains no plaintext secrets. */
 export interface WrappedReplica {
   readonly wrappedKek: Uint8Array;
   readonly wrappedKey: Uint8Array;
@@ -215,50 +226,57 @@ export interface WrappedImport {
   readonly unwrappingKeyId: string;
   readonly mechanism: 'rsa-oaep-sha1' | 'rsa-oaep-sha256' | 'aes-kw' | 'aes-kwp';
   /**
-   * SubjectPublicKeyInfo, DER, of a private key. Needed for EC and Ed25519: a token does not show the point of a
-   * private object. A false one is found out when the key is proven by use.
+   * The private key's DER SubjectPublicKeyInfo. Required for EC and Ed25519, because a private key object does not
+   * expose its point. A wrong value fails the key's self-test.
    */
   readonly publicKey?: Uint8Array | undefined;
 }
 
-/** Key administration on one token; calls are serialised by the worker (object creation races in SoftHSM). */
+/** Manages the keys on one token. The worker serialises these calls, because object creation races in SoftHSM. */
 export interface TokenAdministration {
   /**
-   * Finds one object and maps it to `ref`. KEY_MISSING_ON_TOKEN when none; KEY_UNUSABLE with the candidates when several.
-   * @param publicKey SubjectPublicKeyInfo, DER: for a private key whose public half the token does not show, and to choose
-   *   where it shows several. What is shown alone counts, whatever is given: the caller compares.
+   * Finds one object and maps `ref` to it.
+   *
+   * @param publicKey DER SubjectPublicKeyInfo. Used if the token has no public key for the object, or to choose among
+   * several. If the token has exactly one, that one is returned and the caller must compare.
+   * @throws AdapterError KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do
    */
   bind(ref: ObjectRef, query: ObjectQuery, publicKey?: Uint8Array): Promise<ObjectAttributes>;
   /**
-   * Takes away for good what an object and its public half may do beyond a purpose, and lets it be read out no more.
-   * Resolves to the names of what was changed. KEY_UNUSABLE where it cannot be modified.
+   * Permanently clears the usage flags that `purpose` does not need, on the key and its public key objects, and makes
+   * the key sensitive and non-extractable. Resolves to the names of the changed attributes.
+   *
+   * @throws AdapterError KEY_UNUSABLE if an object cannot be modified
    */
   narrow(query: ObjectQuery, purpose: KeyPurpose): Promise<readonly string[]>;
   release(ref: ObjectRef): void;
-  /** Makes a key on the token, never extractable. Resolves to what was read back. */
+  /** Generates a non-extractable key on the token. Resolves to the attributes that were read back. */
   generate(object: NewObject): Promise<ObjectAttributes>;
-  /** A transport RSA pair of session objects on a destination; resolves to its public key (SPKI DER) and an id for `receiveReplica`. */
+  /**
+   * On a destination token, generates an RSA transport key pair as session objects. Resolves to its public key (DER
+   * SPKI) and an id for `receiveReplica`.
+   */
   openReplicaTransport(): Promise<{ readonly transport: number; readonly publicKey: Uint8Array }>;
   /**
-   * On the source: makes an extractable *session* key, unwraps it into a non-extractable token object here, and
-   * wraps it for each destination under a one-time key that travels wrapped to the destination's RSA key. Every
-   * session object is destroyed before this resolves.
+   * On the source token, generates an extractable session key and unwraps it into a non-extractable token object. For
+   * each destination, wraps the key under a one-time key encryption key (KEK), and the KEK under the destination's
+   * transport key. All session objects are destroyed before this resolves.
    */
   generateReplicated(
     object: NewObject,
     destinations: readonly Uint8Array[],
   ): Promise<{ readonly attributes: ObjectAttributes; readonly replicas: readonly WrappedReplica[] }>;
-  /** On a destination. Closes the transport, whatever happens. */
+  /** On a destination token, unwraps the replica. Closes the transport, even on failure. */
   receiveReplica(transport: number, object: NewObject, replica: WrappedReplica): Promise<ObjectAttributes>;
   closeReplicaTransport(transport: number): Promise<void>;
   importWrapped(request: WrappedImport): Promise<ObjectAttributes>;
-  /** Removes an object that a failed creation left behind. Resolves when it is gone. */
+  /** Destroys an object that a failed creation left behind. */
   destroy(query: ObjectQuery): Promise<void>;
   /**
-   * Destroys the very object that `ref` is bound to, whatever else has its CKA_ID or label, and what of the public key objects
-   * beside it is its public half. `ref` stays bound to nothing until it is released.
+   * Destroys exactly the object that `ref` is bound to, and the public key objects that match `publicKey`. Other
+   * objects with the same CKA_ID or label are kept. `ref` dangles until it is released.
    *
-   * @param publicKey SubjectPublicKeyInfo, DER; empty for secret keys
+   * @param publicKey DER SubjectPublicKeyInfo, or empty for a secret key
    */
   destroyBound(ref: ObjectRef, publicKey: Uint8Array): Promise<void>;
 }
@@ -266,33 +284,38 @@ export interface TokenAdministration {
 export interface TokenAdapter {
   /** The name in lastmile.yaml. */
   readonly name: string;
-  /** As lastmile.yaml has it. */
+  /** The region in lastmile.yaml. */
   readonly region?: string | undefined;
   readonly state: TokenState;
-  /** Known once the worker has reached the token, kept across restarts of the worker. */
+  /** Set once a worker has found the token, and kept across worker restarts. */
   readonly info: TokenInfo | undefined;
   /**
-   * The serial that an operator means by this name: the configured one, or the one that the label has stood for since
-   * the first login. Undefined: none was ever logged into. Known while the token itself is away.
+   * The expected serial: the configured one, or the one pinned to the label at the first login. Available while the
+   * token is down. Undefined if the token is selected by label and has never been logged into.
    */
   readonly knownSerial: string | undefined;
-  /** Every device that this name has stood for, the one of `knownSerial` included, each as it was last let in. */
+  /**
+   * Every device that has had this name, including `knownSerial`, with the firmware and mode of its latest admission.
+   */
   readonly devices: readonly Device[];
-  /** The serial of a device that gets no login until `accept`: not `knownSerial`, or back from a drain with other firmware or mode. */
+  /**
+   * The serial of an unrecognised device, which gets no login until `accept`. Either the serial differs from
+   * `knownSerial`, or the firmware or mode changed during a drain.
+   */
   readonly stranger: string | undefined;
-  /** What an operator should do, in words; undefined when nothing. */
+  /** A hint for the operator, or undefined if no action is needed. */
   readonly advice: string | undefined;
-  /** Operations handed to the worker and not answered. */
+  /** The number of operations that the worker has not answered yet. */
   readonly inFlight: number;
-  /** It makes an RSA key, or is about to: whatever it is handed now may wait for seconds. */
+  /** True while the token generates an RSA key or is about to. New operations may then wait for seconds. */
   readonly isOccupied: boolean;
-  /** How many the worker runs at once: its sessions. */
+  /** The number of operations that the worker runs concurrently, one per session. */
   readonly capacity: number;
-  /** Changes with every login: references bound under another value are void. */
+  /** Changes at every login, which invalidates all bound references. */
   readonly loginGeneration: number;
-  /** How often another worker has taken over, with the references of the one before. */
+  /** The number of module swaps, in which a new worker takes over the references of the old one. */
   readonly swaps?: number;
-  /** How often a worker was started in place of one that had ended. Also while none runs. */
+  /** The number of worker restarts. Also available while no worker runs. */
   readonly restarts?: number;
   readonly worker:
     | {
@@ -306,7 +329,7 @@ export interface TokenAdapter {
   readonly administration: TokenAdministration;
 
   sign(operation: SignOperation, context: OperationContext): Promise<Uint8Array>;
-  /** AES-256-GCM. The IV is made in the worker: token random XOR the worker's CSPRNG. */
+  /** Encrypts with AES-256-GCM. The worker generates the IV as the XOR of the token's RNG and its own CSPRNG. */
   encrypt(
     object: ObjectRef,
     plaintext: Uint8Array,
@@ -314,33 +337,34 @@ export interface TokenAdapter {
     context: OperationContext,
   ): Promise<EncryptResult>;
   decrypt(operation: DecryptOperation, context: OperationContext): Promise<Uint8Array>;
-  /** Token random XOR the worker's CSPRNG. */
+  /** Returns the XOR of the token's RNG and the worker's CSPRNG. */
   random(bytes: number, context: OperationContext): Promise<Uint8Array>;
 
-  /** Calls back after every change of `state` or `loginGeneration`. Returns how to stop. */
+  /** Calls `listener` after every change of `state` or `loginGeneration`. Returns a function that unsubscribes. */
   watch(listener: (token: TokenAdapter) => void): () => void;
-  /** The broker found that the token returned wrong bytes or broke a rule: it leaves service until `unblock`. */
+  /** Takes the token out of service until `unblock`, because it returned a wrong result or violated an invariant. */
   quarantine(finding: string): void;
   /**
-   * The operator says that the PIN is right now, or that a finding is dealt with. A stranger stays one.
+   * Lifts a block after the operator has corrected the PIN or resolved a finding. An unrecognised device stays blocked.
    *
-   * @param options `isCleared`: it was said at another broker, and what has come into the ledger since stays there
+   * @param options `isCleared`: another broker has already cleared the login ledger, so keep any records that were
+   * added since
    */
   unblock(options?: { readonly isCleared: boolean }): Promise<void>;
   /**
-   * The operator says that this stranger is the token meant from now on: durable, then it is logged into.
+   * Durably records the unrecognised device as the expected one, then logs in.
    *
-   * @throws AdapterError REQUEST_INVALID when it is not the one that is there
+   * @throws AdapterError REQUEST_INVALID if no unrecognised device with this serial is present
    */
   accept(serial: string): Promise<void>;
   /**
-   * Replaces the worker once it has answered what it was asked, so that the device is read and compared again. Lifts no block: a
-   * refused PIN and a finding need `unblock`. Does nothing while a worker is being started anyway.
+   * Replaces the worker after its pending requests finish, so that the device's identity is checked again. A rejected
+   * PIN or a finding still requires `unblock`. Does nothing while a worker is starting.
    */
   reconnect(): Promise<void>;
   /**
-   * Gets no more work: it is `draining` whenever it would serve, over restarts of its worker, until `undrain`. What
-   * it has is finished, and whoever asks it all the same (checkpoints, proofs of keys) is answered.
+   * Stops routing new work to the token. Its state is `draining` until `undrain`, across worker restarts. Pending
+   * operations finish, and direct calls (checkpoints, self-tests) are still served.
    */
   drain(): void;
   undrain(): void;
@@ -351,10 +375,10 @@ export type PinReference =
   | { readonly kind: 'file'; readonly path: string }
   /** systemd LoadCredential=: a file in $CREDENTIALS_DIRECTORY. */
   | { readonly kind: 'credential'; readonly name: string }
-  /** Fixed argv, no shell; its standard output goes straight to the worker. */
+  /** Runs without a shell. The command's standard output is piped directly to the worker. */
   | { readonly kind: 'command'; readonly argv: readonly string[] };
 
-/** What a token has to say of itself before it gets a PIN. */
+/** Conditions that a token must meet before it receives the PIN. */
 interface TokenRequirement {
   /** A condition such as `>=7.8.4`. */
   readonly firmware?: string | undefined;
@@ -363,23 +387,23 @@ interface TokenRequirement {
 
 export interface TokenConfig {
   readonly name: string;
-  /** Where the device stands. Its worker has no use for it. */
+  /** The device's location. The worker does not use it. */
   readonly region?: string | undefined;
   readonly module: string;
   readonly profile: string;
-  /** Exactly one. */
+  /** Set exactly one of `serial` and `label`. */
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
   readonly pin: PinReference;
-  /** What the PIN is to be changed to. */
+  /** The new PIN for a PIN change. */
   readonly nextPin?: PinReference | undefined;
   readonly require?: TokenRequirement | undefined;
   readonly sessions: number;
-  /** Working directory of the worker: SoftHSM's configuration has relative paths. */
+  /** The worker's working directory, against which SoftHSM resolves relative paths. */
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
-  /** Extra groups that the module needs kept (openCryptoki: pkcs11). */
+  /** Supplementary groups that the module needs, such as `pkcs11` for openCryptoki. */
   readonly groups: readonly string[];
-  /** A call that takes longer means that the module hangs: the worker is killed and replaced. */
+  /** If a call takes longer, the module is considered hung and the worker is killed and replaced. */
   readonly hangLimitMs: number;
 }

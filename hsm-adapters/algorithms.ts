@@ -1,23 +1,23 @@
 /**
- * The one table of algorithms, by their JOSE names (RFC 7518, RFC 9864, RFC 9964): policy, broker, verifier and workers
- * derive from it what each of them must know.
+ * Lists the supported algorithms by JOSE name (RFC 7518, RFC 9864, RFC 9964) for the policy, broker, verifier and
+ * workers.
  */
 
 export type HashName = 'sha256' | 'sha384' | 'sha512';
 export const HASH_BYTES = { sha256: 32, sha384: 48, sha512: 64 } as const satisfies Record<HashName, number>;
 
 export type Curve = 'P-256' | 'P-384' | 'P-521';
-/** Of one coordinate of a point, and of r and of s. */
+/** The length of one point coordinate, which is also the length of r and of s. */
 export const COORDINATE_BYTES = { 'P-256': 32, 'P-384': 48, 'P-521': 66 } as const satisfies Record<
   Curve,
   number
 >;
 
-/** FIPS 204, table 2: what a key of each parameter set signs with. */
+/** From FIPS 204, table 2. */
 export const ML_DSA_SIGNATURE_BYTES = { 44: 2420, 65: 3309, 87: 4627 } as const;
 export type MlDsaSet = keyof typeof ML_DSA_SIGNATURE_BYTES;
 
-/** PSS has a salt as long as the hash, and MGF1 of the same hash. */
+/** PSS uses a salt as long as the hash, and MGF1 with the same hash. */
 const SIGNATURES = {
   ES256: { scheme: 'ecdsa', hash: 'sha256', curve: 'P-256' },
   ES384: { scheme: 'ecdsa', hash: 'sha384', curve: 'P-384' },
@@ -33,7 +33,7 @@ const SIGNATURES = {
   'ML-DSA-65': { scheme: 'ml-dsa', set: 65 },
   'ML-DSA-87': { scheme: 'ml-dsa', set: 87 },
 } as const;
-/** What modules before PKCS#11 3.2 do not have. */
+/** Modules older than PKCS#11 3.2 lack these. */
 export const ML_DSA = ['ML-DSA-44', 'ML-DSA-65', 'ML-DSA-87'] as const;
 const MACS = {
   HS256: { scheme: 'hmac', hash: 'sha256' },
@@ -50,10 +50,13 @@ export type SignatureAlgorithm = keyof typeof SIGNATURES;
 export type Algorithm = keyof typeof SCHEMES;
 
 export const SIGNATURE_ALGORITHMS = Object.keys(SIGNATURES) as readonly SignatureAlgorithm[];
-/** What a worker can be asked for; the module may have fewer. Frames name them by their place here. */
+/**
+ * All algorithms that a worker supports. A module may support fewer. Frames identify an algorithm by its index in this
+ * list.
+ */
 export const ALGORITHMS = Object.keys(SCHEMES) as readonly Algorithm[];
 
-/** `EdDSA` is the older name of Ed25519 (RFC 9864, section 2.2). Every other name stays as it is, known or not. */
+/** Maps `EdDSA` to its current name, `Ed25519` (RFC 9864, section 2.2). Returns any other name unchanged. */
 export function currentName(name: string): string {
   return name === 'EdDSA' ? 'Ed25519' : name;
 }
@@ -67,16 +70,16 @@ export function isSignatureAlgorithm(algorithm: string): algorithm is SignatureA
   return Object.hasOwn(SIGNATURES, algorithm);
 }
 
-/** What an object is made for. One purpose, one usage flag pair. */
+/** A key has one purpose, which corresponds to one pair of usage flags. */
 export type KeyPurpose = 'sign' | 'encrypt' | 'mac';
 
-/** MACs are made with the same call as signatures, but by a key of another purpose. */
+/** Returns the key purpose that an algorithm needs. MACs use C_Sign too, but have a purpose of their own. */
 export function purposeOf(algorithm: Algorithm): KeyPurpose {
   if (isSignatureAlgorithm(algorithm)) return 'sign';
   return Object.hasOwn(MACS, algorithm) ? 'mac' : 'encrypt';
 }
 
-/** The shape of the key material; fixes template and mechanisms. */
+/** A key's type and size, which determine its template and mechanisms. */
 export type KeySpec =
   | { readonly type: 'ec'; readonly curve: Curve }
   | { readonly type: 'ed25519' }
@@ -85,7 +88,7 @@ export type KeySpec =
   | { readonly type: 'aes'; readonly bytes: 32 }
   | { readonly type: 'hmac'; readonly bytes: 32 | 48 | 64 };
 
-/** The key that an algorithm needs. RSA: `modulusBits` of the caller's choice. */
+/** Returns the key type and size that an algorithm needs. `modulusBits` applies only to RSA. */
 export function specFor(algorithm: Algorithm, modulusBits: number): KeySpec {
   const row = SCHEMES[algorithm];
   switch (row.scheme) {
@@ -108,7 +111,10 @@ export function specFor(algorithm: Algorithm, modulusBits: number): KeySpec {
   }
 }
 
-/** Modules do not wrap such keys: on several tokens they are another key on each, all of them published. */
+/**
+ * True for key types that modules cannot wrap. Such a key cannot be replicated, so each token gets its own and all
+ * public keys are published.
+ */
 export function isOnePerToken({ type }: KeySpec): boolean {
   return type === 'ed25519' || type === 'ml-dsa';
 }

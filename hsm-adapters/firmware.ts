@@ -1,13 +1,15 @@
 /**
- * Compares what a token says of its firmware with what an operator asks for. PKCS#11 has two numbers for it (CK_VERSION), a
- * vendor's advisory often three: then the token may be on either side, and whoever asks has to be told so.
+ * Checks a token's reported firmware version and mode against the operator's requirements.
+ *
+ * PKCS#11 reports two version components (CK_VERSION), while vendor advisories often use three. A comparison can
+ * therefore be undecidable, and callers must report that.
  */
 
 import type { Device, TokenConfig, TokenInfo } from './adapter.ts';
 
 const CONDITION = /^(<=|>=|<|>|=) ?(\d{1,5}(?:\.\d{1,5}){0,3})$/;
 
-/** Where a version may stand to the one in the condition: before, at, behind. */
+/** The result of comparing a version with the condition's version: older, equal or newer. */
 type Order = -1 | 0 | 1;
 
 const HOLDS: Readonly<Record<string, (order: Order) => boolean>> = {
@@ -18,16 +20,17 @@ const HOLDS: Readonly<Record<string, (order: Order) => boolean>> = {
   '>': (order) => order > 0,
 };
 
-/** `<7.8.4`, `>=7.8`. */
+/** True for text such as `<7.8.4` or `>=7.8`. */
 export function isFirmwareCondition(text: string): boolean {
   return CONDITION.test(text);
 }
 
 /**
- * Numbers are compared one by one: 7.10 is newer than 7.9. Of `7.8` every 7.8.x is one.
+ * Tests a firmware version against a condition. Components compare numerically, so 7.10 is newer than 7.9, and `=7.8`
+ * matches every 7.8.x.
  *
- * @param firmware as the token says it, such as `7.8`
- * @returns undefined when the token says too little to tell
+ * @param firmware the version that the token reports, such as `7.8`
+ * @returns undefined if the reported version is not precise enough to decide
  */
 export function firmwareIs(firmware: string, condition: string): boolean | undefined {
   const [, operator = '', version = ''] = CONDITION.exec(condition) ?? [];
@@ -38,7 +41,10 @@ export function firmwareIs(firmware: string, condition: string): boolean | undef
   return answers.size === 1 ? answers.has(true) : undefined;
 }
 
-/** What lastmile.yaml requires and a token does not say of itself, in words: it gets no PIN. Empty: nothing. */
+/**
+ * Returns a message for each requirement in lastmile.yaml that the token does not meet. The token receives the PIN only
+ * if there are none.
+ */
 export function unmetBy(
   { firmware, mode }: Pick<TokenInfo, 'firmware' | 'mode'>,
   require: NonNullable<TokenConfig['require']>,
@@ -56,7 +62,7 @@ export function unmetBy(
   return found;
 }
 
-/** `SERIAL/FIRMWARE/MODE`: how operators are shown a device, and name the one that they accept. */
+/** Formats a device as `SERIAL/FIRMWARE/MODE`, the form that operators see and pass to `--accept`. */
 export function deviceText({ serial, firmware, mode }: Device): string {
   return `${serial}/${firmware}/${mode}`;
 }
@@ -64,7 +70,7 @@ export function deviceText({ serial, firmware, mode }: Device): string {
 function ordersOf(said: readonly number[], asked: readonly number[]): readonly Order[] {
   for (const [i, number] of asked.entries()) {
     const own = said[i];
-    // What is not said is zero or more.
+    // An unreported component can be any value from zero up.
     if (own === undefined) return asked.slice(i).every((rest) => rest === 0) ? [0, 1] : [-1, 0, 1];
     if (own !== number) return [own < number ? -1 : 1];
   }

@@ -1,10 +1,13 @@
-/** What a PIN command is called in the state, the log and messages. People put credentials into arguments, so it has none. */
+/**
+ * Names a PIN command for the state, the audit log and messages without its arguments, which may contain credentials.
+ */
 
 import { hash } from 'node:crypto';
 
 /**
- * `command:["/usr/bin/vault","read",…]` becomes `command:/usr/bin/vault#` and 16 hex digits of its SHA-256; any other name of a
- * PIN stays as it is. Earlier versions wrote the first form, so whatever reads their state or log calls this too.
+ * Turns `command:["/usr/bin/vault","read",…]` into `command:/usr/bin/vault#` followed by 16 hex digits of the input's
+ * SHA-256. Returns other PIN names unchanged. Earlier versions stored the first form, so readers of their state and
+ * audit log call this too.
  */
 export function withoutArguments(name: string): string {
   const program = /^command:\["((?:[^"\\]|\\.)*)"/.exec(name)?.[1];

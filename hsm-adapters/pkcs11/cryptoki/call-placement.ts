@@ -1,30 +1,33 @@
 /**
- * Where a call into the module runs. A pool thread lets other calls run beside it, and the hand-over there and back
- * costs as much processor time as an ECDSA signature. A module that does the cryptography itself
- * (`transport.kind: 'in process'`) has calls that are shorter than that: those run on the worker's own thread.
+ * Decides whether a call into the module runs on a pool thread or inline on the worker's main thread.
  *
- * By measurement, for each object, because nothing else knows: an RSA signature of the same module takes twenty times
- * as long, and a module whose files lie on a slow disk is no quick one. A module with a device behind it never gets
- * here: a call that hangs would keep the worker from answering those that do not.
+ * A pool thread allows concurrency, but the hand-off costs as much CPU as an ECDSA signature. An in-process module
+ * (`transport.kind: 'in process'`) has calls that are shorter than that, and they run inline. A module with a device
+ * behind it always uses threads, because a hung inline call would block all other replies.
  *
- * A call that comes alone finds the caches cold and takes twice as long, and so would the hand-over. It keeps nobody
- * waiting, so it is not held against its object.
+ * The choice is measured for each object: an RSA signature takes twenty times as long on the same module, and a slow
+ * disk slows the module down.
+ *
+ * An isolated call takes twice as long because the caches are cold, as would the hand-off. It delays no other request,
+ * so it does not count as slow.
  */
 
 export type Placement = 'thread' | 'inline';
 
-/** Call and answer. Below it, another thread has nothing to win; a scheduler's tick is far above. */
+/** An inline call this fast, including its reply, gains nothing from a thread. A scheduler tick is much longer. */
 const QUICK_MS = 0.1;
-/** The longest that a call which seems alone may keep waiting those that come with it after all. */
+/**
+ * The longest inline call allowed on an apparently idle thread. It bounds the delay for requests that arrive meanwhile.
+ */
 const SHORT_MS = 0.5;
-/** One slow call may be the machine's; as many in a row are the key's. */
+/** One slow call may be machine noise. This many in a row mean that the key is slow. */
 const SLOW_IN_A_ROW = 4;
-/** Calls on threads before the next is tried inline. Doubled with each that is slow again. */
+/** The number of calls that run on threads before the next inline probe. It doubles after each slow probe. */
 const FIRST_PAUSE = 1024;
 const LONGEST_PAUSE = 1 << 16;
 
 export interface CallPlacement {
-  /** Runs `call`, and tells it where. */
+  /** Runs `call` with the chosen placement. */
   place(call: (placement: Placement) => void): void;
 }
 
@@ -34,13 +37,13 @@ export class MeasuredPlacement implements CallPlacement {
   readonly #now: () => number;
   readonly #slept: () => number;
   #sleptBefore = 0;
-  /** Of the last call that ran inline. */
+  /** The duration of the last inline call. */
   #tookMs = 0;
   #slow = 0;
   #pause = FIRST_PAUSE;
   #pausesFor = 0;
 
-  /** Milliseconds both. @param slept how long this thread has had nothing to do, in all */
+  /** Both functions return milliseconds. `slept` returns this thread's total idle time. */
   constructor(now: () => number, slept: () => number) {
     this.#now = now;
     this.#slept = slept;
@@ -69,20 +72,20 @@ export class MeasuredPlacement implements CallPlacement {
       return;
     }
     if (hasTimeFor(this.#tookMs, restMs)) {
-      // Not to 0: the first of every burst seems alone.
+      // Decrement instead of resetting, because the first call of every burst looks isolated.
       this.#slow = Math.max(0, this.#slow - 1);
       return;
     }
     this.#slow += 1;
     if (this.#slow < SLOW_IN_A_ROW) return;
-    // The next trial is one call, not another four.
+    // One slow probe is then enough to go back to threads.
     this.#slow = SLOW_IN_A_ROW - 1;
     this.#pausesFor = this.#pause;
     this.#pause = Math.min(2 * this.#pause, LONGEST_PAUSE);
   }
 }
 
-/** Whether a thread that has rested so long since the call before has time to spare for one of this length. */
+/** True if the thread was idle for long enough since the previous call to afford a call of this duration. */
 function hasTimeFor(callMs: number, restMs: number): boolean {
   return callMs <= SHORT_MS && restMs >= 2 * callMs;
 }

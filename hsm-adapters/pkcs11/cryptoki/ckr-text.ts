@@ -1,10 +1,10 @@
-/** What each CKR_ code means to an operator, in words. */
+/** Describes each CKR_ return code for operators. */
 
 import { ckrName } from './ckr.ts';
 
 /**
- * What each code of the standard tells an operator, to follow its name. Modules choose codes freely: these are the
- * standard's meanings (OASIS PKCS#11 v3.1, section 5.1), and for codes that say little, what usually lies behind them.
+ * The text that follows a code's name in messages. Modules use codes loosely. These are the standard meanings (OASIS
+ * PKCS#11 v3.1, section 5.1), with the usual causes for vague codes.
  */
 const TEXTS: Readonly<Record<string, string>> = {
   CKR_CANCEL: 'the module gave it up',
@@ -108,7 +108,7 @@ const TEXTS: Readonly<Record<string, string>> = {
   CKR_PARAMETER_SET_NOT_SUPPORTED: 'the token does not have this parameter set',
 };
 
-/** Never empty: of a code that no table lists, where it has to be looked up. */
+/** Returns the description of a code. For an unknown code, the text refers to the module's documentation. */
 export function ckrText(code: number): string {
   return TEXTS[ckrName(code)] ?? 'a code of the module’s own: its documentation says what it means';
 }

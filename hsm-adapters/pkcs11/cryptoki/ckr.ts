@@ -1,16 +1,16 @@
-/** The CKR_ codes by name and number, and the adapter's reason for each. */
+/** Maps CKR_ return codes to their names and to adapter reasons. */
 
 import type { AdapterReason, Performed } from '../../adapter.ts';
 
-/** Where in an operation a code came up: `before` is C_*Init or anything earlier, `run` the call that uses the key. */
+/** The phase that returned a code. `before` is C_*Init or earlier. `run` is the call that uses the key. */
 export type CallPhase = 'before' | 'run';
 
 interface CkrMeaning {
   readonly name: string;
   readonly reason: AdapterReason;
   /**
-   * By the standard's wording the module finds this out before it does anything with the key
-   * (OASIS PKCS#11 v3.1, section 5.1): the operation provably did not run, even when the code comes from it.
+   * True if the standard requires the module to detect this error before it uses the key (OASIS PKCS#11 v3.1, section
+   * 5.1). The operation then provably did not run, even in the `run` phase.
    */
   readonly beforeUse: boolean;
 }
@@ -127,10 +127,10 @@ const MEANINGS: ReadonlyMap<number, CkrMeaning> = new Map(
 
 const CODES: ReadonlyMap<string, number> = new Map(ROWS.map(([code, name]) => [name, code]));
 
-/** Every code of the standard that this worker can name, CKR_OK excepted. */
+/** All standard codes in the table. CKR_OK is not included. */
 export const CKR_CODES: readonly number[] = ROWS.map(([code]) => code);
 
-/** The number of a CKR_ name. Throws for a name that the table does not have: a misspelt row must not pass. */
+/** Returns the code for a CKR_ name. Throws for an unknown name, so that a typo cannot go unnoticed. */
 export function ckr(name: string): number {
   const code = CODES.get(name);
   if (code === undefined) throw new RangeError(`no such code: \`${name}\``);
@@ -141,11 +141,11 @@ export function isCkrName(name: string): boolean {
   return CODES.has(name);
 }
 
-/** The standard's name, or the number in hex for vendor codes and codes that no table lists. */
+/** Returns the standard name of a code, or the number in hex for vendor and unknown codes. */
 export function ckrName(code: number): string {
   const known = MEANINGS.get(code);
   if (known !== undefined) return known.name;
-  // pkcs11js hands codes over as doubles: above 2^53 the low digits are gone, and a wrong number is worse than none.
+  // pkcs11js returns codes as doubles, which lose digits above 2^53. Print no number instead of a wrong one.
   if (!Number.isSafeInteger(code)) return 'CKR_VENDOR_DEFINED';
   return `0x${code.toString(16).padStart(8, '0')}`;
 }
@@ -159,10 +159,7 @@ export function ckrPerformed(code: number, phase: CallPhase): Performed {
   return MEANINGS.get(code)?.beforeUse === true ? 'no' : 'unknown';
 }
 
-/**
- * Codes after which nothing in this process can work any more: the library or the token is gone, or the login
- * that all sessions share. Only a new worker helps.
- */
+/** Codes that mean that the library, the token or the process-wide login is lost. Only a new worker can recover. */
 const FATAL: ReadonlySet<number> = new Set(
   [
     'CKR_SLOT_ID_INVALID',

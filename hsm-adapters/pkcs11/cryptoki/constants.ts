@@ -1,12 +1,13 @@
 /**
- * The PKCS#11 numbers this worker uses, as the standard spells them (OASIS PKCS#11 v3.1, ML-DSA and validations v3.2, pkcs11t.h).
+ * Defines the PKCS#11 constants that the worker uses (pkcs11t.h of OASIS PKCS#11 v3.1, and v3.2 for ML-DSA and
+ * validation objects).
  *
- * They are stated here, not taken from pkcs11js, because it lacks the Edwards curves and ML-DSA, and so that tables and
- * profiles can be read in the broker without loading a native add-on.
+ * They are not imported from pkcs11js, which lacks Edwards curves and ML-DSA. This also lets the broker read tables and
+ * profiles without loading a native add-on.
  */
 
 export const CKF = {
-  /** Of a mechanism, and of a slot. */
+  /** HW is a mechanism flag and HW_SLOT a slot flag. */
   HW: 0x1,
   HW_SLOT: 0x4,
   RW_SESSION: 0x2,
@@ -102,15 +103,15 @@ export const CKM = {
   AES_KEY_GEN: 0x1080,
   AES_GCM: 0x1087,
   AES_KEY_WRAP: 0x2109,
-  /** RFC 5649 in the standard since 3.0; SoftHSM calls the same thing AES_KEY_WRAP_PAD (0x210a). */
+  /** RFC 5649, standard since PKCS#11 3.0. SoftHSM offers it as AES_KEY_WRAP_PAD (0x210a). */
   AES_KEY_WRAP_KWP: 0x210b,
   AES_KEY_WRAP_PAD: 0x210a,
 } as const;
 
 export const CKG = { MGF1_SHA1: 1, MGF1_SHA256: 2, MGF1_SHA384: 3, MGF1_SHA512: 4 } as const;
 
-/** Whose validation an object of CKO_VALIDATION tells of. */
+/** The authority that issued a CKO_VALIDATION object's validation. */
 export const CKV_AUTHORITY_TYPE = { NIST_CMVP: 1 } as const;
 
-/** CKP_ML_DSA_44 and others: the value of CKA_PARAMETER_SET. */
+/** The values of CKA_PARAMETER_SET, such as CKP_ML_DSA_44. */
 export const CKP_ML_DSA = { 44: 1, 65: 2, 87: 3 } as const;

@@ -1,7 +1,4 @@
-/**
- * The only importer of pkcs11js: PKCS#11 calls with typed arguments and one kind of error for what a module answers. In one
- * file because nobody else may know pkcs11js: what it gets wrong is put right here, call by call.
- */
+/** Wraps pkcs11js in typed PKCS#11 calls with uniform errors. */
 
 import pkcs11js from 'pkcs11js';
 import type { Placement } from './call-placement.ts';
@@ -10,19 +7,18 @@ import { ckrText } from './ckr-text.ts';
 import { CKF } from './constants.ts';
 
 /**
- * The one door to a PKCS#11 module, and the only importer of pkcs11js.
+ * This is the only importer of pkcs11js. It works around these problems:
+ * - pkcs11js throws its own error class, plain Errors (C_FindObjects) or TypeErrors. Every return code becomes a
+ *   `CkrError`.
+ * - Asynchronous calls hold raw pointers into the caller's buffers (pkcs11js issue 121). `#inFlight` keeps the buffers
+ *   alive until the call settles.
+ * - The asynchronous forms of key creation, wrapping and unwrapping leak memory, so only the synchronous forms are
+ *   offered.
+ * - C_Finalize crashes most modules while a call is in flight, so `finalize` throws instead.
+ * - Without CKF_OS_LOCKING_OK, SoftHSM disables its mutexes although pool threads call it.
  *
- * What it hides, so that nobody else need know:
- *   - every failure is a `CkrError`: pkcs11js throws its own class, raw Errors (C_FindObjects) or TypeErrors;
- *   - asynchronous calls hold bare pointers into the caller's buffers: `#inFlight` keeps them reachable until
- *     the call settles (pkcs11js issue 121);
- *   - key creation, wrapping and unwrapping have only the synchronous form here: the asynchronous one leaks;
- *   - C_Finalize with a call in flight crashes most modules: it throws instead;
- *   - without CKF_OS_LOCKING_OK SoftHSM drops its mutexes while pool threads run.
- *
- * Handles are CK_ULONGs in the machine's byte order, opaque, valid in this process only. The only mechanism
- * and attribute values that may come here are built from this folder's closed tables: pkcs11js frees
- * uninitialised memory when one is malformed.
+ * Handles are opaque CK_ULONGs in native byte order, valid only in this process. Build mechanism and attribute values
+ * only from the fixed tables in `pkcs11/`: pkcs11js frees uninitialised memory if one is malformed.
  */
 
 declare const handleKind: unique symbol;
@@ -30,9 +26,9 @@ export type SlotHandle = Buffer & { readonly [handleKind]: 'slot' };
 export type SessionHandle = Buffer & { readonly [handleKind]: 'session' };
 export type ObjectHandle = Buffer & { readonly [handleKind]: 'object' };
 
-/** A call that the module answered with something else than CKR_OK. */
+/** The module returned a code other than CKR_OK. */
 export class CkrError extends Error {
-  // Not named `code`: grpc-js copies an integer `code` of any error to the wire.
+  // Not named `code`, because grpc-js sends any error's integer `code` to the client.
   readonly ckr: number;
   override readonly name: string;
 
@@ -43,7 +39,7 @@ export class CkrError extends Error {
   }
 }
 
-/** The add-on refused before it reached the module: the file cannot be loaded, or an argument of ours is wrong. */
+/** The call failed before it reached the module: the library cannot be loaded, or an argument is invalid. */
 export class CryptokiError extends Error {
   override readonly name = 'CryptokiError';
 }
@@ -60,7 +56,10 @@ interface OaepParameter {
   readonly mgf: number;
 }
 
-/** The native form of a mechanism; made once by `mechanism`, or per call by `gcmMechanism`. */
+/**
+ * A mechanism in the form that pkcs11js expects. `mechanism` builds reusable ones, and `gcmMechanism` builds one per
+ * call.
+ */
 export type Mechanism = pkcs11js.Mechanism & { readonly [handleKind]: 'mechanism' };
 
 export function mechanism(type: number, parameter?: PssParameter | OaepParameter): Mechanism {
@@ -74,7 +73,7 @@ function nativeParameter(parameter: PssParameter | OaepParameter | undefined): o
     case 'pss':
       return { type: pkcs11js.CK_PARAMS_RSA_PSS, hashAlg, mgf, saltLen: parameter.saltLen };
     case 'oaep':
-      // source 1 is CKZ_DATA_SPECIFIED: the label is empty.
+      // Source 1 is CKZ_DATA_SPECIFIED, here with an empty label.
       return { type: pkcs11js.CK_PARAMS_RSA_OAEP, hashAlg, mgf, source: 1, sourceData: null };
     default:
       return parameter satisfies never;
@@ -84,11 +83,11 @@ function nativeParameter(parameter: PssParameter | OaepParameter | undefined): o
 const CKM_AES_GCM = 0x1087;
 
 /**
- * 128-bit tag. That IVs have 12 bytes and associated data is never empty is the rule of those who call this: here
- * goes whatever the vectors have. The result points into both buffers: they must outlive the operation.
+ * Builds an AES-GCM mechanism with a 128-bit tag. It points into both buffers, which must outlive the operation.
+ * Callers enforce 12-byte IVs and non-empty associated data. This function accepts any length, for test vectors.
  */
 export function gcmMechanism(iv: Uint8Array, aad: Uint8Array): Mechanism {
-  // CK_PARAMS_GCM, not CK_PARAMS_AES_GCM: the latter leaves ulIvBits uninitialised.
+  // CK_PARAMS_AES_GCM would leave ulIvBits uninitialised, so use CK_PARAMS_GCM.
   const parameter = { type: pkcs11js.CK_PARAMS_GCM, iv, ivBits: 8 * iv.length, aad, tagBits: 128 };
   return { mechanism: CKM_AES_GCM, parameter } as unknown as Mechanism;
 }
@@ -104,18 +103,18 @@ export interface RawTokenInfo {
   readonly model: string;
   readonly serial: string;
   readonly flags: number;
-  /** 0: no limit is stated. */
+  /** 0 if the token reports no limit. */
   readonly maxSessions: number;
   readonly firmware: string;
   readonly hardware: string;
 }
 
-/** Exactly one of the two is given. `length` is what the module wrote into the output buffer. */
+/** Receives either an error or the number of bytes that the module wrote to the output buffer. */
 export type Settled = (error: CkrError | CryptokiError | undefined, length: number) => void;
 
 /**
- * With `done`, on a pool thread; its types deny it, but of the two arguments one is null. Without, at once: what was
- * written is returned.
+ * With `done`, the call runs on a pool thread, and one of the callback's arguments is null despite the pkcs11js
+ * typings. Without `done`, it runs synchronously and returns the output.
  */
 type NativeCall = (
   session: Buffer,
@@ -125,19 +124,19 @@ type NativeCall = (
 ) => Buffer | undefined;
 
 const UNAVAILABLE = 0xffffffff;
-/** No bytes, at an address all the same. */
+/** An empty buffer with a non-null address. */
 const NOTHING: Buffer = Buffer.allocUnsafeSlow(1).subarray(0, 0);
 
 export class Cryptoki {
   readonly #native: pkcs11js.PKCS11;
-  /** Buffers that a pool thread may be reading or writing: one entry for each call in flight. */
+  /** Buffers that pool threads may be reading or writing, with one entry per call in flight. */
   readonly #inFlight = new Set<readonly Uint8Array[]>();
 
   private constructor(native: pkcs11js.PKCS11) {
     this.#native = native;
   }
 
-  /** Loads the module file. One module for each process: C_Initialize is process-wide. */
+  /** Loads the module. Load only one per process, because C_Initialize is process-wide. */
   static load(path: string): Cryptoki {
     const native = new pkcs11js.PKCS11();
     try {
@@ -153,7 +152,7 @@ export class Cryptoki {
   }
 
   initialize(libraryParameters?: string): void {
-    // pkcs11js cuts the last character of libraryParameters off, hence the space.
+    // pkcs11js drops the last character of libraryParameters, so append a space.
     const options =
       libraryParameters === undefined
         ? { flags: CKF.OS_LOCKING_OK }
@@ -196,7 +195,7 @@ export class Cryptoki {
     return this.#sync('C_GetMechanismInfo', () => this.#native.C_GetMechanismInfo(slot, type)).flags;
   }
 
-  /** `label` must be given padded: C_InitToken reads 32 bytes of it, however long it is. */
+  /** Pads `label`, because C_InitToken always reads 32 bytes. */
   initToken(slot: SlotHandle, soPin: string, label: string): void {
     const bytes = Buffer.byteLength(label);
     if (bytes > 32) throw new CryptokiError('a token label has at most 32 bytes');
@@ -221,7 +220,7 @@ export class Cryptoki {
     this.#sync('C_CloseSession', () => this.#native.C_CloseSession(session));
   }
 
-  /** Called once in a worker's life: see login.ts. */
+  /** A worker calls this once and never retries a PIN. See `sessions/login.ts`. */
   login(session: SessionHandle, user: 0 | 1, pin: string): void {
     this.#sync('C_Login', () => this.#native.C_Login(session, user, pin));
   }
@@ -230,7 +229,7 @@ export class Cryptoki {
     this.#sync('C_Logout', () => this.#native.C_Logout(session));
   }
 
-  /** Fills `output`. Synchronous in pkcs11js: the event loop waits for the token. */
+  /** Fills `output`. The call is synchronous in pkcs11js, so it blocks the event loop. */
   random(session: SessionHandle, output: Buffer): void {
     this.#sync('C_GenerateRandom', () => this.#native.C_GenerateRandom(session, output));
   }
@@ -292,7 +291,7 @@ export class Cryptoki {
     ) as { publicKey: ObjectHandle; privateKey: ObjectHandle };
   }
 
-  /** `maxBytes` is the room for the result. */
+  /** `maxBytes` is the size of the output buffer. */
   wrapKey(
     session: SessionHandle,
     how: Mechanism,
@@ -329,14 +328,14 @@ export class Cryptoki {
     this.#sync('C_DestroyObject', () => this.#native.C_DestroyObject(session, object));
   }
 
-  /** All of them or none, by the standard. */
+  /** The standard requires this to be atomic. */
   setAttributes(session: SessionHandle, object: ObjectHandle, attributes: readonly Attribute[]): void {
     this.#sync('C_SetAttributeValue', () =>
       this.#native.C_SetAttributeValue(session, object, native(attributes)),
     );
   }
 
-  /** At most `max` objects. The search is ended even when it fails. */
+  /** Returns at most `max` objects. Ends the search even on failure. */
   findObjects(session: SessionHandle, template: readonly Attribute[], max: number): ObjectHandle[] {
     this.#sync('C_FindObjectsInit', () => this.#native.C_FindObjectsInit(session, native(template)));
     try {
@@ -346,7 +345,7 @@ export class Cryptoki {
     }
   }
 
-  /** Undefined when the object has no such attribute, or does not show it. */
+  /** Returns undefined if the attribute is absent or sensitive. */
   attribute(session: SessionHandle, object: ObjectHandle, type: number): Buffer | undefined {
     try {
       const read = this.#sync('C_GetAttributeValue', () =>
@@ -360,7 +359,7 @@ export class Cryptoki {
     }
   }
 
-  /** `inline`: `done` is called before this returns. Throws only when the call was not made. */
+  /** With `inline`, calls `done` before returning. Throws only if the module was not called. */
   #run(
     call: string,
     native: NativeCall,
@@ -370,7 +369,7 @@ export class Cryptoki {
     done: Settled,
     where: Placement = 'thread',
   ): void {
-    // Of a buffer that is empty from the start pkcs11js makes a NULL pointer, which modules take for a mistake.
+    // pkcs11js passes a zero-length allocation as NULL, which modules reject.
     const data = input.length === 0 ? NOTHING : input;
     if (where === 'thread') {
       this.#start(call, native, session, data, output, done);
@@ -422,7 +421,7 @@ function native(template: readonly Attribute[]): pkcs11js.Template {
 }
 
 function unpadded(text: string): string {
-  // Blank-padded by the standard, NUL-padded by tpm2-pkcs11.
+  // The standard pads with spaces, but tpm2-pkcs11 pads with NULs.
   let end = text.length;
   while (end > 0 && (text.charCodeAt(end - 1) === 0x20 || text.charCodeAt(end - 1) === 0)) end -= 1;
   return text.slice(0, end);
@@ -430,7 +429,7 @@ function unpadded(text: string): string {
 
 function failure(call: string, error: unknown): CkrError | CryptokiError {
   if (error instanceof pkcs11js.Pkcs11Error) return new CkrError(error.code, call, error);
-  // C_FindObjects and C_Initialize of some versions throw the native error as it is: `CKR_NAME:number`.
+  // In some versions, C_FindObjects and C_Initialize throw the raw native error, `CKR_NAME:number`.
   const found = error instanceof Error ? /CKR_\w+:(\d+)/.exec(error.message) : null;
   if (found?.[1] !== undefined) return new CkrError(Number(found[1]), call, error);
   return new CryptokiError(`${call}: ${firstLine(error)}`, { cause: error });

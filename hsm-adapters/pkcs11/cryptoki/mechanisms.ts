@@ -1,4 +1,4 @@
-/** The closed table from algorithms to PKCS#11 mechanisms. */
+/** Maps algorithms to PKCS#11 mechanisms. */
 
 import {
   ALGORITHMS,
@@ -16,10 +16,10 @@ import { CKG, CKM } from './constants.ts';
 import { type Mechanism, mechanism } from './cryptoki.ts';
 
 /**
- * The closed table from algorithm to mechanism. A request only ever picks a row.
+ * The input that a mechanism takes. A request can only select a row of this fixed table.
  *
- * ECDSA, RS and PS take a digest: only the raw mechanisms are everywhere, and the broker logs and verifies the
- * digest that it sends. For RS the DigestInfo of RFC 8017, 9.2 is put in front of it here.
+ * ECDSA, RS* and PS* take a digest, because only the raw mechanisms are available on every token and the broker audits
+ * and verifies the digest that it sends. For RS*, the worker prepends the DigestInfo header (RFC 8017, section 9.2).
  */
 type DataRule =
   | { readonly kind: 'digest'; readonly bytes: number; readonly prefix?: Buffer }
@@ -29,13 +29,13 @@ export interface SigningMechanism {
   readonly algorithm: Algorithm;
   readonly mechanism: Mechanism;
   readonly data: DataRule;
-  /** What `spec` must be for this algorithm; the module may crash on another key type. */
+  /** True if the key suits this algorithm. The wrong key type can crash the module. */
   fits(spec: KeySpec): boolean;
-  /** Of the signature or MAC, at most. */
+  /** Returns the maximum length of the signature or MAC. */
   outputBytes(spec: KeySpec): number;
 }
 
-/** What PKCS#11 calls a hash, alone and within signatures. */
+/** The PKCS#11 mechanism numbers for each hash, alone and in signature schemes. */
 const HASHES = {
   sha256: {
     hash: CKM.SHA256,
@@ -44,7 +44,7 @@ const HASHES = {
     ecdsa: CKM.ECDSA_SHA256,
     pkcs1: CKM.SHA256_RSA_PKCS,
     pss: CKM.SHA256_RSA_PKCS_PSS,
-    /** DER of DigestInfo up to the digest: SEQUENCE { SEQUENCE { hash, NULL }, OCTET STRING }. */
+    /** The DER prefix of DigestInfo: SEQUENCE { SEQUENCE { hash, NULL }, OCTET STRING }, without the digest. */
     digestInfo: Buffer.from('3031300d060960864801650304020105000420', 'hex'),
   },
   sha384: {
@@ -70,7 +70,7 @@ const HASHES = {
 const isRsa = (spec: KeySpec) => spec.type === 'rsa';
 const modulusBytes = (spec: KeySpec) => (spec.type === 'rsa' ? Math.ceil(spec.modulusBits / 8) : 0);
 
-/** Each signing algorithm with the mechanism that is everywhere, and the one that makes the digest itself. */
+/** Returns a signing algorithm's portable mechanism and, if it has one, its hash-and-sign mechanism. */
 function rowOf(algorithm: Algorithm): readonly [usual: SigningMechanism, whole?: Mechanism] | undefined {
   const row = SCHEMES[algorithm];
   switch (row.scheme) {
@@ -119,7 +119,7 @@ function rowOf(algorithm: Algorithm): readonly [usual: SigningMechanism, whole?:
     }
     case 'hmac': {
       const bytes = HASH_BYTES[row.hash];
-      // RFC 7518, 3.2: a key at least as long as the hash; SoftHSM refuses shorter ones.
+      // RFC 7518, section 3.2 requires a key at least as long as the hash. SoftHSM rejects shorter keys.
       const fits = (spec: KeySpec) => spec.type === 'hmac' && spec.bytes >= bytes;
       const data = { kind: 'message' } as const;
       const usual = mechanism(HASHES[row.hash].hmac);
@@ -134,7 +134,7 @@ function rowOf(algorithm: Algorithm): readonly [usual: SigningMechanism, whole?:
 }
 
 const SIGNING = new Map<Algorithm, SigningMechanism>();
-/** For objects that permit no other (CKA_ALLOWED_MECHANISMS): these are handed the message. */
+/** Hash-and-sign mechanisms, for objects whose CKA_ALLOWED_MECHANISMS excludes the raw ones. */
 const WHOLE = new Map<Algorithm, SigningMechanism>();
 for (const algorithm of ALGORITHMS) {
   const [usual, whole] = rowOf(algorithm) ?? [];
@@ -143,17 +143,17 @@ for (const algorithm of ALGORITHMS) {
     WHOLE.set(algorithm, { ...usual, mechanism: whole, data: { kind: 'message' } });
 }
 
-/** The same signature by a mechanism that is handed the message. Undefined where the usual one is already. */
+/** Returns the algorithm's hash-and-sign mechanism, or undefined if its default mechanism already takes the message. */
 export function wholeMessageMechanism(algorithm: Algorithm): SigningMechanism | undefined {
   return WHOLE.get(algorithm);
 }
 
-/** Undefined for what does not sign: A256GCM and RSA-OAEP-256. */
+/** Returns undefined for A256GCM and RSA-OAEP-256, which do not sign. */
 export function signingMechanism(algorithm: Algorithm): SigningMechanism | undefined {
   return SIGNING.get(algorithm);
 }
 
-/** What a key of this shape and purpose can do, by the table; the module may do less of it. */
+/** Returns the algorithms that suit a key of this type and purpose. The module may support fewer. */
 export function algorithmsOf(spec: KeySpec, purpose: KeyPurpose): readonly Algorithm[] {
   return ALGORITHMS.filter((algorithm) => {
     if (purposeOf(algorithm) !== purpose) return false;
@@ -169,14 +169,14 @@ export const RSA_OAEP_256: Mechanism = mechanism(CKM.RSA_PKCS_OAEP, {
   mgf: CKG.MGF1_SHA256,
 });
 
-/** For wrapped keys in transit only: SoftHSM 2.6.1 has no other hash. No data of a caller ever meets it. */
+/** Used only to transport wrapped keys, never for callers' data. SoftHSM 2.6.1 supports no other OAEP hash. */
 export const RSA_OAEP_SHA1: Mechanism = mechanism(CKM.RSA_PKCS_OAEP, {
   type: 'oaep',
   hashAlg: CKM.SHA_1,
   mgf: CKG.MGF1_SHA1,
 });
 
-/** The mechanism that a token must list to have the algorithm. */
+/** Returns the mechanism that a token must list to support the algorithm. */
 export function mechanismType(algorithm: Algorithm): number {
   if (algorithm === 'A256GCM') return CKM.AES_GCM;
   if (algorithm === 'RSA-OAEP-256') return CKM.RSA_PKCS_OAEP;

@@ -1,4 +1,4 @@
-/** The throw-away process of `lastmile doctor`: loads a module, takes its inventory and examines a token. */
+/** Runs the short-lived process in which `lastmile doctor` loads a module and tests a token. */
 
 import {
   connectToParent,
@@ -18,8 +18,8 @@ import { readInventory } from './inventory.ts';
 import { removeTrialKeys } from './trial-keys.ts';
 
 /**
- * A process to be thrown away: it loads a module that nobody trusts yet, as isolated as a token worker, finds out one
- * thing, and ends. If the module takes it down, that is a finding.
+ * The module is untrusted, so this process is isolated like a token worker. It executes one command and exits. If the
+ * module crashes it, `doctor` reports the crash as a finding.
  */
 const child = readChildArguments();
 await startLifeline();
@@ -32,7 +32,7 @@ const channel = connectToParent({
     void carryOut(JSON.parse(payload.toString('utf8')) as DoctorOrder);
   },
   closed: () => {
-    // exit() would wait for, or run into, a call that still uses the module.
+    // exit() would block on, or crash in, a call that is still inside the module.
     if (isBusy) process.kill(process.pid, 'SIGKILL');
   },
 });
@@ -51,7 +51,7 @@ async function carryOut(order: DoctorOrder): Promise<void> {
   } catch (error) {
     tell({ kind: 'failed', why: error instanceof Error ? error.message : 'not an error' });
   }
-  // The module may crash in its exit handlers; whatever it did is told by then.
+  // Exit with SIGKILL once all findings are sent, because the module may crash in its exit handlers.
   const leave = (): void => {
     if (channel.pendingBytes > 0 && !channel.isClosed) setTimeout(leave, 1);
     else process.kill(process.pid, 'SIGKILL');
@@ -81,7 +81,7 @@ function removeKeys(order: Extract<DoctorOrder, { part: 'removal' }>): void {
 function reach(order: Exclude<DoctorOrder, { part: 'inventory' }>) {
   const profile = findProfile(order.profile);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
-  // As the user this was started as; the module runs as another.
+  // Read the PIN before dropping privileges. The module runs as another user.
   const pin = Pin.read(order.pin);
   isolate();
   return { ...reachToken(order.module, profile, order), profile, pin };

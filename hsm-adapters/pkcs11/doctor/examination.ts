@@ -1,4 +1,4 @@
-/** Finds out what a token can do by doing it, with keys that are gone at the end. */
+/** Tests a token's algorithms, session limit and throughput with temporary keys. */
 
 import crypto from 'node:crypto';
 import { ALGORITHMS, type Algorithm, type KeySpec, purposeOf, specFor } from '../../algorithms.ts';
@@ -21,10 +21,7 @@ import { Admission } from '../worker/admission.ts';
 import { TokenRandom } from '../worker/token-random.ts';
 import { type TrialKey, TrialKeys } from './trial-keys.ts';
 
-/**
- * What a token can do, found out by doing it: with keys that are gone at the end, through the sessions and operations of the
- * worker itself. Logs in once.
- */
+/** The inputs of one test run. The run logs in once and uses the same session and operation code as a worker. */
 interface Examination {
   readonly cryptoki: Cryptoki;
   readonly token: FoundToken;
@@ -48,7 +45,7 @@ export async function examine(examination: Examination): Promise<void> {
   tell({ kind: 'login', outcome, ...(ckr === undefined ? {} : { why: `${ckr}, ${why}` }) });
   if (outcome !== 'accepted') return;
   tell({ kind: 'step', step: `opening ${order.sessions} sessions` });
-  // Before the others: a worker, too, has a session for key administration beside those for requests.
+  // Open the administration session first, because a worker also needs one in addition to its pool.
   const keys = new TrialKeys(cryptoki, token.slot, profile, tell);
   const opened = openAsMany(() => openForUse(cryptoki, token.slot, profile), order.sessions);
   for (const session of opened.sessions) cryptoki.closeSession(session);
@@ -60,16 +57,16 @@ export async function examine(examination: Examination): Promise<void> {
 
 function objectionToLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
   const { flags, firmware } = token.raw;
-  // Whoever looks at a token that is nearly locked must not be the one who locks it.
+  // A diagnostic must never use up the last PIN retry and lock the token.
   if ((flags & CKF.USER_PIN_LOCKED) !== 0) return 'the PIN is locked';
   if ((flags & CKF.USER_PIN_FINAL_TRY) !== 0) return 'one more wrong PIN would lock the token';
   if (order.require === undefined) return undefined;
-  // As the broker does: what it keeps the PIN from does not get it here.
+  // Apply the broker's requirements: a token that the broker would not log into gets no PIN here either.
   const unmet = unmetBy({ firmware, mode: modeOf(cryptoki, token.slot, profile) }, order.require);
   return unmet.length === 0 ? undefined : unmet.join('; ');
 }
 
-/** The two that most signing is done with; what is fast on one device is slow on another. */
+/** The two most common signing algorithms. Their relative speed varies between devices. */
 const LOADED = ['ES256', 'RS256'] as const;
 
 function openAsMany(
@@ -126,7 +123,7 @@ class Trial {
     return working;
   }
 
-  /** The same key on one session, and then on more and more at once. Each signature is verified afterwards. */
+  /** Measures throughput with one key on an increasing number of sessions, then verifies every signature. */
   async load(algorithm: 'ES256' | 'RS256'): Promise<void> {
     const key = this.#keys.key(trialSpec(algorithm), 'sign');
     if (typeof key === 'string') return;
@@ -181,7 +178,7 @@ class Trial {
     };
   }
 
-  /** Why it does not work; undefined when it does. */
+  /** Returns the reason that the algorithm fails, or undefined if it works. */
   async #try(admission: Admission, algorithm: Algorithm): Promise<string | undefined> {
     const spec = trialSpec(algorithm);
     const purpose = purposeOf(algorithm);
@@ -276,13 +273,13 @@ class Trial {
     const admission = new Admission({
       cryptoki: this.#cryptoki,
       pool,
-      // What it lacks is what is to be found out.
+      // Ignore the profile's declared gaps, because the test exists to find them.
       profile: { ...this.#profile, lacks: [] },
       replies: {
         done: (id, ...parts) => settle(id, Buffer.concat(parts)),
         failed: (id, failure) => settle(id, failure),
       },
-      // Every failure is told where it happens; whether the token is worth going on with is for who reads it.
+      // Report each failure and carry on. The operator decides whether the token is usable.
       trouble: { gone: () => undefined, suspect: () => undefined, fine: () => undefined },
       random: new TokenRandom(this.#cryptoki),
     });
@@ -290,7 +287,7 @@ class Trial {
   }
 }
 
-/** One key tries all three MACs: as long as the longest hash. */
+/** Returns the test key's type. One 64-byte key covers all three HMAC algorithms. */
 function trialSpec(algorithm: Algorithm): KeySpec {
   const spec = specFor(algorithm, 2048);
   return spec.type === 'hmac' ? { type: 'hmac', bytes: 64 } : spec;

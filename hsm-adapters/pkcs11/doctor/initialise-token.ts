@@ -1,14 +1,14 @@
-/** Makes a token with a user PIN in a free slot of a software module. */
+/** Initialises a token in a free slot of a software module. */
 
 import { CKF, CKU } from '../cryptoki/constants.ts';
 import { Cryptoki, CryptokiError, type SlotHandle } from '../cryptoki/cryptoki.ts';
 import { openForObjects } from '../sessions/token-access.ts';
 
 /**
- * Makes a new token in a software module's free slot, with its user PIN. For development instances and tests: a
- * real HSM's tokens are made at a ceremony, with the vendor's tools.
+ * Creates a token and sets its user PIN, for development instances and tests. Tokens on a real HSM are created in a key
+ * ceremony with the vendor's tools.
  *
- * A slot that already has a token is never touched. The label must not be taken: it is how tokens are found.
+ * Never touches an initialised slot. The label must be unused, because tokens are looked up by label.
  */
 export function initialiseToken(request: {
   readonly module: string;
@@ -36,7 +36,7 @@ export function initialiseToken(request: {
 }
 
 function setUserPin(cryptoki: Cryptoki, label: string, soPin: string, pin: string): SlotHandle {
-  // The slot may have a new number now.
+  // C_InitToken may have renumbered the slot.
   const slot = cryptoki.slots(true).find((each) => {
     const { flags, label: found } = cryptoki.tokenInfo(each);
     return (flags & CKF.TOKEN_INITIALIZED) !== 0 && found === label;

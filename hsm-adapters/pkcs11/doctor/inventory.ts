@@ -1,4 +1,4 @@
-/** Reads what a module says of itself, its slots, tokens and mechanisms, without a login. */
+/** Reads a module's metadata, slots, tokens and mechanisms without logging in. */
 
 import { type Mechanism, MechanismFlag, Module, type Slot, TokenFlag } from 'graphene-pk11';
 import type { Inventory, InventoryMechanism, InventoryToken } from '../../protocol/doctor-frames.ts';
@@ -7,13 +7,12 @@ import { ckrText } from '../cryptoki/ckr-text.ts';
 import { CKF } from '../cryptoki/constants.ts';
 
 /**
- * What a module says about itself, its slots and its tokens, without a login. Nothing of it is proof.
- *
- * graphene reads the structures that `cryptoki.ts` has no use for; it is slow at it, and only here.
+ * Returns the values that the module reports, unverified. graphene reads the structures that `cryptoki.ts` does not
+ * need. It is slow, so only this file uses it.
  */
 export function readInventory(path: string, libraryParameters: string | undefined): Inventory {
   const module = Module.load(path);
-  // pkcs11js cuts the last character of libraryParameters off, hence the space.
+  // pkcs11js drops the last character of libraryParameters, so append a space.
   module.initialize({
     flags: CKF.OS_LOCKING_OK,
     ...(libraryParameters === undefined ? {} : { libraryParameters: `${libraryParameters} ` }),
@@ -93,7 +92,7 @@ function readMechanism(mechanism: Mechanism): InventoryMechanism {
   };
 }
 
-/** graphene has the code in the message of its error. */
+/** Describes a graphene error, whose message contains the return code. */
 function textOf(error: unknown): string {
   if (!(error instanceof Error)) return 'not an error';
   const line = error.message.split('\n', 1)[0] ?? '';

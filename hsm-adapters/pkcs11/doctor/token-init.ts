@@ -1,4 +1,4 @@
-/** The throw-away process that makes one software token: label, PINs and module come on standard input. */
+/** Runs the short-lived process that initialises one software token. */
 
 import fs from 'node:fs';
 import { type ChildUser, dropPrivileges } from '../../processes/child-side.ts';
@@ -6,12 +6,14 @@ import { Pin } from '../sessions/login.ts';
 import { initialiseToken } from './initialise-token.ts';
 
 /**
- * A process of its own for `initialiseToken`, so that no module is loaded where it does not belong.
+ * `initialiseToken` runs in a separate process so that the caller never loads a module.
  *
- * Standard input: JSON `{ module, label, soPinFile, pinFile, user?: { uid, gid, groups } }`. The PIN files are
- * read first; then the process becomes `user`, so that what the module writes belongs to the token's worker.
- * Working directory and environment are the caller's affair (SoftHSM: SOFTHSM2_CONF). Standard output: JSON
- * `{ serial, label }`. Exit code 1 and one line on standard error when it failed.
+ * Standard input is JSON: `{ module, label, soPinFile, pinFile, user?: { uid, gid, groups } }`. The process reads the
+ * PIN files and then switches to `user`, so that the token's worker owns the files that the module writes. The caller
+ * sets the working directory and the environment (SOFTHSM2_CONF for SoftHSM).
+ *
+ * Standard output is JSON: `{ serial, label }`. On failure, the process prints one line to standard error and exits
+ * with code 1.
  */
 interface TokenInitRequest {
   readonly module: string;

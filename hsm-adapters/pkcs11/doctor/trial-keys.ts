@@ -1,4 +1,4 @@
-/** The keys that an examination makes on a token, and removes. */
+/** Creates and removes the keys with which `lastmile doctor` tests a token. */
 
 import crypto from 'node:crypto';
 import type { NewObject } from '../../adapter.ts';
@@ -22,13 +22,13 @@ import { openForObjects } from '../sessions/token-access.ts';
 import type { Admission } from '../worker/admission.ts';
 
 export interface TrialKey {
-  /** SubjectPublicKeyInfo, DER; empty for secret keys. */
+  /** DER SubjectPublicKeyInfo, or empty for a secret key. */
   readonly publicKey: Uint8Array;
   readonly object: Omit<Parameters<Admission['bind']>[1], 'knownGood' | 'placement'>;
 }
 
 const LABEL = 'lastmile doctor';
-/** The token does not make such keys at all: to ask for one that stays would be the same question again. */
+/** Codes that mean that the key type is unsupported, so retrying with a token object is pointless. */
 const NOT_MADE: ReadonlySet<string> = new Set([
   'CKR_MECHANISM_INVALID',
   'CKR_FUNCTION_NOT_SUPPORTED',
@@ -37,16 +37,17 @@ const NOT_MADE: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Keys to try a token with, one for each shape and purpose.
+ * Caches one test key for each key type and purpose.
  *
- * They are session objects, gone with this process. Some tokens (TPMs, cards) have none: there a key is made as `keys create`
- * makes one, and told before it is there: another process destroys it (`removeTrialKeys`), whatever becomes of this one.
+ * The keys are session objects, which disappear with this process. Some tokens, such as TPMs and smart cards, have no
+ * session objects. There the key is a token object, as with `keys create`. Its CKA_ID is reported before it is created,
+ * so that another process can destroy it (`removeTrialKeys`) even if this one crashes.
  */
 export class TrialKeys {
   readonly #cryptoki: Cryptoki;
   readonly #profile: Profile;
   readonly #administration: Administration;
-  /** Session objects live and die with it. */
+  /** Owns the session objects. */
   readonly #session: SessionHandle;
   readonly #tell: (finding: DoctorFinding) => void;
   readonly #known = new Map<string, TrialKey | string>();
@@ -61,7 +62,7 @@ export class TrialKeys {
     this.#profile = profile;
     this.#administration = new Administration(cryptoki, slot, {
       ...profile,
-      // What it lacks is what is to be found out.
+      // Ignore the profile's declared gaps, because the test exists to find them.
       lacks: [],
       makes: generic.makes,
     });
@@ -69,7 +70,7 @@ export class TrialKeys {
     this.#tell = tell;
   }
 
-  /** Or why there is none. */
+  /** Returns the key, or the reason that it could not be created. */
   key(spec: KeySpec, purpose: KeyPurpose): TrialKey | string {
     const name = `${JSON.stringify(spec)} ${purpose}`;
     const known = this.#known.get(name);
@@ -95,7 +96,7 @@ export class TrialKeys {
   #temporary(object: NewObject): TrialKey {
     const { spec } = object;
     const how = generationMechanism(spec);
-    // What it may do beyond its purpose is for the token to refuse.
+    // Claim more usages than the key has, and let the token enforce the real ones.
     const usages = spec.type === 'aes' ? usagesOf('encrypt') : ['sign', 'verify', 'decrypt'];
     if (isSecret(spec)) {
       const template = secretTemplate(object, 'temporary', this.#profile, 'generated');
@@ -124,8 +125,8 @@ export class TrialKeys {
 }
 
 /**
- * In a process of its own: a TPM's module keeps a key that failed to sign for as long as it is loaded, and whoever made the key
- * may have crashed.
+ * Destroys persistent test keys. This runs in a separate process, because the process that created them may have
+ * crashed, and the TPM module holds on to a key that failed to sign until the module is unloaded.
  */
 export function removeTrialKeys(
   administration: Administration,

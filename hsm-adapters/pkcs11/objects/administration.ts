@@ -1,4 +1,4 @@
-/** Finds, narrows, makes and destroys keys on one token, and has what else is done with them there. */
+/** Finds, restricts, generates, imports, replicates and destroys keys on one token. */
 
 import {
   AdapterError,
@@ -46,7 +46,7 @@ export class Administration {
     this.replicas = new Replicas(this.#objects);
   }
 
-  /** KEY_MISSING_ON_TOKEN when there is none, KEY_UNUSABLE with the candidates when there are several. */
+  /** Throws KEY_MISSING_ON_TOKEN if no object matches, or KEY_UNUSABLE with the candidates if several do. */
   find(
     query: ObjectQuery,
     givenPublicKey?: Uint8Array,
@@ -60,7 +60,7 @@ export class Administration {
             attributes: this.#objects.read(session, handle, query.kind, givenPublicKey, beside),
           };
       } catch (error) {
-        // An object may have gone since it was listed. What is wrong with the token, the search meets too.
+        // The listing may be stale, so fall back to a search. If the token itself is failing, the search fails too.
         if (!(error instanceof CkrError)) throw error;
       }
       const handle = findOne(this.#cryptoki, session, query);
@@ -74,7 +74,10 @@ export class Administration {
     return this.#listed.find;
   }
 
-  /** What was taken away, by name. KEY_UNUSABLE where the object, or its public half, cannot be modified. */
+  /**
+   * Returns the names of the changed attributes. Throws KEY_UNUSABLE if the key or a public key object cannot be
+   * modified.
+   */
   narrow(query: ObjectQuery, purpose: KeyPurpose): readonly string[] {
     if (this.#objects.profile.crossedUsages)
       throw refusal('OPERATION_UNSUPPORTED', `${this.#objects.profile.name} does not keep usages apart`);
@@ -90,7 +93,7 @@ export class Administration {
     });
   }
 
-  /** Makes a key that never leaves this token. */
+  /** Generates a non-extractable key. */
   generate(object: NewObject): ObjectAttributes {
     this.#objects.check(object, 'made');
     return this.#objects.inSession((session) =>
@@ -113,12 +116,12 @@ export class Administration {
     return importWrapped(this.#objects, request);
   }
 
-  /** Both halves of a key pair. Nothing to destroy is no error: it is gone. */
+  /** Destroys a key and its public key objects. Succeeds if the key does not exist. */
   destroy(query: ObjectQuery): void {
     this.#objects.inSession((session) => {
       const found = findObjects(this.#cryptoki, session, query);
       if (found.length === 0) {
-        // A half that was left behind without its private object.
+        // Remove any orphaned public key object.
         if (query.ckaId !== undefined && query.kind === 'private') this.#destroyPublic(session, query.ckaId);
         return;
       }
@@ -132,7 +135,10 @@ export class Administration {
     });
   }
 
-  /** By its handle: nothing is looked for, so that nothing else is found. The private half goes last: until then a next try finds it. */
+  /**
+   * Destroys the key by handle, so that no other key can match. The private key goes last, so that a retry can still
+   * find it.
+   */
   destroyBound(
     bound: { readonly handle: ObjectHandle; readonly spec: KeySpec } | undefined,
     publicKey: Uint8Array,

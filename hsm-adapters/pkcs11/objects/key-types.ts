@@ -1,13 +1,10 @@
-/** PKCS#11 key types: how their numbers are read, what they are called, and the hash of an HMAC key that has one of its own. */
+/** Decodes and names PKCS#11 key types. */
 
 import { AdapterError } from '../../adapter.ts';
 import type { Algorithm } from '../../algorithms.ts';
 import { CKK } from '../cryptoki/constants.ts';
 
-/**
- * Key types that operators meet when an object is not one that can be used here, as the standard spells them
- * (OASIS PKCS#11 v3.1 and v3.2, pkcs11t.h). A bare number explains nothing.
- */
+/** Standard key type names (pkcs11t.h of OASIS PKCS#11 v3.1 and v3.2), for messages about unsupported keys. */
 const NAMES: ReadonlyMap<number, string> = new Map([
   [CKK.RSA, 'RSA'],
   [0x1, 'DSA'],
@@ -53,13 +50,16 @@ const NAMES: ReadonlyMap<number, string> = new Map([
   [0x4b, 'SLH_DSA'],
 ]);
 
-/** `DSA key (CKK_DSA)`; of vendors’ own and of unknown ones the number. */
+/** Describes a key type by its CKK_ name, or in hex if it is vendor-defined or unknown. */
 export function keyTypeName(type: number): string {
   const name = NAMES.get(type);
   return name === undefined ? `key of the type 0x${type.toString(16)}` : `key of the type CKK_${name}`;
 }
 
-/** What a typed HMAC key (PKCS#11 v3.0 on) is for, and nothing else. Undefined: it is none that is used here. */
+/**
+ * Returns the only algorithm that a hash-specific HMAC key type (PKCS#11 v3.0 and later) allows, or undefined for other
+ * types.
+ */
 export function typedHmac(type: number): 'HS256' | 'HS384' | 'HS512' | undefined {
   switch (type) {
     case CKK.SHA256_HMAC:
@@ -75,7 +75,7 @@ export function typedHmac(type: number): 'HS256' | 'HS384' | 'HS512' | undefined
 
 export type TypedHmac = Extract<Algorithm, 'HS256' | 'HS384' | 'HS512'>;
 
-/** A CK_ULONG: 4 or 8 bytes, in the machine's order (every platform Node runs on here is little-endian). */
+/** Decodes a CK_ULONG of 4 or 8 bytes. All supported platforms are little-endian. */
 export function readNumber(value: Buffer): number {
   if (value.length === 8) return Number(value.readBigUInt64LE());
   if (value.length === 4) return value.readUInt32LE();

@@ -1,13 +1,16 @@
-/** The keys of a token by CKA_ID, read once: where each search reads every object, finding n keys one by one takes n² reads. */
+/** Indexes a token's keys by CKA_ID, to avoid n² reads for n keys on modules where every search reads every object. */
 
 import type { ObjectQuery } from '../../adapter.ts';
 import { CKA, CKO } from '../cryptoki/constants.ts';
 import type { Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
 
-/** Of each class. The worker answers nobody while it lists: with more than so many, nothing is listed. */
+/** The limit per object class. Listing blocks the worker, so a token that reaches this limit is not indexed. */
 const MAX_OBJECTS = 8192;
 
-/** A key's one object and the public key objects of its CKA_ID; undefined: the listing has not exactly one, and a search says why. */
+/**
+ * Returns a key object and the public key objects with its CKA_ID. Returns undefined unless exactly one key matches.
+ * The caller then searches, which produces the precise error.
+ */
 export type Listing = (
   query: ObjectQuery,
 ) => { readonly handle: ObjectHandle; readonly beside: readonly ObjectHandle[] } | undefined;
@@ -24,7 +27,7 @@ export function listKeys(cryptoki: Cryptoki, session: SessionHandle): Listing {
       MAX_OBJECTS,
     ),
   );
-  // A list that is cut could hide a second object with the same CKA_ID.
+  // A truncated list could hide a duplicate CKA_ID.
   if (classes.some(({ length }) => length === MAX_OBJECTS)) return () => undefined;
   const [privates, secrets, publics] = classes.map((handles) =>
     Map.groupBy(handles, (handle) => cryptoki.attribute(session, handle, CKA.ID)?.toString('hex')),

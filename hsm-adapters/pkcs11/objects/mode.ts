@@ -1,4 +1,4 @@
-/** Tells whether a token says that it runs in a validated mode. */
+/** Detects whether a token reports that it runs in FIPS mode. */
 
 import type { TokenMode } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
@@ -7,12 +7,12 @@ import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.t
 import { openForUse } from '../sessions/token-access.ts';
 import { readNumber } from './key-types.ts';
 
-/** More than one authority may have validated it. */
+/** A token can have validations from several authorities. */
 const MAX_VALIDATIONS = 16;
 
 /**
- * By its validation objects (PKCS#11 3.2), which anybody may read: no PIN has been sent yet. A module that has none says nothing
- * of it, whatever it does.
+ * Reads the token's validation objects (PKCS#11 3.2), which needs no login. Returns `unknown` if there are none,
+ * whatever the actual mode.
  */
 export function modeOf(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): TokenMode {
   try {
@@ -23,7 +23,7 @@ export function modeOf(cryptoki: Cryptoki, slot: SlotHandle, profile: Profile): 
         [{ type: CKA.CLASS, value: CKO.VALIDATION }],
         MAX_VALIDATIONS,
       );
-      // Read back: a module that does not know the class may find whatever it has.
+      // Check the class again, because a module that does not know CKO_VALIDATION may return unrelated objects.
       const isFips = validations.some((object) =>
         [
           [CKA.CLASS, CKO.VALIDATION],

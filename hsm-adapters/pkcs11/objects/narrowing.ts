@@ -1,4 +1,4 @@
-/** Takes flags from the objects of an imported key that allow more than the key's purpose. */
+/** Restricts an imported key's attributes to those that its purpose needs. */
 
 import { AdapterError } from '../../adapter.ts';
 import type { KeyPurpose } from '../../algorithms.ts';
@@ -13,8 +13,8 @@ import {
 import { usagesOf } from './templates.ts';
 
 /**
- * Takes away what an object may do beyond its purpose, and lets it be read out no more. The standard lets each of these
- * flags go one way (OASIS PKCS#11 v3.1, 4.9 and 4.10): nothing of it can be taken back.
+ * `narrow` clears unneeded usage flags and makes the key sensitive and non-extractable. The standard makes these
+ * changes irreversible (OASIS PKCS#11 v3.1, sections 4.9 and 4.10).
  */
 const USAGE_FLAGS: readonly (readonly [usage: string, type: number])[] = [
   ['sign', CKA.SIGN],
@@ -28,17 +28,18 @@ const USAGE_FLAGS: readonly (readonly [usage: string, type: number])[] = [
   ['verify-recover', CKA.VERIFY_RECOVER],
 ];
 
-/** What is to be set, in the words of `ObjectAttributes`. */
+/** An attribute to set, with its name for reports. */
 interface Change {
   readonly name: string;
   readonly attribute: Attribute;
 }
 
 /**
- * @param own the private or secret object
- * @param publicHalves of a private one
- * @returns what was changed, on any of them; nothing where nothing had to be
- * @throws AdapterError KEY_UNUSABLE when an object that would have to change cannot be modified: then none of them was
+ * @param own the private or secret key object
+ * @param publicHalves the private key's public key objects
+ * @returns the names of the attributes that changed on any of the objects
+ * @throws AdapterError KEY_UNUSABLE if the token rejects a change. If an object that needs a change has
+ * CKA_MODIFIABLE=false, no object is changed.
  */
 export function narrow(
   cryptoki: Cryptoki,

@@ -1,11 +1,11 @@
-/** Checks what a new key is to be made of, before a token is asked for it. */
+/** Validates new keys before and after their creation on a token. */
 
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import { CKA } from '../cryptoki/constants.ts';
 import { publicMaterial } from './public-key.ts';
 import { usagesOf } from './templates.ts';
 
-/** What is checked of objects on their way to a token, and of those that were made. */
+/** Returns the search template for all token objects with this CKA_ID. */
 
 export function ownObjects(ckaId: string): { type: number; value: Buffer | boolean }[] {
   return [
@@ -14,13 +14,19 @@ export function ownObjects(ckaId: string): { type: number; value: Buffer | boole
   ];
 }
 
-/** Key wrap adds 8 bytes (RFC 3394, RFC 5649): where the module hides an unwrapped key's length, the blob tells it. */
+/**
+ * Checks a secret key's length from its wrapped form, because some modules hide it after unwrapping. Key wrap adds 8
+ * bytes (RFC 3394, RFC 5649).
+ */
 export function checkWrappedLength({ spec }: NewObject, wrappedBytes: number): void {
   if ((spec.type !== 'aes' && spec.type !== 'hmac') || wrappedBytes === spec.bytes + 8) return;
   throw refusal('REQUEST_INVALID', `a wrapped key of ${wrappedBytes} bytes is none of ${spec.bytes}`);
 }
 
-/** EC and Ed25519 keys come with their public key: a token that unwraps them shows no point. */
+/**
+ * Requires a matching public key for EC and Ed25519 keys, because a token does not expose the point of an unwrapped
+ * key.
+ */
 export function checkPublicKey(
   { spec }: NewObject,
   material: ReturnType<typeof publicMaterial> | undefined,
@@ -55,7 +61,7 @@ export function readMaterial(spki: Uint8Array): ReturnType<typeof publicMaterial
   }
 }
 
-/** What was read back against what was asked for. Undefined: the same. */
+/** Describes how the attributes read back differ from the requested ones. Returns undefined if they match. */
 export function differs(
   object: NewObject,
   origin: 'generated' | 'unwrapped',
@@ -85,8 +91,8 @@ export function differs(
 }
 
 /**
- * A replica carries its public key, because a destination cannot read EC_POINT from a private object:
- * u16 length of the SPKI · SPKI · wrapped key. A false public key here is found out when the key is proven by use.
+ * Encodes a replica as: u16 SPKI length · SPKI · wrapped key. The public key is included because the destination cannot
+ * read CKA_EC_POINT from a private key object. A wrong public key fails the key's self-test.
  */
 export function packReplica(publicKey: Uint8Array, wrapped: Buffer): Uint8Array {
   const packed = new Uint8Array(2 + publicKey.length + wrapped.length);

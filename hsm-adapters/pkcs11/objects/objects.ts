@@ -1,4 +1,4 @@
-/** Finds the objects of a key on a token by CKA_ID, and reads what they are. */
+/** Finds key objects on a token by CKA_ID or label and reads their attributes. */
 
 import { AdapterError, type ObjectAttributes, type ObjectQuery } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
@@ -11,7 +11,7 @@ import { isEncodingError, type PublicHalf, publicHalfOf, publicObjects, unusable
 import { curveOf, isEd25519Params, mlDsaSet, rsaSpki, withoutLeadingZeros } from './public-key.ts';
 import { isOmitted } from './templates.ts';
 
-/** Finding objects and reading them back. Everything here is claimed by the token, nothing is proof. */
+/** Every value that this file returns is the token's own claim and is unverified. */
 
 const MAX_CANDIDATES = 16;
 const MAX_LABEL_BYTES = 255;
@@ -41,7 +41,10 @@ export function findObjects(cryptoki: Cryptoki, session: SessionHandle, query: O
   return cryptoki.findObjects(session, queryTemplate(query), MAX_CANDIDATES);
 }
 
-/** The one object of the query. KEY_MISSING_ON_TOKEN when none, KEY_UNUSABLE with the candidates when several. */
+/**
+ * Returns the only matching object. Throws KEY_MISSING_ON_TOKEN if there is none, or KEY_UNUSABLE with the candidates
+ * if there are several.
+ */
 export function findOne(cryptoki: Cryptoki, session: SessionHandle, query: ObjectQuery): ObjectHandle {
   const [first, ...others] = findObjects(cryptoki, session, query);
   const asked = query.ckaId === undefined ? `label "${query.label}"` : `CKA_ID ${query.ckaId}`;
@@ -65,11 +68,11 @@ function describe(cryptoki: Cryptoki, session: SessionHandle, handle: ObjectHand
   return `CKA_ID ${id === '' ? '(none)' : id} label "${label}"`;
 }
 
-/** For modules that do not show the length of a key that came by unwrapping. */
+/** Probes key lengths on modules that hide the length of an unwrapped key. */
 export interface HiddenLength {
   /**
-   * The longest of the usual lengths that the key has at least; undefined when it has none of them. `only`: of a typed key
-   * the one hash that can be tried.
+   * Returns the largest standard length that the key reaches, or undefined if it is shorter than all of them. For a
+   * hash-specific HMAC key, `only` is the one algorithm to probe.
    */
   macKeyBytes(handle: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined;
 }
@@ -86,7 +89,10 @@ const USAGES = [
   ['verify-recover', CKA.VERIFY_RECOVER],
 ] as const;
 
-/** The flags of both halves; where the token crosses them, the private object's two, each for its pair. */
+/**
+ * Returns the union of the usage flags of the key and its public key objects. With `crossedUsages`, CKA_SIGN and
+ * CKA_DECRYPT of the private key stand for their pairs.
+ */
 function readUsages(
   { crossedUsages }: Profile,
   isAnywhere: (type: number) => boolean,
@@ -99,16 +105,15 @@ function readUsages(
   }).map(([name]) => name);
 }
 
-/** What an object is read with. */
 interface Reading {
   readonly kind: 'private' | 'secret';
   readonly hiddenLength: HiddenLength | undefined;
   readonly profile: Profile;
   /** Mechanisms that the token lists. */
   readonly listed: ReadonlySet<number>;
-  /** SubjectPublicKeyInfo, DER, for a private key whose public half is nowhere else. */
+  /** DER SubjectPublicKeyInfo, used if the token does not store the public key. */
   readonly givenPublicKey?: Uint8Array | undefined;
-  /** Public key objects of its CKA_ID; undefined: they are searched for. */
+  /** The public key objects with the same CKA_ID. If undefined, they are looked up. */
   readonly beside?: readonly ObjectHandle[] | undefined;
 }
 
@@ -124,7 +129,7 @@ export function readAttributes(
   const publicHandles =
     kind === 'private' ? publicObjects(cryptoki, session, ckaId, keyType, reading.beside) : [];
   const isTrue = (object: ObjectHandle, type: number) => cryptoki.attribute(session, object, type)?.[0] === 1;
-  // An attribute that cannot be read is taken for its bad value: what is not shown to hold does not.
+  // Fail closed: an unreadable attribute counts as having its unsafe value.
   const unlessFalse = (type: number) =>
     !isOmitted(profile, type) && cryptoki.attribute(session, handle, type)?.[0] !== 0;
   const unlessOmitted = (type: number) => isOmitted(profile, type) || isTrue(handle, type);
@@ -189,7 +194,7 @@ function readSpec(
   try {
     switch (keyType) {
       case CKK.RSA: {
-        // Both halves have these; the private one always, and it is the one that signs.
+        // Take the modulus from the private key object, which always has it and is the object that signs.
         const modulus = withoutLeadingZeros(read(CKA.MODULUS, 'CKA_MODULUS'));
         const exponent = exponentOf(cryptoki, session, handle, publicHandles);
         const modulusBits = modulus.length * 8 - Math.clz32(modulus[0] ?? 0) + 24;
@@ -210,7 +215,7 @@ function readSpec(
         return { spec: { type: 'ml-dsa', set }, ...half('ml-dsa') };
       }
       case CKK.AES: {
-        // Hidden, it is taken for the only length that keys are made and unwrapped with here.
+        // If the length is hidden, assume 32 bytes, the only AES key size that Lastmile generates or unwraps.
         const bytes =
           readNumber(read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) || (hiddenLength === undefined ? 0 : 32);
         if (bytes !== 32) throw unusable(`an AES key of ${bytes} bytes, not 32`);
@@ -240,7 +245,7 @@ function readSpec(
 
 const NO_HALF: PublicHalf = { spki: new Uint8Array(0), from: 'none' };
 
-/** Some tokens show it on the public half alone. */
+/** Reads CKA_PUBLIC_EXPONENT, which some tokens expose only on the public key object. */
 function exponentOf(
   cryptoki: Cryptoki,
   session: SessionHandle,

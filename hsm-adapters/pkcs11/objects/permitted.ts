@@ -1,4 +1,4 @@
-/** The algorithms that CKA_ALLOWED_MECHANISMS of an object leaves it. */
+/** Determines which algorithms a key object permits. */
 
 import type { PermittedAlgorithms } from '../../adapter.ts';
 import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
@@ -7,12 +7,9 @@ import type { Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki
 import { signingMechanism, wholeMessageMechanism } from '../cryptoki/mechanisms.ts';
 import type { TypedHmac } from './key-types.ts';
 
-/**
- * What an object leaves of its kind's algorithms: it may say itself with which mechanisms it is used
- * (CKA_ALLOWED_MECHANISMS), and a typed HMAC key is for one hash.
- */
+/** An object can restrict its algorithms with CKA_ALLOWED_MECHANISMS or with a hash-specific HMAC key type. */
 
-/** Undefined: the object says nothing, and anything of its kind may be done with it. */
+/** Returns undefined if the object has neither restriction. */
 export function readPermitted(
   cryptoki: Cryptoki,
   session: SessionHandle,
@@ -26,7 +23,7 @@ export function readPermitted(
   return permittedBy(allowed, typed, spec, listed);
 }
 
-/** `allowed` undefined: no list. `listed`: what the token does at all. */
+/** `allowed` is CKA_ALLOWED_MECHANISMS, or undefined if it is not set. `listed` is the token's mechanism list. */
 export function permittedBy(
   allowed: ReadonlySet<number> | undefined,
   typed: TypedHmac | undefined,
@@ -54,7 +51,10 @@ export function permittedBy(
   return found;
 }
 
-/** CK_MECHANISM_TYPEs, one after the other, in the machine’s order. Undefined: there are none, so nothing is narrowed. */
+/**
+ * Decodes an array of CK_MECHANISM_TYPE in native byte order. Returns undefined, meaning no restriction, if it is empty
+ * or malformed.
+ */
 function mechanismsIn(value: Buffer | undefined): ReadonlySet<number> | undefined {
   if (value === undefined || value.length === 0 || value.length % ULONG_BYTES !== 0) return undefined;
   const found = new Set<number>();
@@ -62,5 +62,5 @@ function mechanismsIn(value: Buffer | undefined): ReadonlySet<number> | undefine
   return found;
 }
 
-/** Every platform that Node runs on here is little-endian, with longs of 64 bits. */
+/** All supported platforms are little-endian with 64-bit longs. */
 const ULONG_BYTES = 8;

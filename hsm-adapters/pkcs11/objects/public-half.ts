@@ -1,4 +1,4 @@
-/** Finds the public key that belongs to a private object, among all that lies beside it on the token. */
+/** Finds the public key that belongs to a private key object. */
 
 import crypto from 'node:crypto';
 import { AdapterError, type ObjectAttributes } from '../../adapter.ts';
@@ -9,9 +9,9 @@ import { readNumber } from './key-types.ts';
 import { curveOf, ecSpki, ed25519Spki, mlDsaSet, mlDsaSpki, rsaSpki } from './public-key.ts';
 
 /**
- * Where the public half of a private key is: a token does not show the point of a private object. Beside it there may be
- * a public key object or a certificate of the same CKA_ID, several of either, or nothing. All of it is claimed: which of
- * them is right shows when the key is proven by use.
+ * A public key and its source. A private key object does not expose its point, so the key comes from a public key
+ * object or certificate with the same CKA_ID. There may be several of each, or none. Only the key's self-test confirms
+ * the choice.
  */
 export interface PublicHalf {
   /** SubjectPublicKeyInfo, DER. */
@@ -25,7 +25,7 @@ interface Beside extends PublicHalf {
   readonly from: 'object' | 'certificate';
 }
 
-/** Public key objects of the same CKA_ID and key type. Theirs are the public half's flags. */
+/** Returns the public key objects with this CKA_ID and key type. They carry the key pair's public usage flags. */
 export function publicObjects(
   cryptoki: Cryptoki,
   session: SessionHandle,
@@ -55,10 +55,10 @@ function beside(
 }
 
 /**
- * Chooses among what is beside a private key that does not tell its public one, and `given`: what somebody says that it is.
- * Certificates are looked at where no one public key object says it.
+ * Selects the public key from the objects with the same CKA_ID and the caller's `given` key. Reads certificates only if
+ * the public key objects do not settle the choice.
  *
- * @throws AdapterError KEY_UNUSABLE when there is nothing to choose, or no way to
+ * @throws AdapterError KEY_UNUSABLE if there is no candidate or the choice is ambiguous
  */
 export function publicHalfOf(
   cryptoki: Cryptoki,
@@ -104,7 +104,7 @@ export function publicHalfOf(
   );
 }
 
-/** Whether a public key object is the one of this public key. One that cannot be read is nobody's. */
+/** True if the object holds `publicKey`. False if it cannot be decoded. */
 export function isPublicHalf(
   cryptoki: Cryptoki,
   session: SessionHandle,
@@ -120,7 +120,7 @@ export function isPublicHalf(
   }
 }
 
-/** SPKI of a public key object, or of an RSA private one. @throws RangeError */
+/** Returns the SPKI of a public key object or an RSA private key object. @throws RangeError */
 export function readPublicKey(
   cryptoki: Cryptoki,
   session: SessionHandle,
@@ -153,7 +153,10 @@ function spkiOfCertificate(der: Buffer, type: KeySpec['type']): Uint8Array {
   return new Uint8Array(publicKey.export({ type: 'spki', format: 'der' }));
 }
 
-/** What node:crypto and the encoders throw on points off the curve, on what is no certificate, and the like. */
+/**
+ * True for errors that node:crypto and the encoders throw for malformed input, such as a point off the curve or an
+ * invalid certificate.
+ */
 export function isEncodingError(error: unknown): error is Error {
   if (error instanceof RangeError) return true;
   if (!(error instanceof Error)) return false;

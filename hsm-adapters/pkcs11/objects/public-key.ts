@@ -1,22 +1,19 @@
-/** Public keys between PKCS#11 attributes and SubjectPublicKeyInfo. */
+/** Converts public keys between PKCS#11 attributes and SubjectPublicKeyInfo. */
 
 import crypto from 'node:crypto';
 import type { KeySpec, MlDsaSet } from '../../algorithms.ts';
 import { CKP_ML_DSA } from '../cryptoki/constants.ts';
 
-/**
- * Public keys between their PKCS#11 attributes and SubjectPublicKeyInfo. node:crypto does the encoding, and with
- * it checks that a point lies on its curve.
- */
+/** node:crypto does the encoding, which also checks that a point is on its curve. */
 
-/** DER of the curve's object identifier, as CKA_EC_PARAMS holds it. */
+/** The DER object identifier of each curve, as stored in CKA_EC_PARAMS. */
 const CURVE_OID = {
   'P-256': Buffer.from('06082a8648ce3d030107', 'hex'),
   'P-384': Buffer.from('06052b81040022', 'hex'),
   'P-521': Buffer.from('06052b81040023', 'hex'),
 } as const;
 
-/** id-Ed25519 (RFC 8410), and the PrintableString `edwards25519` that PKCS#11 v3 allows beside it. */
+/** id-Ed25519 (RFC 8410), and the PrintableString `edwards25519`, which PKCS#11 v3 also allows. */
 const ED25519_PARAMS = [
   Buffer.from('06032b6570', 'hex'),
   Buffer.from('130c656477617264733235353139', 'hex'),
@@ -40,8 +37,8 @@ export function isEd25519Params(params: Buffer): boolean {
 }
 
 /**
- * CKA_EC_POINT is an OCTET STRING around the point (PKCS#11 v3.1, 6.3.3); some modules leave the wrapping off.
- * Lengths tell the two apart. Undefined when it is neither.
+ * Extracts the point from CKA_EC_POINT. The standard wraps it in an OCTET STRING (PKCS#11 v3.1, section 6.3.3), but
+ * some modules return it bare. The length distinguishes the two forms. Returns undefined if neither fits.
  */
 function unwrappedPoint(attribute: Buffer, pointBytes: number): Buffer | undefined {
   if (attribute.length === pointBytes) return attribute;
@@ -61,7 +58,7 @@ function spki(jwk: Record<string, string>): Uint8Array {
   );
 }
 
-/** Throws when the bytes are no point of the curve. */
+/** Throws if the bytes are not a point on the curve. */
 export function ecSpki(curve: Curve, pointAttribute: Buffer): Uint8Array {
   const bytes = COORDINATE_BYTES[curve];
   const point = unwrappedPoint(pointAttribute, 1 + 2 * bytes);
@@ -77,12 +74,12 @@ export function ed25519Spki(pointAttribute: Buffer): Uint8Array {
   return spki({ kty: 'OKP', crv: 'Ed25519', x: point.toString('base64url') });
 }
 
-/** Undefined: a parameter set that nobody here knows. */
+/** Returns undefined for an unknown parameter set. */
 export function mlDsaSet(parameterSet: number): MlDsaSet | undefined {
   return ([44, 65, 87] as const).find((set) => CKP_ML_DSA[set] === parameterSet);
 }
 
-/** Throws when the value is not as long as the keys of its set. */
+/** Throws if the value has the wrong length for the parameter set. */
 export function mlDsaSpki(set: MlDsaSet, value: Buffer): Uint8Array {
   return spki({ kty: 'AKP', alg: `ML-DSA-${set}`, pub: value.toString('base64url') });
 }
@@ -98,7 +95,7 @@ export function withoutLeadingZeros(integer: Buffer): Buffer {
   return integer.subarray(at);
 }
 
-/** What the attributes of a public key object say, taken from its SPKI. */
+/** The attribute values for a public key object. */
 export type PublicMaterial =
   | {
       readonly type: 'rsa';
@@ -109,7 +106,7 @@ export type PublicMaterial =
   | { readonly type: 'ec'; readonly curve: Curve; readonly point: Buffer }
   | { readonly type: 'ed25519'; readonly point: Buffer };
 
-/** Throws when it is no public key, or none of a kind that is used here. */
+/** Converts an SPKI to attribute values. Throws if it is malformed or of an unsupported type. */
 export function publicMaterial(der: Uint8Array): PublicMaterial {
   const key = crypto.createPublicKey({ key: Buffer.from(der), format: 'der', type: 'spki' });
   const jwk = key.export({ format: 'jwk' });

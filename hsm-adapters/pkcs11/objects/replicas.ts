@@ -1,4 +1,4 @@
-/** Brings one key to several tokens: made on one of them, and wrapped for each of the others. */
+/** Replicates a key by generating it on one token and wrapping it for each of the others. */
 
 import { AdapterError, type NewObject, type ObjectAttributes, type WrappedReplica } from '../../adapter.ts';
 import type { KeySpec } from '../../algorithms.ts';
@@ -29,7 +29,7 @@ import type { TokenObjects } from './token-objects.ts';
 export class Replicas {
   readonly #objects: TokenObjects;
   readonly #cryptoki: Cryptoki;
-  /** The RSA pairs of `openTransport`, each in the session that it lives and dies with. */
+  /** The open RSA transport keys, each with the session that owns it. */
   readonly #transports = new Map<
     number,
     { readonly session: SessionHandle; readonly privateKey: ObjectHandle }
@@ -99,7 +99,7 @@ export class Replicas {
         this.#cryptoki.destroyObject(session, transport);
         return { wrappedKek: new Uint8Array(wrappedKek), wrappedKey: packReplica(publicKey, wrapped) };
       });
-      // Here too the key comes in by unwrapping, so that it is not extractable here either.
+      // The source also stores its copy by unwrapping, so that this copy is non-extractable too.
       const carrier = this.#makeCarrier(session, 'local');
       const wrapped = this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
       this.#cryptoki.destroyObject(session, key);
@@ -109,7 +109,7 @@ export class Replicas {
     });
   }
 
-  /** The transport is closed, whatever happens. */
+  /** Unwraps a replica. Closes the transport, even on failure. */
   receive(transport: number, object: NewObject, replica: WrappedReplica): ObjectAttributes {
     const open = this.#transports.get(transport);
     if (open === undefined) {
@@ -188,7 +188,7 @@ export class Replicas {
     return this.#cryptoki.createObject(session, transportPublicTemplate(material.modulus, material.exponent));
   }
 
-  /** A key that arrives wrapped becomes a token object, not extractable, with its public half beside it. */
+  /** Unwraps a key into a non-extractable token object, and creates its public key object. */
   #place(
     session: SessionHandle,
     object: NewObject,
@@ -219,9 +219,12 @@ export class Replicas {
   }
 }
 
-/** SHA-1 in OAEP is no weakness for a one-time key that travels between two tokens; better where both have better. */
+/**
+ * SHA-1 in OAEP does not weaken a one-time KEK in transit between two tokens. A stronger hash would still be preferable
+ * where both support one.
+ */
 const TRANSPORT_MECHANISM = RSA_OAEP_SHA1;
 const TRANSPORT_BITS = 3072;
 const MAX_TRANSPORTS = 4;
-/** An RSA-4096 private key in PKCS #8, wrapped, has some 2,400 bytes. */
+/** A wrapped RSA-4096 private key in PKCS #8 takes about 2,400 bytes. */
 const MAX_WRAPPED_BYTES = 8192;

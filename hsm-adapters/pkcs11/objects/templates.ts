@@ -1,4 +1,4 @@
-/** The attribute templates that keys are generated, unwrapped, created and checked with. */
+/** Builds the attribute templates for generating, unwrapping and creating keys. */
 
 import type { NewObject } from '../../adapter.ts';
 import type { KeyPurpose, KeySpec } from '../../algorithms.ts';
@@ -8,20 +8,20 @@ import { type Attribute, type Mechanism, mechanism } from '../cryptoki/cryptoki.
 import { ecParams, type PublicMaterial } from './public-key.ts';
 
 /**
- * Attribute templates. Every flag is stated: what is left out gets the module's default, and SoftHSM's are
- * not sensitive, and every usage on.
+ * Templates set every flag explicitly, because module defaults are unsafe: SoftHSM defaults to non-sensitive keys with
+ * all usages enabled.
  *
- * A key pair's usages are split as the standard splits them: signing on the private object, verifying on the
- * public one. A secret key has both of its pair.
+ * As in the standard, a private key object gets the signing flag and its public key object the verifying flag. A secret
+ * key gets both flags of its pair.
  */
 
-/** Where the private or secret object lives, and whether it may be wrapped. */
+/** Determines whether a private or secret key is a token object, and whether it is extractable. */
 type Lifetime =
-  /** A key for good: a token object, never extractable. */
+  /** A non-extractable token object. */
   | 'permanent'
-  /** On its way to other tokens: a session object, extractable, gone with its session. */
+  /** An extractable session object, used during replication. */
   | 'travelling'
-  /** To try what a module can do: a session object, never extractable, gone with its session. */
+  /** A non-extractable session object, used to test a module. */
   | 'temporary';
 
 function flags(values: Readonly<Record<number, boolean>>, profile?: Profile): Attribute[] {
@@ -43,7 +43,7 @@ const OMITTABLE: Readonly<Record<OmittedAttribute, number>> = {
   CKA_ALWAYS_SENSITIVE: CKA.ALWAYS_SENSITIVE,
 };
 
-/** The module does not know the attribute, or does not keep it: what is read there says nothing. */
+/** True if the module does not support or store the attribute, so that its value is meaningless. */
 export function isOmitted(profile: Profile, attribute: number): boolean {
   return profile.omits.some((name) => OMITTABLE[name] === attribute);
 }
@@ -56,8 +56,8 @@ function identity(object: Pick<NewObject, 'ckaId' | 'label'>): Attribute[] {
 }
 
 /**
- * Belongs at the end of a template, in this order: SoftHSM refuses every attribute of an unwrap template that
- * comes after CKA_MODIFIABLE=false.
+ * Returns the attributes that make an object immutable. They must end the template, in this order: SoftHSM rejects
+ * every attribute that follows CKA_MODIFIABLE=false in an unwrap template.
  */
 function fixed(profile: Profile): Attribute[] {
   return [
@@ -85,7 +85,7 @@ export function keyType(spec: KeySpec): number {
   }
 }
 
-/** The purpose that a spec can have; undefined for pairings that make no sense. */
+/** True if a key of this type can have this purpose. */
 export function fitsPurpose(spec: KeySpec, purpose: KeyPurpose): boolean {
   switch (spec.type) {
     case 'ec':
@@ -107,7 +107,7 @@ export function isSecret(spec: KeySpec): boolean {
   return spec.type === 'aes' || spec.type === 'hmac';
 }
 
-/** The `usages` that a key made here reads back with: the usage pair, over both objects of a key pair. */
+/** Returns the `usages` that a key created by Lastmile reports, across both objects of a key pair. */
 export function usagesOf(purpose: KeyPurpose): readonly string[] {
   return purpose === 'encrypt' ? ['encrypt', 'decrypt'] : ['sign', 'verify'];
 }
@@ -179,7 +179,10 @@ export function publicTemplate(object: NewObject, lifetime: Lifetime, profile: P
   return [...template, ...fixed(profile)];
 }
 
-/** For C_CreateObject: the public half of a private key that came wrapped, and brought none. */
+/**
+ * Returns the C_CreateObject template for the public key of an unwrapped private key. Unwrapping creates no public key
+ * object.
+ */
 export function publicObjectTemplate(
   object: NewObject,
   material: PublicMaterial,
@@ -231,7 +234,7 @@ export function secretTemplate(
       profile,
     ),
   ];
-  // In an unwrap template SoftHSM refuses the length (CKR_ATTRIBUTE_READ_ONLY); it is read back instead.
+  // SoftHSM rejects CKA_VALUE_LEN in an unwrap template (CKR_ATTRIBUTE_READ_ONLY). The length is read back instead.
   if (
     (origin === 'generated' || profile.keyWrap.valueLenOnUnwrap) &&
     (object.spec.type === 'aes' || object.spec.type === 'hmac')
@@ -254,7 +257,10 @@ export function generationMechanism(spec: KeySpec): Mechanism {
   return KEY_GENERATION[spec.type];
 }
 
-/** A one-time AES-256 key that carries one key to one destination. `extractable`: it must itself be wrapped. */
+/**
+ * Returns the template for a one-time AES-256 key encryption key (KEK), which protects one key for one destination. The
+ * `wrapping` KEK is extractable because it must itself be wrapped.
+ */
 export function carrierTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
@@ -276,7 +282,7 @@ export function carrierTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attr
   ];
 }
 
-/** Of the public half, where it is made and where it is imported: it wraps, and does nothing else. */
+/** The transport public key can only wrap, both where it is generated and where it is imported. */
 const TRANSPORT_PUBLIC_FLAGS: readonly Attribute[] = flags({
   [CKA.TOKEN]: false,
   [CKA.PRIVATE]: false,
@@ -287,7 +293,10 @@ const TRANSPORT_PUBLIC_FLAGS: readonly Attribute[] = flags({
   [CKA.DERIVE]: false,
 });
 
-/** The destination's RSA pair that a carrier key travels under: session objects, good for wrapping alone. */
+/**
+ * Returns the templates for the destination's RSA transport key pair: session objects that can only wrap and unwrap the
+ * KEK.
+ */
 export function transportTemplates(modulusBits: number): { publicKey: Attribute[]; privateKey: Attribute[] } {
   return {
     publicKey: [
@@ -313,7 +322,7 @@ export function transportTemplates(modulusBits: number): { publicKey: Attribute[
   };
 }
 
-/** On the source: the destination's transport key, imported to wrap with. */
+/** Returns the template that imports a destination's transport public key into the source token. */
 export function transportPublicTemplate(modulus: Buffer, exponent: Buffer): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.PUBLIC_KEY },

@@ -1,4 +1,4 @@
-/** The objects of one token: how they are reached, and made so that nothing is left of one that failed. */
+/** Reads and creates objects on one token, and rolls back failed creations. */
 
 import { AdapterError, type NewObject, type ObjectAttributes } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
@@ -18,12 +18,12 @@ import { type HiddenLength, readAttributes } from './objects.ts';
 import { fitsPurpose, generationMechanism, isSecret } from './templates.ts';
 
 /**
- * Every call is synchronous from end to end, and so they cannot interleave: creating and finding objects at
- * once races in SoftHSM, and pkcs11js leaks in the asynchronous forms. Meanwhile no request of this token is
- * begun (an RSA key takes seconds).
+ * All methods are synchronous, so they cannot interleave. Concurrent creation and search race in SoftHSM, and the
+ * asynchronous forms in pkcs11js leak memory. The worker starts no other request during a call, which takes seconds for
+ * an RSA key.
  *
- * Each call has a read-write session of its own, closed at its end whatever happens: session objects (keys on
- * their way, carriers) go with it. A token object that was made before a failure is destroyed again.
+ * Each call uses its own read-write session and always closes it, which destroys its session objects (extractable keys
+ * and KEKs). Token objects that were created before a failure are destroyed.
  */
 export class TokenObjects {
   readonly cryptoki: Cryptoki;
@@ -59,7 +59,7 @@ export class TokenObjects {
     });
   }
 
-  /** Before anything is made: what the token cannot do, and what would make two keys of one name. */
+  /** Rejects an invalid or unsupported key before anything is created. */
   check(object: NewObject, origin: 'made' | 'imported'): void {
     if (!/^[0-9a-f]{32}$/.test(object.ckaId))
       throw refusal('REQUEST_INVALID', 'CKA_ID is not 16 bytes of hex');
@@ -84,8 +84,8 @@ export class TokenObjects {
   }
 
   /**
-   * Makes an object, reads it back and compares. After any failure nothing of it is left on the token: CKA_ID is
-   * this creation's own, which is checked before.
+   * Creates an object, reads it back and compares it with the request. On failure, destroys every object with its
+   * CKA_ID. That is safe because the CKA_ID is first checked to be unused.
    */
   create(
     session: SessionHandle,
@@ -122,7 +122,10 @@ export class TokenObjects {
     }
   }
 
-  /** SoftHSM refuses a MAC key that is shorter than the hash: by trial, without making a MAC. */
+  /**
+   * Probes a MAC key's length with C_SignInit, without computing a MAC. SoftHSM rejects a key that is shorter than the
+   * hash.
+   */
   #macKeyBytes(key: ObjectHandle, only: TypedHmac | undefined): 32 | 48 | 64 | undefined {
     for (const [algorithm, bytes] of MAC_LENGTHS) {
       if (only !== undefined && algorithm !== only) continue;
@@ -149,7 +152,7 @@ export class TokenObjects {
         try {
           this.cryptoki.closeSession(session);
         } catch (cause) {
-          // The first failure tells more; a session that does not close belongs to a token that is gone.
+          // Prefer the original error. Closing fails only if the token is gone.
           throw error instanceof Error ? error : cause;
         }
         throw error;
@@ -171,7 +174,7 @@ export class TokenObjects {
     if (error instanceof AdapterError) return error;
     if (error instanceof CkrError) {
       const name = ckrName(error.ckr);
-      // No key was asked for by handle yet: an unknown mechanism is the module's lack, not the key's fault.
+      // No existing key is involved here, so CKR_MECHANISM_INVALID means that the module lacks the mechanism.
       const reason =
         error.ckr === MECHANISM_INVALID
           ? 'OPERATION_UNSUPPORTED'

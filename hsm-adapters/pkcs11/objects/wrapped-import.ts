@@ -1,4 +1,4 @@
-/** Takes in a key that somebody else wrapped to one on this token. */
+/** Imports a key that was wrapped externally under a key on this token. */
 
 import { AdapterError, type ObjectAttributes, type WrappedImport } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
@@ -19,7 +19,6 @@ import { publicMaterial } from './public-key.ts';
 import { isSecret, privateTemplate, publicObjectTemplate, secretTemplate } from './templates.ts';
 import type { TokenObjects } from './token-objects.ts';
 
-/** Unwraps a blob that somebody else wrapped to a key on this token. */
 export function importWrapped(objects: TokenObjects, request: WrappedImport): ObjectAttributes {
   const { object } = request;
   objects.check(object, 'imported');
@@ -48,7 +47,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
         : privateTemplate(object, 'permanent', objects.profile);
       const key = unwrapForeign(objects, session, how, unwrapping, Buffer.from(request.blob), template);
       if (!isSecret(object.spec)) {
-        // An RSA private object shows its own modulus, and that is the one that counts.
+        // An RSA private key object exposes its modulus, which is authoritative.
         const own =
           object.spec.type === 'rsa' ? readPublicKey(objects.cryptoki, session, 'rsa', key) : undefined;
         if (
@@ -67,8 +66,8 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
 }
 
 /**
- * Modules have one code for a blob that does not open and for a token that fails. One that still answers has met
- * a bad blob, and that is no finding about the token.
+ * Unwraps an untrusted blob. Modules return the same code for a bad blob and a failing token. If the token still
+ * responds afterwards, the blob was bad and the error does not count against the token.
  */
 function unwrapForeign(
   objects: TokenObjects,

@@ -1,4 +1,4 @@
-/** Holds the PIN until the one C_Login of a process, and tells what that came to. */
+/** Reads the PIN and performs the worker's only C_Login, with no PIN retries. */
 
 import fs from 'node:fs';
 import type { WorkerStart } from '../../protocol/worker-frames.ts';
@@ -9,16 +9,16 @@ import { CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptok
 
 const MAX_PIN_BYTES = 1024;
 
-/** The PIN cannot be had. The message never has a byte of it. */
+/** The PIN is unreadable or unusable. The message never contains any part of it. */
 export class PinError extends Error {
   override readonly name = 'PinError';
 }
 
 /**
- * The PIN, held from before the drop of the user id until C_Login has returned, then zeroed. Usable once.
+ * A single-use PIN. It is read before the worker drops privileges and zeroed when C_Login returns.
  *
- * pkcs11js takes a string, and a string cannot be zeroed: that copy, and the one that the module makes, stay in
- * this process until its memory is used again. No other process has it, and there are no core dumps.
+ * pkcs11js takes a string, which cannot be zeroed. That copy and the module's copy stay in this process until the
+ * memory is reused. No other process has the PIN, and core dumps are disabled.
  */
 export class Pin {
   readonly #bytes: Buffer;
@@ -28,7 +28,7 @@ export class Pin {
     this.#bytes = bytes;
   }
 
-  /** Reads a file, or a descriptor to its end. A byte-order mark and final line ends are not part of the PIN. */
+  /** Reads the PIN from a file or descriptor. Strips a byte-order mark and trailing line endings. */
   static read(source: WorkerStart['pin']): Pin {
     const descriptor = 'file' in source ? openFile(source.file) : source.descriptor;
     const buffer = Buffer.allocUnsafeSlow(MAX_PIN_BYTES + 1);
@@ -50,7 +50,7 @@ export class Pin {
     }
   }
 
-  /** Hands the PIN over and forgets it, whatever `use` does. A second call throws. */
+  /** Passes the PIN to `use` and then zeroes it, even if `use` throws. A second call throws. */
   use<T>(use: (pin: string) => T): T {
     if (this.#spent) throw new PinError('the PIN was used already');
     this.#spent = true;
@@ -61,7 +61,7 @@ export class Pin {
     }
   }
 
-  /** For one more use. */
+  /** Returns a copy that allows one more use. */
   copy(): Pin {
     return new Pin(Buffer.from(new Uint8Array(this.#bytes).buffer));
   }
@@ -77,8 +77,8 @@ export class Pin {
 }
 
 /**
- * A copy of the PIN in UTF-8. This does not use `decodeText`, which would change a CR inside a PIN and keep UTF-8 input in
- * a string that cannot be zeroed. Spaces and all inner bytes are kept. A PIN that itself ends in LF is written with a final CR.
+ * Returns a copy of the PIN in UTF-8, keeping spaces and all inner bytes. `decodeText` is unsuitable: it would change a
+ * CR inside a PIN, and keep UTF-8 input in a string that cannot be zeroed. To store a PIN that ends in LF, append a CR.
  */
 function pinIn(content: Buffer): Buffer {
   const mark = content.length < 2 ? 0 : content.readUInt16BE();
@@ -93,7 +93,7 @@ function pinIn(content: Buffer): Buffer {
     const end = bytes.findLastIndex((byte) => !lineEnds.includes(byte)) + 1;
     if (end <= start) throw new PinError('the PIN is empty');
     const pin = bytes.subarray(start, end);
-    // Refused here, so that it does not cost one of the token's login attempts.
+    // Reject it here, so that it does not use up one of the token's PIN retries.
     if (pin.length >= 4 && [0, 1].some((half) => pin.every((byte, i) => i % 2 !== half || byte === 0)))
       throw new PinError('the PIN is UTF-32, or UTF-16 without a byte-order mark: save it as UTF-8');
     return Buffer.from(new Uint8Array(pin).buffer);
@@ -118,7 +118,7 @@ function errorCode(error: unknown): string {
 interface LoginResult {
   readonly outcome: 'accepted' | 'rejected' | 'error';
   readonly ckr?: string;
-  /** What the code says, in words. */
+  /** A description of the return code. */
   readonly why?: string;
 }
 
@@ -137,9 +137,9 @@ const REJECTED: ReadonlySet<number> = new Set(
 const USER_ALREADY_LOGGED_IN = ckr('CKR_USER_ALREADY_LOGGED_IN');
 
 /**
- * The one C_Login of this process. A wrong PIN is terminal: tokens count failures and then lock, and every
- * worker of a token has the same PIN, so that one retry here is many at the token.
- * Proven by test/integration/pkcs11/worker.test.ts.
+ * Calls C_Login once and never retries a PIN. Tokens lock after a few wrong PINs, and all workers of a token use the
+ * same PIN, so one retry here would be many at the token. `supervisor/login-gate.ts` prevents PIN retries across
+ * workers and restarts. Tested in test/integration/pkcs11/worker.test.ts.
  */
 export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): LoginResult {
   try {
@@ -147,7 +147,7 @@ export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): Log
     return { outcome: 'accepted' };
   } catch (error) {
     if (!(error instanceof CkrError)) throw error;
-    // Login belongs to the application: somebody in this process was faster, and with a right PIN.
+    // Login state is process-wide, so an earlier login in this process succeeded.
     if (error.ckr === USER_ALREADY_LOGGED_IN) return { outcome: 'accepted' };
     const outcome = REJECTED.has(error.ckr) ? 'rejected' : 'error';
     return { outcome, ckr: ckrName(error.ckr), why: ckrText(error.ckr) };

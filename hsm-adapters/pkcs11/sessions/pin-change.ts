@@ -1,4 +1,4 @@
-/** The one C_SetPIN of a worker that was started to change the PIN, and its receipt on disk. */
+/** Changes the PIN with a single C_SetPIN and records the outcome in a receipt file. */
 
 import fs from 'node:fs';
 import { AdapterError } from '../../adapter.ts';
@@ -9,7 +9,10 @@ import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.t
 import { Pin, PinError } from './login.ts';
 import { openForObjects } from './token-access.ts';
 
-/** After these the PIN is as it was (PKCS#11 2.40, section 5.5). After any other failure nobody knows. */
+/**
+ * Codes that guarantee that the PIN is unchanged (PKCS#11 2.40, section 5.5). After any other failure, the outcome is
+ * unknown.
+ */
 const REFUSALS: ReadonlySet<number> = new Set(
   [
     'CKR_PIN_INVALID',
@@ -26,15 +29,15 @@ const REFUSALS: ReadonlySet<number> = new Set(
 export type PinChange = (cryptoki: Cryptoki, slot: SlotHandle) => void;
 
 /**
- * Reads the next PIN and opens the receipt, before the worker gives up its user id. The change runs to its end even if the broker
- * dies meanwhile: the receipt then tells the next broker which PIN is right, and no login attempt is spent on finding out.
+ * Reads the next PIN and opens the receipt. Call it before the worker drops privileges. The change completes even if
+ * the broker dies. The next broker then learns from the receipt which PIN is valid, without using up a PIN retry.
  *
  * @throws PinError
  */
 export function preparePinChange(current: Pin, order: NonNullable<WorkerStart['change']>): PinChange {
   const [old, next] = [current.copy(), Pin.read(order.next)];
   if (old.equals(next)) throw new PinError('the next PIN is the same as the present one');
-  // O_SYNC, because the permission model refuses fsync. Written in place, which needs no new space on the disk.
+  // Use O_SYNC, because Node's permission model forbids fsync. Writing in place needs no free disk space.
   const receipt = fs.openSync(order.receipt, fs.constants.O_WRONLY | fs.constants.O_SYNC);
   const note = (what: PinReceipt): void =>
     void fs.writeSync(receipt, `${what} ${process.pid}`.padEnd(RECEIPT_BYTES), 0);

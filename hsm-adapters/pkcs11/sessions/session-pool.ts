@@ -1,28 +1,26 @@
-/** A bounded set of sessions on one token, each lent to one operation at a time. */
+/** Pools a bounded number of sessions on one token and lends each to one operation at a time. */
 
 import type { AdapterReason } from '../../adapter.ts';
 
 /**
- * A bounded set of sessions on one token, lent to one operation at a time.
- *
- * Login belongs to the process, not to a session (PKCS#11 v3.1, 5.6): the pool never calls C_Login or C_Logout,
- * and the anchor session that keeps the login alive is not in it.
+ * Login state is process-wide (PKCS#11 v3.1, section 5.6), so the pool never calls C_Login or C_Logout. The anchor
+ * session, which keeps the login alive, is outside the pool.
  *
  * Invariants:
- *   - idle + lent <= limit
- *   - a session is lent to one borrower, from before *Init until the call that ends the operation has settled
- *   - a session whose operation failed is closed, never lent again
- *   - a borrower hears exactly once: `granted` or `refused`
+ * - idle + lent <= limit
+ * - One borrower holds a session from before C_*Init until the operation's last call has settled.
+ * - A session whose operation failed is closed and never reused.
+ * - Each borrower gets exactly one callback: `granted` or `refused`.
  *
- * No promises and no timers on the way through: under load this runs tens of thousands of times a second.
+ * The pool uses no promises or timers, because it runs tens of thousands of times per second under load.
  */
 export interface Borrower<H> {
-  /** On the clock given to the pool, in milliseconds. */
+  /** In milliseconds, on the clock of `PoolOptions.now`. */
   readonly deadline: number;
-  /** Ordinal of a session not to be lent, -1 for any. Ignored where the pool has only one. */
+  /** The ordinal of a session to avoid, or -1 for none. Ignored if the pool has only one session. */
   readonly notSession: number;
   granted(session: PooledSession<H>): void;
-  /** The operation did not begin. */
+  /** Called if the operation never started. */
   refused(reason: Refusal, cause: unknown): void;
 }
 
@@ -32,14 +30,17 @@ export type Refusal =
 
 export interface PooledSession<H> {
   readonly handle: H;
-  /** Small, and reused by the session that replaces this one. */
+  /** A small number that a replacement session reuses. */
   readonly ordinal: number;
 }
 
 export interface SessionSource<H> {
   open(): H;
   close(handle: H): void;
-  /** The token has no more sessions to give: the pool makes do with those it has. */
+  /**
+   * True if the error means that the token's session limit is reached. The pool then shrinks to the sessions that it
+   * has.
+   */
   isLimit(error: unknown): boolean;
 }
 
@@ -47,7 +48,7 @@ export interface PoolOptions {
   readonly sessions: number;
   readonly maxQueued: number;
   readonly now: () => number;
-  /** A session that could not be closed; nothing else depends on it. */
+  /** Reports that a session could not be closed. The pool continues regardless. */
   readonly closeFailed: (error: unknown) => void;
 }
 
@@ -57,7 +58,7 @@ export class SessionPool<H> {
   readonly #idle: PooledSession<H>[] = [];
   readonly #lent = new Set<PooledSession<H>>();
   readonly #freeOrdinals: number[];
-  /** Waiting borrowers in order; `#head` is where they begin, so that taking one does not move the others. */
+  /** A FIFO queue that starts at `#head`, so that dequeuing does not shift the array. */
   #queue: (Borrower<H> | undefined)[] = [];
   #head = 0;
   #limit: number;
@@ -98,7 +99,7 @@ export class SessionPool<H> {
     }
   }
 
-  /** True when the borrower was still waiting: it is refused, and nothing was done for it. */
+  /** Refuses a borrower that is still queued. Returns false if it has already left the queue. */
   cancel(borrower: Borrower<H>): boolean {
     const at = this.#queue.indexOf(borrower, this.#head);
     if (at < 0) return false;
@@ -107,7 +108,7 @@ export class SessionPool<H> {
     return true;
   }
 
-  /** The operation ended well: the session may serve the next. */
+  /** Returns a session to the pool after a successful operation. */
   giveBack(session: PooledSession<H>): void {
     this.#take(session);
     if (this.#closed || this.open >= this.#limit) this.#close(session);
@@ -115,7 +116,7 @@ export class SessionPool<H> {
     this.#pump();
   }
 
-  /** The operation failed: whatever state the session is in, nobody meets it again. */
+  /** Closes a session after a failed operation, because its state is unknown. */
   discard(session: PooledSession<H>): void {
     this.#take(session);
     this.#close(session);
@@ -123,8 +124,8 @@ export class SessionPool<H> {
   }
 
   /**
-   * A fresh session for the same borrower in place of one that an operation failed on. Throws when none can be
-   * opened; then the borrower holds nothing any more.
+   * Closes a failed session and lends a new one to the same borrower. Throws if none can be opened, and the borrower
+   * then holds no session.
    */
   replace(session: PooledSession<H>): PooledSession<H> {
     this.#take(session);
@@ -141,7 +142,7 @@ export class SessionPool<H> {
     return fresh;
   }
 
-  /** Refuses those whose deadline has passed while they waited. For a slow timer of the owner. */
+  /** Refuses queued borrowers whose deadline has passed. The pool's owner calls this from a coarse timer. */
   refuseExpired(): void {
     const now = this.#options.now();
     const expired: Borrower<H>[] = [];
@@ -157,7 +158,7 @@ export class SessionPool<H> {
     for (const borrower of expired) borrower.refused('DEADLINE_EXCEEDED', undefined);
   }
 
-  /** Refuses all who wait and closes what is idle. What is lent is closed when it comes back. */
+  /** Refuses all queued borrowers and closes the idle sessions. Lent sessions are closed when they are returned. */
   close(): void {
     this.#closed = true;
     const waiting = this.#queue.slice(this.#head);
@@ -168,7 +169,7 @@ export class SessionPool<H> {
   }
 
   #take(session: PooledSession<H>): void {
-    // A second return would put one session into two hands: stop before it does.
+    // A double return would let two borrowers share a session.
     if (!this.#lent.delete(session)) throw new Error(`session ${session.ordinal} is not lent`);
   }
 
@@ -182,8 +183,8 @@ export class SessionPool<H> {
   }
 
   /**
-   * Lends sessions until one side runs out. `granted` may fail at once and return its session: that only marks
-   * the session free, and this loop, not a deeper call, goes on.
+   * Lends sessions until borrowers or sessions run out. If `granted` returns its session synchronously, this loop
+   * continues instead of recursing.
    */
   #pump(): void {
     if (this.#pumping) return;
@@ -201,7 +202,7 @@ export class SessionPool<H> {
         const session = this.#find(borrower);
         if (session instanceof NoSession) {
           if (session.wait) {
-            // This one waits for another session than those idle; somebody behind it may not.
+            // This borrower must avoid the idle session, but a later borrower may be able to use it.
             if (this.#idle.length === 0) return;
             at += 1;
             continue;
@@ -258,7 +259,7 @@ export class SessionPool<H> {
 
   #nextOrdinal(avoid: number): number {
     const last = this.#freeOrdinals.length - 1;
-    // Whoever must not get session n must not get a new session under that number either.
+    // A new session must not reuse the ordinal that the borrower avoids.
     const at = this.#freeOrdinals[last] === avoid && last > 0 ? last - 1 : last;
     return this.#freeOrdinals.splice(at, 1)[0]!;
   }

@@ -1,4 +1,4 @@
-/** The one way to a token, from loading its module to open sessions, for workers and for `doctor`. */
+/** Loads a module, finds the token and opens sessions on it. */
 
 import { AdapterError } from '../../adapter.ts';
 import type { Profile } from '../../profiles/profile.ts';
@@ -9,8 +9,8 @@ import { type FoundToken, findToken, type TokenChoice } from './token.ts';
 import { WorkerSession } from './worker-session.ts';
 
 /**
- * The one way to a token: whoever uses keys, makes them or tries a token goes through here, so that what `doctor` finds is
- * what the worker meets.
+ * Loads and initialises the module and finds the token. Workers and `doctor` share this path, so that `doctor` sees the
+ * same behaviour as a worker.
  */
 export function reachToken(
   module: string,
@@ -22,7 +22,7 @@ export function reachToken(
   return { cryptoki, token: findToken(cryptoki, choice) };
 }
 
-/** Where a module wants to be told at C_Initialize: as the operator wrote it into the process's environment. */
+/** Returns the C_Initialize library parameters from the environment variable that the profile names, if any. */
 function libraryParameters({ name, libraryParameters: variable }: Profile): string | undefined {
   if (variable === undefined) return undefined;
   const value = process.env[variable];
@@ -34,12 +34,15 @@ function libraryParameters({ name, libraryParameters: variable }: Profile): stri
   );
 }
 
-/** To log in with, and to use keys. */
+/** Opens a session for login and key use. */
 export function openForUse(cryptoki: Cryptoki, slot: SlotHandle, { sessions }: Profile): SessionHandle {
   return cryptoki.openSession(slot, sessions.readOnly ? 'read-only' : 'read-write');
 }
 
-/** To make and destroy objects: some tokens refuse that to sessions that cannot write, of session objects too. */
+/**
+ * Opens a session for creating and destroying objects. Some tokens require a read-write session even for session
+ * objects.
+ */
 export function openForObjects(cryptoki: Cryptoki, slot: SlotHandle): SessionHandle {
   return cryptoki.openSession(slot, 'read-write');
 }

@@ -1,4 +1,4 @@
-/** Finds the configured token among a module's slots, by serial or label, and describes it. */
+/** Finds the configured token by serial or label and reads its information. */
 
 import { AdapterError, type TokenInfo, type TokenMode } from '../../adapter.ts';
 import { ALGORITHMS } from '../../algorithms.ts';
@@ -10,30 +10,30 @@ import { mechanismType } from '../cryptoki/mechanisms.ts';
 import { custodyOf } from './custody.ts';
 
 /**
- * Which token is meant. Never by slot number: their order changes between two initialisations, and handles are
- * used again.
+ * Selects a token. Slot numbers are never used, because their order changes between initialisations and handles are
+ * reused.
  */
 export interface TokenChoice {
-  /** Exactly one of the two. */
+  /** Set exactly one of `serial` and `label`. */
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
-  /** With a label: the serial that it has stood for. It decides when several tokens have the label. */
+  /** The serial pinned to the label. It breaks the tie if several tokens have the label. */
   readonly known?: string | undefined;
 }
 
 export interface FoundToken {
   readonly slot: SlotHandle;
   readonly raw: RawTokenInfo;
-  /** Serials of others that have the same label, and are not used. */
+  /** Serials of other, unused tokens with the same label. */
   readonly namesakes: readonly string[];
 }
 
 type PresentToken = Pick<FoundToken, 'slot' | 'raw'>;
 
-/** Sessions that are not for requests: the anchor, and one for administration. */
+/** Sessions outside the pool: the anchor session and one for key administration. */
 const RESERVED_SESSIONS = 2;
 
-/** TOKEN_UNREACHABLE with what there is instead; with the candidates when several tokens match. */
+/** Throws TOKEN_UNREACHABLE, listing the tokens found, if none matches or the match is ambiguous. */
 export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
   const asked = choice.serial === undefined ? `label "${choice.label}"` : `serial "${choice.serial}"`;
   if ((choice.serial === undefined) === (choice.label === undefined)) {
@@ -46,7 +46,7 @@ export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
       const raw = cryptoki.tokenInfo(slot);
       if ((raw.flags & CKF.TOKEN_INITIALIZED) !== 0) present.push({ slot, raw });
     } catch (error) {
-      // A slot that fails must not hide the others; it is named when none of them is the one.
+      // A failing slot must not hide the others. It is reported only if no token matches.
       if (!(error instanceof CkrError)) throw error;
       silent.push(error.message);
     }

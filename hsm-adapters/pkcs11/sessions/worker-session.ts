@@ -1,15 +1,15 @@
-/** A PKCS#11 session with the buffers that its holder alone writes to. */
+/** Pairs a PKCS#11 session with reusable input and output buffers. */
 
 import type { SessionHandle } from '../cryptoki/cryptoki.ts';
 
 const OUTPUT_BYTES = 2048;
 
-/** What the pool lends: the session and buffers that are used by its holder alone. */
+/** A pooled session. Only its current borrower may use the buffers. */
 export class WorkerSession {
   readonly handle: SessionHandle;
-  /** Results; not from Node's shared slab, because a pool thread writes into it. */
+  /** Allocated outside Node's shared buffer pool, because a pool thread writes to it. */
   readonly output: Buffer = Buffer.allocUnsafeSlow(OUTPUT_BYTES);
-  /** DigestInfo and digest, for RS*. */
+  /** Holds the DigestInfo for RS* signatures. */
   readonly input: Buffer = Buffer.allocUnsafeSlow(128);
 
   constructor(handle: SessionHandle) {

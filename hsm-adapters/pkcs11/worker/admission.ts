@@ -1,7 +1,4 @@
-/**
- * Admits requests to one token: keeps the bound objects and the queue for sessions, and says when trouble is the
- * token's.
- */
+/** Validates key-use requests for one token, queues them for sessions and classifies their failures. */
 
 import type { AdapterReason, Performed, PermittedAlgorithms } from '../../adapter.ts';
 import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
@@ -29,24 +26,26 @@ import {
 import { RandomBroken, type TokenRandom } from './token-random.ts';
 
 /**
- * Key use: from a request frame to its answer. Every request is answered exactly once.
+ * Every request is answered exactly once.
  *
- * What can be refused without the token is refused before a session is asked for, and says `performed: no`. From
- * *Init to the end of the operation a session belongs to one request; a session that an operation failed on is
- * closed. The largest cost here is memory traffic: no promises, one closure for each call.
+ * Checks that do not need the token run before a session is requested, and fail with `performed: no`. A request has
+ * exclusive use of its session from C_*Init to the end of the operation. A session is closed if its operation fails.
+ * Allocation is the main cost on this path, so it uses no promises and one closure per call.
  */
 
-/** A bound object: `ref` of the broker to what the token knows. */
+/** The token object behind one of the broker's `ObjectRef`s. */
 export interface BoundObject {
   readonly handle: ObjectHandle;
   readonly spec: KeySpec;
-  /** Usage flags of the private or secret object, as read when it was bound. */
+  /** The key's usage flags at the time of binding. */
   readonly usages: readonly string[];
-  /** What the object itself leaves of its algorithms. */
+  /** The object's own restriction of its algorithms, if any. */
   readonly permitted: PermittedAlgorithms | undefined;
-  /** A small ciphertext that this key made or opened: tells a bad ciphertext from a bad token. */
+  /**
+   * A small ciphertext that this key has produced or decrypted. It distinguishes a bad ciphertext from a failing token.
+   */
   knownGood: Sealed | undefined;
-  /** Where its calls run. */
+  /** Chooses between inline and pool-thread calls for this object. */
   readonly placement: CallPlacement;
   readonly counter: CallCounter;
 }
@@ -57,7 +56,10 @@ export interface Sealed {
   readonly sealed: Uint8Array;
 }
 
-/** SoftHSM without its files finds no object; a proxy without its connection answers with codes of its own. */
+/**
+ * Reasons that may indicate a lost token. SoftHSM finds no objects when its files are gone, and a disconnected proxy
+ * returns vendor codes.
+ */
 const SUSPICIOUS: ReadonlySet<AdapterReason> = new Set([
   'TOKEN_UNREACHABLE',
   'KEY_MISSING_ON_TOKEN',
@@ -67,18 +69,18 @@ const SUSPICIOUS: ReadonlySet<AdapterReason> = new Set([
 const MAX_RANDOM_BYTES = 1 << 16;
 
 interface Replies {
-  /** It has got its session. */
+  /** Called when the request gets its session. */
   granted?(id: number): void;
   done(id: number, ...parts: readonly Uint8Array[]): void;
   failed(id: number, failure: WorkerFailure): void;
 }
 
 interface Trouble {
-  /** The whole token failed: nothing more can be done in this process. */
+  /** The token has failed, and this process cannot recover. */
   gone(failure: WorkerFailure): void;
-  /** An operation failed in a way that may be the token's end: look at it, and say `gone` if so. */
+  /** An operation failed in a way that may mean that the token is lost. The owner probes it and calls `gone` if so. */
   suspect(failure: WorkerFailure): void;
-  /** An operation went well. */
+  /** An operation succeeded. */
   fine(): void;
 }
 
@@ -93,7 +95,7 @@ export class Admission {
   readonly random: TokenRandom;
   readonly counters = new CallCounters();
   readonly #objects = new Map<number, BoundObject>();
-  /** Requests whose session has not come yet: what Cancel can still stop. */
+  /** Requests that are waiting for a session. Only these can be cancelled. */
   readonly #waiting = new Map<number, RunningRequest>();
 
   constructor(parts: {
@@ -112,7 +114,7 @@ export class Admission {
     this.random = parts.random;
   }
 
-  /** `ckaId`: what its calls are counted under. */
+  /** Maps `ref` to an object. Its calls are counted under `ckaId`. */
   bind(ref: number, object: Omit<BoundObject, 'knownGood' | 'placement' | 'counter'>, ckaId = ''): void {
     const computesHere = this.profile.transport.kind === 'in process';
     const placement = computesHere
@@ -232,7 +234,7 @@ export class Admission {
       this.#refuse(id, 'KEY_UNUSABLE', notPermitted(name, object.permitted));
       return;
     }
-    // What cannot be a ciphertext gets the answer of one that does not open.
+    // A malformed ciphertext gets the same reason as one that fails to decrypt.
     const plausible =
       name === 'A256GCM'
         ? message.iv.length === GCM_IV_BYTES &&
@@ -257,18 +259,18 @@ export class Admission {
     this.#start(new RandomRequest(this, id, deadline, bytes));
   }
 
-  /** Answers a request that waits; one that has begun is answered when it ends. */
+  /** Cancels a queued request. A running request is answered when it finishes. */
   cancel(id: number): void {
     const request = this.#waiting.get(id);
     if (request !== undefined) this.pool.cancel(request);
   }
 
-  /** For running requests. The request is no longer one that Cancel could stop. */
+  /** Called by `RunningRequest` when it leaves the queue and can no longer be cancelled. */
   began(id: number): void {
     this.#waiting.delete(id);
   }
 
-  /** For running requests: one failure, told as the table and the profile have it. */
+  /** Classifies an error by the CKR table and the profile's overrides. */
   failureOf(error: unknown, phase: CallPhase): WorkerFailure {
     if (error instanceof CkrError) {
       const name = ckrName(error.ckr);
@@ -280,7 +282,7 @@ export class Admission {
     return { reason: 'INVARIANT_BROKEN', performed, message };
   }
 
-  /** For running requests: answers the request, and lets the owner look at the token where the failure calls for it. */
+  /** Answers a request with a failure, and notifies the owner if the token itself may have failed. */
   fail(id: number, error: unknown, phase: CallPhase): void {
     const failure = this.failureOf(error, phase);
     this.replies.failed(id, failure);

@@ -1,14 +1,14 @@
-/** The worker's own count of the calls that used each key, and the token's usage counters where it keeps any. */
+/** Counts the worker's calls per key, and reads the token's own usage counters if it has them. */
 
 import type { CounterQuery, WorkerCounts } from '../../protocol/worker-frames.ts';
 import { CkrError, type Cryptoki, type ObjectHandle, type SessionHandle } from '../cryptoki/cryptoki.ts';
 
 export interface CallCounter {
-  /** That the module answered with CKR_OK, since the last report. */
+  /** The number of calls that returned CKR_OK since the last report. */
   calls: number;
 }
 
-/** By CKA_ID: a counter outlives the references to its object. */
+/** Counters are keyed by CKA_ID, so they outlive the references to their objects. */
 export class CallCounters {
   readonly #objects = new Map<string, CallCounter & { handle: ObjectHandle }>();
 
@@ -19,7 +19,7 @@ export class CallCounters {
     return counter;
   }
 
-  /** Sets them back to 0. */
+  /** Returns the non-zero counts and resets all counters. */
   report(): WorkerCounts['calls'] {
     const calls: Record<string, number> = {};
     for (const [ckaId, counter] of this.#objects) {
@@ -29,14 +29,17 @@ export class CallCounters {
     return calls;
   }
 
-  /** An object that was never bound, is gone or shows no such attribute is left out: the broker calls it not observable. */
+  /**
+   * Reads the token's usage counters. Omits objects that were never bound, no longer exist or lack the attribute. The
+   * broker reports those as not observable.
+   */
   readFromToken(cryptoki: Cryptoki, session: SessionHandle, query: CounterQuery): WorkerCounts['counters'] {
     const counters: Record<string, number> = {};
     for (const ckaId of query.ckaIds) {
       const handle = this.#objects.get(ckaId)?.handle;
       try {
         const value = handle && cryptoki.attribute(session, handle, query.attribute);
-        // A CK_ULONG. Six bytes of it are more than any key is used, and fit a number.
+        // The value is a CK_ULONG. Its low six bytes cover any realistic count and fit a JavaScript number.
         if (value?.length === 4 || value?.length === 8)
           counters[ckaId] = value.readUIntLE(0, Math.min(6, value.length));
       } catch (error) {

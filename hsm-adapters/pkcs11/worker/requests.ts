@@ -1,4 +1,4 @@
-/** Decodes the payloads of the requests that a token worker is sent. */
+/** Decodes the request frames that a token worker receives. */
 
 import { FrameError } from '../../processes/frame-channel.ts';
 import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
@@ -6,8 +6,8 @@ import type { Administration } from '../objects/administration.ts';
 import type { Admission } from './admission.ts';
 
 /**
- * Decoding of the frames of `protocol/worker-frames.ts`. The parent is believed about what it says, not about its
- * lengths: a frame that is too short for its type ends this process.
+ * Throws if a frame is too short for its type, which terminates the worker. The worker trusts the broker's requests but
+ * still checks their lengths. `protocol/worker-frames.ts` has the layouts.
  */
 
 function need(payload: Buffer, bytes: number): void {
@@ -115,7 +115,7 @@ export function decodeStart(payload: Buffer): WorkerStart {
   return text(receipt) ? { ...start, change: { next: source(next, 6), receipt } } : start;
 }
 
-/** `inspect` reads the token's flags again. The result goes into DoneJson; bytes in it are base64. */
+/** Executes an Administer request and returns the result for DoneJson. `inspect` rereads the token's flags. */
 export function administer(
   payload: Buffer,
   parts: {

@@ -1,4 +1,4 @@
-/** The requests that use a key, each as the PKCS#11 calls that carry it out on one session. */
+/** Executes sign, encrypt, decrypt and random requests as PKCS#11 calls on one session. */
 
 import { ckrName } from '../cryptoki/ckr.ts';
 import { CkrError, CryptokiError, gcmMechanism, type Mechanism, type Settled } from '../cryptoki/cryptoki.ts';
@@ -12,7 +12,7 @@ const MAX_KNOWN_GOOD_BYTES = 1024;
 type Session = PooledSession<WorkerSession>;
 
 /**
- * One request, from its turn for a session to its answer. It holds every buffer that the module may be reading until
+ * One request, from queueing for a session until its reply. It keeps every buffer that the module may read alive until
  * the call has settled.
  */
 export abstract class RunningRequest implements Borrower<WorkerSession> {
@@ -20,7 +20,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
   readonly id: number;
   readonly deadline: number;
   readonly notSession: number = -1;
-  /** Left the queue, one way or the other. */
+  /** True once the request has been granted a session or refused. */
   settled = false;
 
   constructor(admission: Admission, id: number, deadline: number) {
@@ -36,7 +36,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
     try {
       this.begin(session);
     } catch (error) {
-      // Nothing has used the key: whatever throws here came before the call that does.
+      // `begin` throws only before the key is used.
       this.admission.pool.discard(session);
       this.admission.fail(this.id, error, 'before');
     }
@@ -49,7 +49,7 @@ export abstract class RunningRequest implements Borrower<WorkerSession> {
     else this.admission.replies.failed(this.id, { reason, performed: 'no', message: REFUSALS[reason] });
   }
 
-  /** *Init, and the call that uses the key, wherever that runs. Throws only before that call. */
+  /** Calls C_*Init and starts the call that uses the key, inline or on a thread. Must throw only before that call. */
   protected abstract begin(session: Session): void;
 
   protected end(session: Session): void {
@@ -144,7 +144,7 @@ export class EncryptRequest extends RunningRequest {
     const iv = random.draw(handle, GCM_IV_BYTES);
     const bytes = this.#data.length + GCM_TAG_BYTES;
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
-    // The mechanism points into `iv` and the associated data: both are held by this request until it ends.
+    // The mechanism points into `iv` and the associated data. This request keeps both alive until it ends.
     cryptoki.encryptInit(handle, gcmMechanism(iv, this.#associatedData), this.#object.handle);
     const encrypted: Settled = (error, length) => {
       if (error === undefined) this.#object.counter.calls += 1;
@@ -209,7 +209,7 @@ export class DecryptRequest extends RunningRequest {
   ): void {
     const { cryptoki } = this.admission;
     const { handle, output } = session.handle;
-    // SoftHSM wants room for the tag too, and leaves the operation active when there is none.
+    // SoftHSM requires output space for the tag too, and leaves the operation active if the buffer is too small.
     const bytes = message.sealed.length;
     const room = bytes <= output.length ? output : Buffer.allocUnsafeSlow(bytes);
     const how: Mechanism =
@@ -230,9 +230,10 @@ export class DecryptRequest extends RunningRequest {
   }
 
   /**
-   * Some modules answer a bad ciphertext and a dying token with one and the same code. The key's own known-good
-   * ciphertext tells them apart: were every such answer held against the token, any client could take it down. Others
-   * call a bad ciphertext bad data: that must not read differently to whoever tries ciphertexts.
+   * Classifies a decryption failure. Some modules return the same code for a bad ciphertext and a failing token, so
+   * this decrypts the key's known-good ciphertext to distinguish them. Otherwise any client could take the token out of
+   * service with bad ciphertexts. Other modules report a bad ciphertext as invalid data. That gets the same error, to
+   * avoid a decryption oracle.
    */
   #rejected(session: Session, error: Error): void {
     const { knownGood } = this.#object;
@@ -284,7 +285,7 @@ export class DecryptRequest extends RunningRequest {
   }
 }
 
-/** About the input, and a decryption's only input is the ciphertext. */
+/** Codes for invalid input. In a decryption they can only refer to the ciphertext. */
 const BAD_DATA: readonly string[] = ['CKR_DATA_INVALID', 'CKR_DATA_LEN_RANGE'];
 
 export class RandomRequest extends RunningRequest {

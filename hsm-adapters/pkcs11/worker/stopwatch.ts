@@ -1,8 +1,8 @@
-/** Times the requests that the broker traces, from their session to their result. */
+/** Times traced requests from the grant of a session to the result. */
 
 import { MOMENT_BYTES, writeMoment } from '../../processes/shared-clock.ts';
 
-/** Holds an id from its frame to its answer. */
+/** Tracks a request id from the arrival of its frame until its reply. */
 export class Stopwatch {
   readonly #began = new Map<number, number>();
   readonly #moments = Buffer.alloc(2 * MOMENT_BYTES);
@@ -15,7 +15,10 @@ export class Stopwatch {
     if (this.#began.has(id)) this.#began.set(id, performance.now());
   }
 
-  /** What its Done begins with, valid until the next call; undefined: it is not timed. */
+  /**
+   * Returns the two timestamps that start the Done frame, or undefined if the request is not traced. The next call
+   * overwrites the buffer.
+   */
   stop(id: number): Buffer | undefined {
     const began = this.#began.get(id);
     if (began === undefined) return undefined;

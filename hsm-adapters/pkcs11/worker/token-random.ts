@@ -1,9 +1,9 @@
-/** Random bytes from the token's generator and this process's together, so that either may fail. */
+/** Generates random bytes by combining the token's RNG with the process's CSPRNG. */
 
 import crypto from 'node:crypto';
 import type { Cryptoki, SessionHandle } from '../cryptoki/cryptoki.ts';
 
-/** The token's generator gave zeros, or the same bytes twice: it must not make another IV. */
+/** The token's RNG returned zeros or repeated its output. It must not generate further IVs. */
 export class RandomBroken extends Error {
   override readonly name = 'RandomBroken';
 }
@@ -12,11 +12,11 @@ const DRAW_BYTES = 16;
 const ZEROS = Buffer.alloc(DRAW_BYTES);
 
 /**
- * Random bytes out of two generators, the token's and this process's, so that either may fail silently: their
- * XOR is as unpredictable, and as unlikely to repeat, as the better of the two (NIST SP 800-38D, 8.2.2, for IVs).
+ * XORs the output of the two generators, so that either may fail silently. The result is as unpredictable and as
+ * unlikely to repeat as the better of the two (see NIST SP 800-38D, section 8.2.2, for IVs).
  *
- * The token's share is watched where a coincidence is out of the question: draws are at least 16 bytes, and two
- * equal ones, or zeros, mean a broken generator or a virtual machine taken back in time.
+ * Every draw from the token has at least 16 bytes, which rules out coincidence. Zeros or two equal draws in a row mean
+ * a broken RNG or a restored VM snapshot.
  */
 export class TokenRandom {
   readonly #cryptoki: Cryptoki;
@@ -26,7 +26,7 @@ export class TokenRandom {
     this.#cryptoki = cryptoki;
   }
 
-  /** Throws `RandomBroken`, or `CkrError` when the token has no random bytes to give. */
+  /** Throws `RandomBroken`, or `CkrError` if C_GenerateRandom fails. */
   draw(session: SessionHandle, bytes: number): Buffer {
     const drawn = Buffer.alloc(Math.max(bytes, DRAW_BYTES));
     this.#cryptoki.random(session, drawn);

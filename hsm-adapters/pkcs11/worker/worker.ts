@@ -1,4 +1,4 @@
-/** The program of a token worker: loads one module, logs in once, and answers the broker's frames. */
+/** Runs the token worker process, which loads one module, logs in once and serves the broker's requests. */
 
 import crypto from 'node:crypto';
 import fs from 'node:fs';
@@ -39,11 +39,10 @@ import { Stopwatch } from './stopwatch.ts';
 import { TokenRandom } from './token-random.ts';
 
 /**
- * The token worker: the only process that loads a PKCS#11 library and reads a PIN. One token, one module, one
- * C_Login in its life. It knows no policy and opens no listener; a vendor's code may crash or hang it, and
- * then the broker replaces it.
+ * The broker never loads a PKCS#11 module or reads a PIN: each token's worker does. A worker calls C_Login once in its
+ * lifetime, knows no policy and opens no listener. If vendor code crashes or hangs it, the broker replaces it.
  *
- * Nothing of the vendor's runs before user id and permissions are dropped.
+ * No vendor code runs before the worker has dropped its user id and permissions.
  */
 
 const MAX_QUEUED = 4096;
@@ -52,7 +51,9 @@ const LOAD_REPORT_MS = 500;
 const DRAIN_CHECK_MS = 5;
 const RESULTS_AT_ONCE = 8;
 const RESULT_MS = 1;
-/** Failures in a row that look like the token's end. One may be bad luck; this many are an answer. */
+/**
+ * After this many consecutive TOKEN_UNREACHABLE failures, the token is considered lost. A single one may be transient.
+ */
 const MAX_TROUBLES = 3;
 
 interface Loaded {
@@ -71,7 +72,7 @@ interface Serving {
   readonly admission: Admission;
   readonly administration: Administration;
   readonly pool: SessionPool<WorkerSession>;
-  /** Open for good: closing a token's last session logs out. */
+  /** Stays open, because closing a token's last session logs out. */
   readonly anchor: SessionHandle;
   readonly inspect: () => TokenInfo;
   readonly changePin: (() => void) | undefined;
@@ -90,7 +91,7 @@ const channel = connectToParent({
   frame: receive,
   closed: () => {
     if (state.kind === 'found') state.pin.forget();
-    // exit() would wait for, or run into, a call that still uses the module.
+    // exit() would block on, or crash in, a call that is still inside the module.
     if ('cryptoki' in state && state.cryptoki.callsInFlight > 0) process.kill(process.pid, 'SIGKILL');
   },
 });
@@ -151,7 +152,7 @@ function begin(start: WorkerStart): void {
       const message = `no profile \`${start.profile}\`; there are: ${PROFILE_NAMES.join(', ')}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'no' });
     }
-    // As the user this was started as: the PIN file need not be readable for the worker's own.
+    // Read the PIN before dropping privileges, so that the worker's user needs no access to the PIN file.
     const pin = Pin.read(start.pin);
     const change = start.change && preparePinChange(pin, start.change);
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
@@ -192,11 +193,11 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
           const moments = stopwatch.stop(id);
           const type = moments === undefined ? WorkerFrame.Done : WorkerFrame.Done | TIMED;
           if (moments !== undefined) parts = [moments, ...parts];
-          // While every session has work and as much again waits, nobody is faster served by a result of its own: each
-          // costs a write, and wakes the broker, which then has one thing to do.
+          // Batch results while the queue is at least as long as the number of busy sessions. Sending each at once
+          // would not be faster, and would cost a write and a broker wake-up.
           if (pool.queued >= pool.lent) channel.sendWithin(RESULT_MS, type, id, ...parts);
           else channel.send(type, id, ...parts);
-          // Results of calls on this thread would all wait for the last request that has been read.
+          // Without this flush, the results of inline calls would wait until every received request had run.
           if (channel.unsentFrames >= RESULTS_AT_ONCE) channel.flush();
         },
         failed: (id, failure) => {
@@ -241,13 +242,13 @@ function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer):
   channel.send(WorkerFrame.Counted, 0, encodeJson({ calls: admission.counters.report(), counters }));
 }
 
-/** A failure that may be the token's end: a token that no longer answers, or fails again and again, is gone. */
+/** Probes the token after a suspicious failure. The token is lost if it does not respond or keeps failing. */
 function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure): void {
   if (failure.reason === 'TOKEN_UNREACHABLE') troubles += 1;
   try {
     cryptoki.tokenInfo(token.slot);
   } catch (error) {
-    // Whatever the code, vendor's own ones included: a new worker is what may help.
+    // Ask for a new worker regardless of the return code, vendor codes included.
     gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
     return;
   }
@@ -261,7 +262,7 @@ function gone(failure: WorkerFailure): void {
   leave();
 }
 
-/** Requests that wait are refused, those that run are answered; then C_Finalize, and the end. */
+/** Refuses queued requests, waits for running ones, then finalises the module and exits. */
 function stop(serving: Serving): void {
   if (serving.kind === 'stopping') return;
   state = { ...serving, kind: 'stopping' };
@@ -273,7 +274,7 @@ function stop(serving: Serving): void {
   }, DRAIN_CHECK_MS);
 }
 
-/** Sends what is queued, ends the pipe, exits. The parent kills whoever cannot. */
+/** Flushes pending frames and exits. The broker kills a worker that fails to exit. */
 function leave(): void {
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
   if (state.kind === 'found') state.pin.forget();
@@ -285,7 +286,8 @@ function leave(): void {
       return;
     }
     if (cryptoki !== undefined) {
-      // Left to the exit handlers, some modules crash; with a call in flight, C_Finalize does.
+      // Some modules crash in their exit handlers unless they are finalised, but C_Finalize crashes if a call is in
+      // flight.
       if (cryptoki.callsInFlight > 0) {
         process.kill(process.pid, 'SIGKILL');
         return;
@@ -327,7 +329,8 @@ function failureOf(error: unknown): WorkerFailure {
       ckr: ckrName(error.ckr),
     };
   }
-  // Before the token is reached: a file that is missing, a module that does not load. A new worker may do better.
+  // The error came before the token was reached, such as a missing file or a module that does not load. A new worker
+  // may succeed.
   return { reason: 'TOKEN_UNREACHABLE', performed: 'no', message: messageOf(error) };
 }
 
