@@ -1,4 +1,6 @@
-/** The broker's side of every child process: starts it, talks to it, and starts it again when it has ended. */
+/**
+ * Supervises a child process from the broker's side: starts it, exchanges frames with it and restarts it when it exits.
+ */
 
 import type { ChildProcess } from 'node:child_process';
 import type { Duplex, Readable } from 'node:stream';
@@ -10,60 +12,60 @@ import { startProcess } from './start-process.ts';
 
 export type { ChildUser };
 
-/** How one child process is started, each time. */
+/** The settings for every start of one child process. */
 export interface ChildSpec {
-  /** For the child: which of its entry's roles it plays. */
+  /** Tells the entry module which role to run. */
   readonly role: string;
   readonly name: string;
   readonly entry: URL;
-  /** Options of Node, before the entry (`isolation.ts`). */
+  /** Node options, from `isolation.ts`. */
   readonly flags: readonly string[];
-  /** The whole environment; nothing is inherited. */
+  /** The complete environment. Nothing is inherited. */
   readonly env: Readonly<Record<string, string>>;
   readonly cwd: string;
-  /** What the child becomes after it has loaded; absent when user ids are shared. */
+  /** The user that the child switches to after loading. Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
   /**
-   * Gives the child one more pipe, descriptor 5. Called at each start, in the same turn of the event loop, with the
-   * parent's end: to hand it on to another process. After the call that end is closed here.
+   * Adds a pipe as the child's descriptor 5. Called synchronously at each start with the parent's end, so that it can
+   * be passed to another process. The parent's end is closed after the call.
    */
   readonly wireDescriptor5?: ((parentEnd: Duplex) => void) | undefined;
   /** The same for descriptor 6. */
   readonly wireDescriptor6?: ChildSpec['wireDescriptor5'];
-  /** Listening sockets of this process that the child gets as well, numbered on from its last pipe. */
+  /** Listening sockets that the child inherits, as the descriptors after its last pipe. */
   readonly sockets?: readonly number[] | undefined;
-  /** Called before each start. If it throws, that start has failed, and is tried again after the back-off. */
+  /** Called before each start. If it throws, the start fails and is retried after the back-off. */
   readonly beforeStart?: (() => void) | undefined;
 }
 
 export interface ChildExit {
   readonly code: number | null;
   readonly signal: NodeJS.Signals | null;
-  /** Why the parent ended it, or could not start it. */
+  /** The reason that the parent killed the child or could not start it. */
   readonly error: Error | undefined;
 }
 
 export interface ChildHandlers {
-  /** A fresh process; nothing was received from it yet. */
+  /** Called for each new process, before its first frame. */
   started(channel: FrameChannel): void;
   frame(type: number, id: number, payload: Buffer): void;
-  /** Once for each `started`, after the last frame; and for each start that failed. */
+  /** Called once after each process's last frame, and once for each failed start. */
   exited(exit: ChildExit): void;
-  /** A line that the child printed; bounded, control characters escaped. */
+  /** Receives a line of the child's output, truncated and with control characters escaped. */
   log(line: string): void;
 }
 
-/** Time as the supervisor sees it, in milliseconds of a monotonic clock. */
+/** A monotonic clock and timers, in milliseconds. */
 export interface Timers {
   now(): number;
-  /** Returns how to cancel. */
+  /** Returns a function that cancels the timer. */
   after(ms: number, run: () => void): () => void;
 }
 
 export const systemTimers: Timers = {
   now: () => performance.now(),
   after: (ms, run) => {
-    // Node takes a longer delay for one of 1 ms.
+    // Node treats a longer delay as 1 ms.
     const timer = setTimeout(run, Math.min(ms, 0x7fffffff));
     return () => clearTimeout(timer);
   },
@@ -72,7 +74,7 @@ export const systemTimers: Timers = {
 export interface RestartPolicy {
   readonly firstDelayMs: number;
   readonly maxDelayMs: number;
-  /** A child that lived this long starts over at `firstDelayMs`. */
+  /** The back-off resets to `firstDelayMs` after a child has run for this long. */
   readonly healthyAfterMs: number;
 }
 
@@ -83,33 +85,33 @@ const defaultRestartPolicy: RestartPolicy = {
 };
 
 /**
- * - `stopped`: no process, and none will be started
- * - `running`: a process is there
- * - `waiting`: the process died; another starts when the back-off is over
- * - `stopping`: the process was asked to go
+ * - `stopped`: no process runs, and none will be started.
+ * - `running`: a process runs.
+ * - `waiting`: the process died, and another starts after the back-off.
+ * - `stopping`: the process has been asked to exit.
  */
 type ChildState = 'stopped' | 'running' | 'waiting' | 'stopping';
 
 export interface StopOptions {
-  /** Tells the child to finish by itself; without it the pipe is ended, and the child exits at once. */
+  /** Asks the child to shut down gracefully. By default the pipe is closed, and the child exits immediately. */
   readonly farewell?: ((channel: FrameChannel) => void) | undefined;
-  /** Then SIGKILL. */
+  /** The time to wait before SIGKILL. */
   readonly graceMs?: number | undefined;
 }
 
 const DEFAULT_GRACE_MS = 2_000;
 
-/** A child that ended its pipe is about to exit; one that does not is killed. */
+/** A child that closes its pipe must exit within this time, or it is killed. */
 const EXIT_AFTER_END_MS = 1_000;
 
-// A core file would hold keys of software tokens and request data. The shell replaces itself by Node: same process.
+// Disable core dumps, which would contain software token keys and request data. `exec` keeps the process id.
 const WITHOUT_CORE_FILES = 'ulimit -c 0; exec "$0" "$@"';
 
 interface Running {
   readonly process: ChildProcess;
   readonly channel: FrameChannel;
   readonly startedAt: number;
-  /** The same by the wall clock, to be held against the times of files. */
+  /** The start time on the wall clock, for comparison with file timestamps. */
   readonly startedOn: number;
   exit: { readonly code: number | null; readonly signal: NodeJS.Signals | null } | undefined;
   channelClosed: boolean;
@@ -118,11 +120,10 @@ interface Running {
 }
 
 /**
- * One child process, replaced whenever it dies, until it is stopped.
+ * Runs one child process and restarts it whenever it dies, until `stop`.
  *
- * The parent owns both pipes. A frame that is malformed, or that its reader cannot take (a handler that throws),
- * ends the child with SIGKILL and never the parent. When the parent dies, in whatever way, the kernel closes the
- * pipes and the child goes too.
+ * The parent owns both pipes. A malformed frame, or a frame handler that throws, kills the child with SIGKILL and never
+ * crashes the parent. If the parent dies for any reason, the kernel closes the pipes and the child exits.
  */
 export class SupervisedChild {
   readonly #spec: ChildSpec;
@@ -158,39 +159,37 @@ export class SupervisedChild {
     return this.#running?.process.pid;
   }
 
-  /** When the current process was started, milliseconds since the epoch. */
+  /** The start time of the current process, in milliseconds since the epoch. */
   get startedOn(): number | undefined {
     return this.#running?.startedOn;
   }
 
-  /** Of the current process. */
   get channel(): FrameChannel | undefined {
     return this.#running?.channel;
   }
 
-  /** How often a process was started in place of another. */
   get restarts(): number {
     return Math.max(0, this.#starts - 1);
   }
 
-  /** Deaths in a row, none of which came after a healthy while. */
+  /** The number of exits since a process last ran for `healthyAfterMs`. */
   get consecutiveFailures(): number {
     return this.#consecutiveFailures;
   }
 
-  /** The user id that the process ends up with. */
+  /** The process's user id after it drops privileges. */
   get uid(): number {
     return this.#spec.user?.uid ?? process.getuid?.() ?? 0;
   }
 
-  /** Does nothing unless stopped. */
+  /** Does nothing unless the state is `stopped`. */
   start(): void {
     if (this.#state !== 'stopped') return;
     this.#consecutiveFailures = 0;
     this.#spawn();
   }
 
-  /** Ends the current process with SIGKILL; another takes its place. */
+  /** Kills the current process with SIGKILL. It is then restarted. */
   kill(error: Error): void {
     const running = this.#running;
     if (running === undefined) return;
@@ -198,7 +197,7 @@ export class SupervisedChild {
     running.process.kill('SIGKILL');
   }
 
-  /** Resolves when no process is left. Safe to call again. */
+  /** Resolves when the process has exited. Idempotent. */
   stop(options: StopOptions = {}): Promise<void> {
     this.#cancelRestart?.();
     this.#cancelRestart = undefined;
@@ -234,7 +233,7 @@ export class SupervisedChild {
         cwd,
         env,
         stdio: ['ignore', 'pipe', 'pipe', 'pipe', 'pipe', ...wires.map(() => 'pipe' as const), ...sockets],
-        // A group of its own: Ctrl-C in a terminal reaches the broker alone, which then ends its children in order.
+        // Use a separate process group, so that Ctrl-C reaches only the broker, which then stops its children in order.
         detached: true,
       });
     } catch (cause) {
@@ -243,7 +242,7 @@ export class SupervisedChild {
       return;
     }
     if (child.pid === undefined) {
-      // The reason comes as an event; there is no process, and the pipes lead nowhere.
+      // The spawn failed and the pipes are unusable. The reason arrives as an event.
       child.once('error', (error) => {
         if (this.#state === 'running') this.#restartLater(this.#timers.now());
         this.#handlers.exited({ code: null, signal: null, error });
@@ -263,7 +262,7 @@ export class SupervisedChild {
     const now = () => this.#timers.now();
     forwardLines(stdout, this.#handlers.log, now);
     forwardLines(stderr, this.#handlers.log, now);
-    // Nothing is ever said on it; reading shows its end.
+    // The lifeline carries no data. Read it only to detect that it has closed.
     lifeline.on('error', () => lifeline.destroy());
     lifeline.resume();
 
@@ -283,7 +282,7 @@ export class SupervisedChild {
     };
     this.#running = running;
     this.#state = 'running';
-    // Signalling failed: the process is gone already, and its exit tells the rest.
+    // Sending a signal failed because the process is already gone. The exit event follows.
     child.on('error', (error) => {
       running.error ??= error;
     });
@@ -295,7 +294,7 @@ export class SupervisedChild {
   }
 
   #wire(parentEnd: Duplex, descriptor: number, wire: ChildSpec['wireDescriptor5']): void {
-    // A child that is gone before it has read tells so by its exit.
+    // If the child dies before reading, its exit event reports that.
     parentEnd.on('error', () => parentEnd.destroy());
     try {
       wire?.(parentEnd);
@@ -322,7 +321,7 @@ export class SupervisedChild {
     this.#settle(running);
   }
 
-  /** The end of a process: after its exit and its last frame, whichever comes later. */
+  /** Finishes a process once it has exited and its channel has closed, in either order. */
   #settle(running: Running): void {
     if (running.exit === undefined || !running.channelClosed) return;
     running.cancelKill?.();
@@ -348,7 +347,7 @@ export class SupervisedChild {
   }
 }
 
-/** What a dead process leaves of its pipe when it had not read all. Its exit says more. */
+/** True for the pipe errors that a process causes by dying with unread data. Its exit status is more informative. */
 function isReset({ cause }: FrameError): boolean {
   return cause instanceof Error && 'code' in cause && (cause.code === 'ECONNRESET' || cause.code === 'EPIPE');
 }

@@ -1,4 +1,4 @@
-/** The child's side of every child process: its arguments, its pipe, its lifeline, and what it gives up. */
+/** Sets up a child process: reads its arguments, connects it to the broker and drops its privileges. */
 
 import { once } from 'node:events';
 import { Socket } from 'node:net';
@@ -7,23 +7,23 @@ import { FrameChannel, type FrameError, type FrameHandlers } from './frame-chann
 import { collectAfterLoading } from './modest-memory.ts';
 
 /**
- * What every child process does with what it inherited: descriptor 3 is the pipe to the broker, descriptor 4 its
- * lifeline. The parent's half is `child-process.ts`.
+ * Every child inherits descriptor 3, the frame pipe to the broker, and descriptor 4, the lifeline that detects the
+ * broker's death. `child-process.ts` is the parent's side.
  *
- * A child imports everything first, then gives up its user id and its permissions, and only then looks at bytes
- * from strangers or runs a vendor's code.
+ * A child first imports all its code, then drops its user id and permissions. Only then may it parse untrusted input or
+ * run vendor code.
  */
 export interface ChildUser {
   readonly uid: number;
   readonly gid: number;
-  /** Supplementary groups that stay; all others are dropped. */
+  /** Supplementary groups to keep. All others are dropped. */
   readonly groups: readonly number[];
 }
 
 interface ChildArguments {
   readonly role: string;
   readonly name: string;
-  /** Absent when user ids are shared. */
+  /** Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
 }
 
@@ -41,7 +41,7 @@ type PermissionScope =
 const PIPE_DESCRIPTOR = 3;
 const LIFELINE_DESCRIPTOR = 4;
 
-/** What the parent put into argv[2], as JSON. Throws when that is not what a parent writes. */
+/** Parses the JSON that the parent passes in argv[2]. Throws if it is missing or malformed. */
 export function readChildArguments(): ChildArguments {
   const text = process.argv[2];
   if (text === undefined) throw new Error('this program is started by the broker');
@@ -60,14 +60,14 @@ function readUser(value: unknown): ChildUser {
   return { uid, gid, groups };
 }
 
-/** Zero is no user to drop to. */
+/** Rejects 0, because switching to root drops nothing. */
 function isId(value: unknown): value is number {
   return Number.isSafeInteger(value) && (value as number) > 0;
 }
 
 /**
- * The channel to the broker. When it closes, for whatever reason, `closed` is called and the process exits: a
- * child without its broker has nothing to do. A child calls this when it has loaded, and before it has work.
+ * Opens the channel to the broker. When it closes for any reason, `closed` is called and the process exits. Call this
+ * after loading and before accepting work.
  */
 export function connectToParent(handlers: FrameHandlers): FrameChannel {
   collectAfterLoading();
@@ -81,12 +81,15 @@ export function connectToParent(handlers: FrameHandlers): FrameChannel {
   });
 }
 
-/** The longest that `outlivingParent` keeps a process whose parent is gone. */
+/** The longest time that `outlivingParent` keeps a process alive after its parent has died. */
 export const OUTLIVE_MS = 30_000;
-/** 1 while `outlivingParent` runs. Shared with the lifeline's thread. */
+/** Holds 1 while `outlivingParent` runs. Shared with the lifeline thread. */
 const outliving = new Int32Array(new SharedArrayBuffer(4));
 
-/** Runs a synchronous call that must not be cut off: if the parent dies meanwhile, this process dies after the call. */
+/**
+ * Runs a synchronous call that must not be interrupted. If the parent dies meanwhile, this process is killed after the
+ * call.
+ */
 export function outlivingParent(call: () => void): void {
   Atomics.store(outliving, 0, 1);
   try {
@@ -97,7 +100,7 @@ export function outlivingParent(call: () => void): void {
   }
 }
 
-// Runs in a thread of its own: it must not depend on the main thread's event loop, which a module can block for good.
+// Runs in its own thread, because a PKCS#11 module can block the main event loop forever.
 const LIFELINE_SOURCE = `
 const { Socket } = require('node:net');
 const { parentPort, workerData } = require('node:worker_threads');
@@ -111,8 +114,8 @@ parentPort.postMessage('watching');
 `;
 
 /**
- * Ties this process to its parent even while the main thread is blocked in native code: when the parent's end of
- * descriptor 4 goes, the process kills itself with SIGKILL. Resolves once that is watched.
+ * Starts a thread that kills this process with SIGKILL when the parent's end of descriptor 4 closes. This works even
+ * while the main thread is blocked in native code. Resolves once the thread is watching.
  */
 export async function startLifeline(): Promise<void> {
   const thread = new Worker(LIFELINE_SOURCE, {
@@ -123,14 +126,14 @@ export async function startLifeline(): Promise<void> {
     resourceLimits: { maxOldGenerationSizeMb: 8, maxYoungGenerationSizeMb: 1 },
   });
   await once(thread, 'message');
-  // Without its watcher the process must not live on.
+  // The process must not outlive its lifeline thread.
   thread.on('exit', () => process.kill(process.pid, 'SIGKILL'));
   thread.unref();
 }
 
 /**
- * Becomes `user` for good, with no other groups than its own. Undefined: user ids are shared and nothing changes.
- * Throws if anything of the old identity is left.
+ * Permanently switches to `user` and its groups. Does nothing if `user` is undefined. Throws if any of the old user or
+ * group ids remains.
  */
 export function dropPrivileges(user: ChildUser | undefined): void {
   if (user === undefined) return;
@@ -153,7 +156,7 @@ export function dropPrivileges(user: ChildUser | undefined): void {
   }
 }
 
-/** Gives up permissions for good. Throws when the process does not run under the permission model. */
+/** Permanently drops permissions. Throws if the process does not run under Node's permission model. */
 export function dropPermissions(scopes: readonly PermissionScope[]): void {
   // The type says always present; at run time it is there under --permission only.
   const permission = process.permission as typeof process.permission | undefined;

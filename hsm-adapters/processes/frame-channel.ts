@@ -1,35 +1,37 @@
-/** Length-prefixed frames on the pipe between the broker and a child. */
+/** Sends and receives length-prefixed frames on the pipe between the broker and a child. */
 
 import { Socket } from 'node:net';
 import type { Duplex } from 'node:stream';
 
 /**
- * Frames on the pipe between the broker and a child.
+ * Frame layout: u32be length of the rest · u8 type · u32be id · payload. The sender chooses the id, and a reply repeats
+ * it. Each protocol defines its own types (see `worker-frames.ts` and the gateway's `protocol.ts`).
  *
- * Layout: u32be length of what follows · u8 type · u32be id · payload. Ids are the sender's own; a reply carries
- * the id of what it answers. Types are given meaning by whoever owns the pipe (`worker-frames.ts`, the gateway's
- * `protocol.ts`).
- *
- * Frames sent within one turn of the event loop leave in one write: under load a single system call carries
- * many. A frame that is too long or too short, or that `frame` throws at (an unknown type, a payload that does not
- * parse), is fatal for the channel: the owner ends the child and goes on. Nothing read from a pipe is trusted beyond
- * its own length, and nothing read from it reaches the owner as an uncaught exception.
+ * Frames sent in one turn of the event loop are batched into one write. The channel closes if a frame has an invalid
+ * length or the `frame` handler throws, for example on an unknown type or a malformed payload. The owner then kills the
+ * child and continues. Input from a pipe is untrusted and never causes an uncaught exception in the owner.
  */
 export const HEADER_BYTES = 9;
 
 /**
- * 2 MiB of request, which is what a gateway accepts, and room for names: a message above 1 MiB reaches the broker, whose
- * refusal says what to do instead. Anything longer is a broken peer.
+ * The 2 MiB that a gateway accepts, plus space for names. A message over 1 MiB must still reach the broker, whose error
+ * explains the alternative. A longer frame means a broken peer.
  */
 export const MAX_FRAME_BYTES = 0x220000;
 
-/** Added to a frame's type where traces are made: its owner says which frames may have it, and what they carry then. */
+/**
+ * A flag in the frame type that marks traced frames. Each protocol defines which frames may have it and what they then
+ * contain.
+ */
 export const TIMED = 0x80;
 
 export interface FrameHandlers {
-  /** `payload` is a view into the receive buffer: valid after the call too, but keep no small slice of it for long. */
+  /**
+   * `payload` is a view of the receive buffer. It stays valid after the call, but keeping a small slice retains the
+   * whole buffer.
+   */
   frame(type: number, id: number, payload: Buffer): void;
-  /** Called once. `error` is undefined when the other side ended the pipe in good order. */
+  /** Called once. `error` is undefined if the peer closed the pipe cleanly. */
   closed(error: FrameError | undefined): void;
 }
 
@@ -43,14 +45,14 @@ const FLUSH_BYTES = 1 << 18;
 export class FrameChannel {
   readonly #stream: Duplex;
   readonly #handlers: FrameHandlers;
-  /** Received and not yet a whole frame: as long as the frame will be, or 4 while that is not known. */
+  /** An incomplete frame. The buffer has the frame's full size, or 4 bytes until the length is known. */
   #partial: Buffer | undefined;
   #partialLength = 0;
   #out: Buffer = Buffer.allocUnsafe(OUT_BYTES);
   #outLength = 0;
   #outFrames = 0;
   #flushScheduled = false;
-  /** Frames that were sent with leave to wait go by then. */
+  /** The timer that flushes frames queued by `sendWithin`. */
   #latest: NodeJS.Timeout | undefined;
   #closed = false;
 
@@ -63,12 +65,12 @@ export class FrameChannel {
     stream.on('error', (cause) => this.#close(new FrameError('pipe failed', { cause })));
   }
 
-  /** Bytes accepted by `send` that the kernel has not taken yet. */
+  /** The number of queued bytes that the kernel has not accepted yet. */
   get pendingBytes(): number {
     return this.#outLength + this.#stream.writableLength;
   }
 
-  /** Frames that no write has taken yet. */
+  /** The number of frames queued since the last write. */
   get unsentFrames(): number {
     return this.#outFrames;
   }
@@ -85,7 +87,7 @@ export class FrameChannel {
     setImmediate(() => this.flush());
   }
 
-  /** As `send`, for a frame that may wait for others: it leaves with the next that may not, or after `milliseconds`. */
+  /** Like `send`, but delays the frame for batching, until the next flush or for at most `milliseconds`. */
   sendWithin(milliseconds: number, type: number, id: number, ...parts: readonly Uint8Array[]): void {
     this.#put(type, id, parts);
     if (this.#outFrames > 0) this.#latest ??= setTimeout(() => this.flush(), milliseconds);
@@ -112,18 +114,18 @@ export class FrameChannel {
     if (at >= FLUSH_BYTES) this.flush();
   }
 
-  /** Hands everything queued to the kernel now. */
+  /** Writes all queued frames now. */
   flush(): void {
     this.#flushScheduled = false;
     clearTimeout(this.#latest);
     this.#latest = undefined;
     if (this.#outLength === 0 || this.#closed) return;
     this.#stream.write(this.#out.subarray(0, this.#outLength));
-    // Mostly the kernel has them now, and the buffer is used again: one that was filled bit by bit would be old when it is
-    // garbage, and wait for a full collection, which a worker hardly ever has.
+    // Usually the kernel has accepted all bytes, and the buffer is reused. A slowly filled buffer would be promoted to
+    // the old generation and freed only by a full GC, which is rare in a worker.
     const isTaken = this.#stream instanceof Socket && this.#stream.writableLength === 0;
     if (!isTaken || this.#out.buffer.byteLength > OUT_BYTES) {
-      // The stream may still hold the bytes: the next frames go behind them, or into a new buffer.
+      // The stream may still reference these bytes. Write the next frames after them, or to a new buffer.
       this.#out = this.#out.subarray(this.#outLength);
       if (this.#out.length < 1024) this.#out = Buffer.allocUnsafe(OUT_BYTES);
     }
@@ -131,7 +133,7 @@ export class FrameChannel {
     this.#outFrames = 0;
   }
 
-  /** Sends what is queued, then ends the pipe. */
+  /** Flushes the queued frames and closes the pipe. */
   end(): void {
     this.flush();
     this.#stream.end();
@@ -163,7 +165,7 @@ export class FrameChannel {
     if (!this.#closed && at < chunk.length) this.#keep(chunk.subarray(at), 4);
   }
 
-  /** Adds to the frame begun in an earlier chunk; returns how much of `chunk` that took. */
+  /** Appends to the incomplete frame. Returns the number of bytes consumed from `chunk`. */
   #complete(chunk: Buffer): number {
     let at = 0;
     for (let partial = this.#partial; partial !== undefined; partial = this.#partial) {
@@ -182,7 +184,7 @@ export class FrameChannel {
     return at;
   }
 
-  /** A buffer of the frame's own size: a peer that drips bytes costs no more than one frame, and no copy for each. */
+  /** Allocates the whole frame at once, so that a peer that trickles bytes costs one buffer and no repeated copying. */
   #keep(begun: Buffer, total: number): void {
     this.#partial = Buffer.allocUnsafe(total);
     this.#partialLength = begun.copy(this.#partial);

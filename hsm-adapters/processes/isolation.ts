@@ -1,4 +1,4 @@
-/** What each role may do: the options that Node is started with, and the user ids. */
+/** Defines the Node options and user ids that isolate each role of child process. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -21,13 +21,11 @@ import {
 } from './role-code.ts';
 
 /**
- * What each role may do: Node's options and the user ids.
- *
- * The boundary is the user id. The permission model is a seat belt around it: it restricts neither signals nor
- * inherited descriptors nor native code. test/integration/isolation/ starts intruders with exactly these.
+ * The user id is the security boundary. Node's permission model is only defence in depth: it does not restrict signals,
+ * inherited descriptors or native code. test/integration/isolation/ runs hostile programs with exactly these settings.
  */
 
-/** The directory that holds `broker/` and `hsm-adapters/`: the clone, or the build's output. */
+/** Returns the directory that contains `broker/` and `hsm-adapters/`: the repository root or the build output. */
 export function treeRoot(): string {
   return fileURLToPath(new URL('../../', import.meta.url));
 }
@@ -36,8 +34,8 @@ export function entryUrl(pathWithoutExtension: string, root: string = treeRoot()
   return pathToFileURL(`${join(root, pathWithoutExtension)}${EXTENSION}`);
 }
 
-// `node:sqlite` writes files without any grant; SIGUSR1 would open the inspector for anybody who may signal. Young
-// generations are small here: helping threads wake up for them at more cost than they save.
+// `node:sqlite` bypasses the permission model for file writes. SIGUSR1 would open the inspector for any process that
+// can send signals. Parallel scavenging costs more than it saves on these small young generations.
 const EVERY_ROLE = [
   '--permission',
   '--no-parallel-scavenge',
@@ -46,51 +44,55 @@ const EVERY_ROLE = [
   '--disable-warning=ExperimentalWarning',
   // For `collectAfterLoading`.
   '--expose-gc',
-  // Node strips types with WebAssembly, once: optimising that takes a quarter of a child's start, and 15 MiB for good.
+  // Node strips types once, with WebAssembly. Optimising that code takes a quarter of a child's startup time and
+  // retains 15 MiB.
   ...(EXTENSION === '.ts' ? ['--liftoff-only'] : []),
 ] as const;
 
-/** For the gateway and the control gateway. `net` and `fs.read` are dropped once it listens. */
+/** Flags for the gateway and the control gateway, which drop `net` and `fs.read` once they listen. */
 export function gatewayFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
 }
 
-/** For the fetcher, which calls out all its life. `fs.read` is dropped once it has loaded. */
+/** Flags for the fetcher, which keeps network access and drops `fs.read` after loading. */
 export function fetcherFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
 }
 
-/** For the client of the Workload API, likewise. */
+/** Flags for the Workload API client, which keeps network access and drops `fs.read` after loading. */
 export function workloadApiFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
 }
 
-/** For the publication gateway, as for the other gateways: it reads its own few modules, and no package. */
+/** Flags for the publication gateway. It drops the same permissions as the other gateways and reads no packages. */
 export function publicationFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
 }
 
-/** For the metrics gateway, which gives up the same as the publication gateway. */
+/** Flags for the metrics gateway, which drops the same permissions as the publication gateway. */
 export function metricsFlags(root: string): string[] {
   return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
 }
 
-/** For the verifier, which never has a network. `fs.read` is dropped once it has loaded. */
+/** Flags for the verifier, which never has network access and drops `fs.read` after loading. */
 export function verifierFlags(root: string): string[] {
   return [...EVERY_ROLE, '--no-addons', ...reads(codePaths(root, VERIFIER_CODE))];
 }
 
 interface WorkerFiles {
-  /** Absent when the PIN comes through a descriptor. */
+  /** Absent if the PIN arrives on a descriptor. */
   readonly pinFile?: string | undefined;
-  /** Of a worker that changes the PIN: the next one is read, the receipt written. */
+  /** For a PIN change, the worker reads `nextPinFile` and writes `receipt`. */
   readonly nextPinFile?: string | undefined;
   readonly receipt?: string | undefined;
-  /** The PKCS#11 library: its digest goes into the software generation. */
+  /** The PKCS#11 library. The worker reads it to compute the digest for the runtime manifest. */
   readonly module: string;
 }
 
-/** For a token worker. Everything but loading native code that is already open is dropped before the module runs. */
+/**
+ * Flags for a token worker. It drops all permissions before the module runs, and can then use only the add-on that is
+ * already loaded.
+ */
 export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = WORKER_CODE): string[] {
   const granted = [files.module, files.pinFile, files.nextPinFile].filter((file) => file !== undefined);
   return [
@@ -103,23 +105,23 @@ export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = W
   ];
 }
 
-/** For the doctor, which does with a module what a worker does, and more. */
+/** Flags for the `doctor` process: those of a worker, with access to the doctor's code. */
 export function doctorFlags(root: string, files: WorkerFiles): string[] {
   return workerFlags(root, files, DOCTOR_CODE);
 }
 
 interface CourierFiles {
-  /** Read and written. */
+  /** Needs read and write access. */
   readonly queueDirectory: string;
-  /** Secrets of its destinations, and roots that they are trusted by: read before it gives up its user id. */
+  /** The destinations' secrets and CA certificates, which the process reads before it drops privileges. */
   readonly files: readonly string[];
-  /** Files that it appends entries to. */
+  /** Sink files to which the process appends audit entries. */
   readonly sinkFiles?: readonly string[];
-  /** Programs are configured that it starts; they run as its user, and the permission model does not reach them. */
+  /** True if hook programs are configured. They run as the egress process's user, outside the permission model. */
   readonly hasHooks: boolean;
 }
 
-/** For the courier, which calls out all its life. */
+/** Flags for the egress process, which keeps network access. */
 export function courierFlags(
   root: string,
   { queueDirectory, files, sinkFiles = [], hasHooks }: CourierFiles,
@@ -141,21 +143,21 @@ function reads(paths: readonly string[]): string[] {
 
 function grants(option: string, paths: readonly string[]): string[] {
   for (const path of paths) {
-    // Node reads these as a pattern and would grant more than was meant.
+    // Node would treat these characters as a pattern and grant too much.
     if (path.includes('*') || path.includes(','))
       throw new Error(`a path with \`*\` or \`,\` cannot be granted: ${path}`);
   }
   return [...new Set(paths)].map((path) => `${option}=${path}`);
 }
 
-/** Numbers need no entry in /etc/passwd. */
+/** These user ids need no entry in /etc/passwd. */
 export const DEFAULT_UID_BASE = 64_000;
 
 /**
- * A user of its own for each role, or none (undefined) where the broker may not change users.
+ * A separate user for each role. All are undefined if the broker cannot switch users.
  *
- * All gateways for workloads are one user, as they share one listening socket anyway. A
- * token worker's files belong to its user: `number` must stay with the token while others come and go.
+ * All workload gateways share one user, because they share a listening socket. A token's files belong to its worker's
+ * user, so a token must keep its `number` when other tokens are added or removed.
  */
 export interface RoleUsers {
   readonly gateway: ChildUser | undefined;
@@ -166,7 +168,7 @@ export interface RoleUsers {
   readonly publicationGateway: ChildUser | undefined;
   readonly metricsGateway: ChildUser | undefined;
   readonly verifier: ChildUser | undefined;
-  /** `number` from 0 to 999. `groups` are the names of extra groups that the module needs. */
+  /** `number` ranges from 0 to 999. `groups` names the supplementary groups that the module needs. */
   worker(number: number, groups?: readonly string[]): ChildUser | undefined;
 }
 
@@ -224,7 +226,10 @@ function groupId(name: string): number {
 
 type IsolationReport = 'processes isolated by user id' | 'processes not isolated';
 
-/** What `status` and the start-up banner say, of the user ids that the children end up with and the broker's own. */
+/**
+ * Returns the isolation line for `status` and the startup banner. Processes are isolated if the broker and all children
+ * have distinct user ids.
+ */
 export function isolationReport(
   children: readonly (ChildUser | undefined)[],
   brokerUid: number | undefined = process.getuid?.(),

@@ -1,4 +1,4 @@
-/** Hands on what a child prints, bounded and with control characters escaped. */
+/** Forwards a child's output to the operational log, sanitised and rate-limited. */
 
 import type { Readable } from 'node:stream';
 
@@ -7,8 +7,9 @@ const MAX_LINES_PER_WINDOW = 200;
 const WINDOW_MS = 10_000;
 
 /**
- * Hands on what a child prints, line by line. A child may have been taken over: lines are cut, control characters
- * escaped (a terminal or a log viewer interprets them), and what exceeds 200 lines in 10 s is counted, not kept.
+ * Calls `line` for each line of output. The child may be compromised, so long lines are truncated and control
+ * characters, which terminals and log viewers interpret, are escaped. Lines beyond 200 in 10 seconds are counted and
+ * dropped.
  */
 export function forwardLines(stream: Readable, line: (text: string) => void, now: () => number): void {
   let rest: Buffer = EMPTY;
@@ -49,7 +50,7 @@ export function forwardLines(stream: Readable, line: (text: string) => void, now
     if (rest.length > 0) emit(rest);
     if (dropped > 0) line(`(${dropped} lines left out)`);
   });
-  // The pipe of a child that died may end in an error; its end is reported by the process itself.
+  // A dead child's pipe may end in an error. The exit itself is reported separately.
   stream.on('error', (error) => line(`(output ended: ${error.message})`));
 }
 

@@ -1,9 +1,9 @@
-/** How a process gives back memory that it needed once. bench/memory.md has what each keeps. */
+/** Helps a process release memory that it needed only once. */
 
 /**
- * For the environment. Left to itself, glibc raises these thresholds to the largest block that was ever freed, up to 32 and
- * 64 MiB, and from then on keeps what is freed below them. These are above what all but the largest requests need, which would
- * otherwise pay for fresh pages each time. Other C libraries ignore them.
+ * Environment variables that pin glibc's malloc thresholds. By default glibc raises them to the largest block ever
+ * freed, up to 32 and 64 MiB, and retains freed memory below them. These values exceed the needs of all but the largest
+ * requests, so that normal requests do not pay for fresh pages. Other C libraries ignore them.
  */
 export const MALLOC_THRESHOLDS = {
   MALLOC_MMAP_THRESHOLD_: String(2 << 20),
@@ -11,9 +11,9 @@ export const MALLOC_THRESHOLDS = {
 } as const;
 
 /**
- * Collects what loading has left in this thread: its garbage, and the bytecode that ran once, which holds 4 MiB of the type
- * stripper. V8 would wait for several full collections, and a thread that keeps little never has one. Stops the thread for
- * some 40 ms, so call it before the first request. Does nothing without `--expose-gc`.
+ * Frees this thread's startup garbage and run-once bytecode, which retains 4 MiB of the type stripper. V8 would wait
+ * for several full GCs, which a thread with a small heap never has. Pauses the thread for about 40 ms, so call it
+ * before the first request. Does nothing without `--expose-gc`.
  */
 export function collectAfterLoading(): void {
   globalThis.gc?.({ type: 'major', execution: 'sync', flavor: 'last-resort' });

@@ -1,20 +1,21 @@
-/** The files and packages that the program of each role consists of, which are all that it may read of this tree. */
+/** Lists the source files and packages that each role of child process may read. */
 
 import { existsSync, realpathSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 
 /**
- * The code that the program of each role consists of, as paths that its process may read: no other room of the
- * broker, no other package, and never the tree as a whole, because an instance may lie inside it.
+ * The read allowlist of one role. It excludes all other modules and packages. It never grants the whole tree, because
+ * an instance directory may be inside it.
  *
- * test/integration/isolation/role-code.test.ts holds these lists to what each program loads, in both directions.
+ * test/integration/isolation/role-code.test.ts checks that each list matches the files that its program loads, with
+ * none missing or extra.
  */
 export interface RoleCode {
   /** The entry module, without its extension. A build bundles the role's code into this one file. */
   readonly program: string;
-  /** Folders (ending in `/`), and modules without their extension where a folder holds more than the role needs. */
+  /** Folders, which end in `/`, and single modules without their extension if the role needs only part of a folder. */
   readonly own: readonly string[];
-  /** Folders of files that it reads but does not import. */
+  /** Folders of data files, which the role reads but does not import. */
   readonly data?: readonly string[];
   readonly packages: readonly string[];
 }
@@ -139,7 +140,7 @@ export const WORKLOAD_API_CODE: RoleCode = {
     'broker/identity/bundles/workload-api/protocol',
     'hsm-adapters/processes/',
   ],
-  // gRPC without the parsers of certificates, and what reads a .proto file.
+  // The gRPC packages without the certificate parsers, plus the packages that load a .proto file.
   packages: [
     ...GATEWAY_CODE.packages.filter((name) => !FETCHER_CODE.packages.includes(name)),
     '@protobufjs/codegen',
@@ -164,7 +165,7 @@ export const WORKER_CODE: RoleCode = {
   packages: [NATIVE_PACKAGE],
 };
 
-/** A worker's, and what finds out what a module can do. */
+/** The worker's code plus the module tests. */
 export const DOCTOR_CODE: RoleCode = {
   program: 'hsm-adapters/pkcs11/doctor/doctor-process',
   own: [
@@ -216,10 +217,10 @@ export const ROLES: readonly RoleCode[] = [
   COURIER_CODE,
 ];
 
-/** The extension of this tree's programs: `.ts` in a clone, `.js` in a build. */
+/** The extension of source files: `.ts` in the repository, `.js` in a build. */
 export const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
-/** `root` is the directory that holds `broker/` and `hsm-adapters/`: the clone, or the build's output. */
+/** Returns the paths that a role may read. `root` is the directory that contains `broker/` and `hsm-adapters/`. */
 export function codePaths(root: string, code: RoleCode): string[] {
   const isBundled = EXTENSION === '.js';
   const own = [...(isBundled ? [code.program] : code.own), ...(code.data ?? [])];
@@ -236,14 +237,20 @@ export function codePaths(root: string, code: RoleCode): string[] {
   ];
 }
 
-/** A link is followed before the permission is asked for. A directory keeps the slash that makes its grant exact. */
+/**
+ * Returns a path and its symlink target, because links are resolved before the permission check. A directory keeps its
+ * trailing slash, which makes the grant exact.
+ */
 export function withTarget(path: string): string[] {
   if (!existsSync(path)) return [path];
   const target = realpathSync(path);
   return [path, path.endsWith('/') ? `${target}/` : target];
 }
 
-/** `node_modules` of the tree, and of the package that the tree was installed as a part of. */
+/**
+ * Returns the `node_modules` directories of the tree and of its ancestors, for when Lastmile is installed as a
+ * dependency.
+ */
 function packageDirectories(root: string): string[] {
   return ancestors(root)
     .map((directory) =>
@@ -252,7 +259,7 @@ function packageDirectories(root: string): string[] {
     .filter((directory) => existsSync(directory));
 }
 
-/** Node looks for the nearest package.json to tell how to read a `.js` file. */
+/** Returns the nearest package.json, which Node reads to determine the module type of a `.js` file. */
 function packageFiles(root: string): string[] {
   const nearest = ancestors(root)
     .map((directory) => join(directory, 'package.json'))

@@ -1,19 +1,24 @@
-/** Moments as the processes of one machine tell them to each other: `performance.now()` starts anew in each of them. */
+/** Exchanges timestamps between processes on one machine, each of which has its own origin for `performance.now()`. */
 
-/** Where `performance.now()` is 0 on the system's monotonic clock, milliseconds. */
+/** The origin of `performance.now()` on the system's monotonic clock, in milliseconds. */
 const ORIGIN = Math.min(
-  // A process that loses its processor between the two readings gets too much, and never too little.
+  // Take the minimum, because preemption between the two readings can only increase a sample.
   ...Array.from({ length: 8 }, () => -performance.now() + Number(process.hrtime.bigint()) / 1e6),
 );
 
 export const MOMENT_BYTES = 8;
 
-/** Writes a `performance.now()` of this process, as f64be. @returns the offset behind it */
+/** Writes a `performance.now()` value as an f64be timestamp. Returns the offset after it. */
 export function writeMoment(bytes: Buffer, moment: number, at: number): number {
   return bytes.writeDoubleBE(moment + ORIGIN, at);
 }
 
-/** As a `performance.now()` of this process. Any number, NaN too: the writer chose it. @throws RangeError beyond the end */
+/**
+ * Reads a timestamp as a `performance.now()` value of this process. The value is untrusted and may be any number,
+ * including NaN.
+ *
+ * @throws RangeError if the buffer is too short
+ */
 export function readMoment(bytes: Buffer, at: number): number {
   return bytes.readDoubleBE(at) - ORIGIN;
 }

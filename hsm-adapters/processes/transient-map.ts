@@ -1,13 +1,16 @@
-/** A Map for what comes and goes with requests, kept so that what has gone can die young. */
+/** Provides a map for short-lived request state that lets removed values be collected in the young generation. */
 
-/** Far fewer requests than pass between two collections of a young generation. */
+/**
+ * The number of removals between rebuilds of the map. Far more requests than this pass between two young-generation
+ * GCs.
+ */
 const RENEW_AFTER = 256;
 
 /**
- * A Map would do, but for the collector. As entries come and go, V8 replaces a Map's table again and again, and each old
- * table keeps its entries and points to the next. Once one of them is in the old generation, every later one is copied there
- * too, with all that was under way when it was replaced, and stays until a full collection. Here old tables hold emptied
- * places, and their chain is cut from time to time by going on in a new Map.
+ * A plain Map performs badly under churn. V8 replaces its hash table repeatedly, and each obsolete table keeps its
+ * entries and links to the next. Once one table is promoted to the old generation, all later tables and their values
+ * are promoted too, and stay until a full GC. This class stores values in cells that it empties on removal, and
+ * periodically copies to a new Map to cut the chain.
  */
 export class TransientMap<K, V extends object> implements Iterable<readonly [K, V]> {
   #places = new Map<K, { value: V | undefined }>();
@@ -31,14 +34,14 @@ export class TransientMap<K, V extends object> implements Iterable<readonly [K, 
     else place.value = value;
   }
 
-  /** Removes it. Undefined: it has been taken before, or never was there. */
+  /** Removes and returns the value, or returns undefined if the key is absent. */
   take(key: K): V | undefined {
     const place = this.#places.get(key);
     if (place === undefined) return undefined;
     this.#places.delete(key);
     const { value } = place;
     place.value = undefined;
-    // Never more often than pays for the copy.
+    // Wait for at least `size` removals, which amortises the copy.
     if (++this.#taken >= Math.max(RENEW_AFTER, this.#places.size)) {
       this.#places = new Map(this.#places);
       this.#taken = 0;
@@ -46,12 +49,12 @@ export class TransientMap<K, V extends object> implements Iterable<readonly [K, 
     return value;
   }
 
-  /** Removes all. The oldest first. */
+  /** Removes and returns all values, oldest first. */
   takeAll(): V[] {
     return [...this.#places.keys()].map((key) => this.take(key)!);
   }
 
-  /** Those that are there at the first step, the oldest first. What is taken meanwhile is left out. */
+  /** Iterates over a snapshot taken at the first step, oldest first. Skips entries that are removed meanwhile. */
   *[Symbol.iterator](): Iterator<readonly [K, V]> {
     for (const [key, place] of [...this.#places]) if (place.value !== undefined) yield [key, place.value];
   }

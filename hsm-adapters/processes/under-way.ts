@@ -1,17 +1,20 @@
-/** What has begun and not ended, by numbers that fit a frame. */
+/** Tracks in-flight requests by 32-bit frame id. */
 
 import { TransientMap } from './transient-map.ts';
 
 export class UnderWay<T extends object> extends TransientMap<number, T> {
   #last: number;
 
-  /** @param last the number before the first */
+  /** @param last the id that precedes the first one to assign */
   constructor(last = 0) {
     super();
     this.#last = last;
   }
 
-  /** Its number: 32 bits, and not given again before all others were, so that a late answer finds nobody. */
+  /**
+   * Stores a value and returns its id. Ids are reused only after the 32-bit counter wraps, so a late reply cannot match
+   * a newer request.
+   */
   add(value: T): number {
     do {
       this.#last = (this.#last + 1) >>> 0;

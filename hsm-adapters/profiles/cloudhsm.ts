@@ -1,13 +1,14 @@
-/** The profile of AWS CloudHSM. */
+/** Defines the HSM profile for AWS CloudHSM. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
 /**
- * AWS CloudHSM with the PKCS #11 library of Client SDK 5, from its user guide (docs.aws.amazon.com/cloudhsm: supported
- * mechanisms, key attributes, known issues, quotas, end-to-end encryption). Nobody has run this against a cluster.
+ * AWS CloudHSM with the PKCS #11 library of Client SDK 5. Based on its user guide (docs.aws.amazon.com/cloudhsm:
+ * supported mechanisms, key attributes, known issues, quotas, end-to-end encryption). Not tested against a real
+ * cluster.
  *
- * One token is one cluster: keys are the same on all its HSMs, and the library spreads the load itself.
+ * One token is one cluster. All HSMs in the cluster hold the same keys, and the library balances the load.
  */
 export const cloudhsm: Profile = {
   name: 'cloudhsm',
@@ -19,7 +20,8 @@ export const cloudhsm: Profile = {
     kind: 'authenticated and encrypted',
     says: 'TLS to the HSM, which proves itself by the cluster’s certificate',
   },
-  // A256GCM: the HSM makes the IV and writes it where the caller's was, after the caller has let go of it.
+  // A256GCM: the HSM generates the IV and writes it to the caller's IV buffer, after the caller has released that
+  // buffer.
   lacks: ['Ed25519', 'A256GCM', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
@@ -39,7 +41,7 @@ export const cloudhsm: Profile = {
     valueLenOnUnwrap: false,
     hidesUnwrappedLength: false,
   },
-  // CKA_MODIFIABLE may only be left at its default: whoever has the PIN can change what a key may do.
+  // CKA_MODIFIABLE must stay at its default, so any holder of the PIN can change a key's usage flags.
   omits: [
     'CKA_COPYABLE',
     'CKA_MODIFIABLE',

@@ -1,8 +1,8 @@
-/** The profile of modules that have none of their own. */
+/** Defines the fallback HSM profile for modules that have no profile of their own. */
 
 import type { Profile } from './profile.ts';
 
-/** A module that nobody has written a profile for: the standard taken at its word, nothing assumed beyond it. */
+/** Assumes that the module follows the standard, and nothing more. */
 export const generic: Profile = {
   name: 'generic',
   module: 'any module of PKCS#11 2.40 or later',
@@ -13,7 +13,8 @@ export const generic: Profile = {
   lacks: [],
   makes: ['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac'],
   refinements: {},
-  // The standard has better codes for it, and modules that answer so all the same. For a GCM tag none is known to.
+  // Some modules return these generic codes for a bad OAEP ciphertext, although the standard has specific ones. None is
+  // known to do so for a bad GCM tag.
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
   login: { pin: 'the user PIN', lockout: 'not known: reckon with one try' },
   pinFlagsReliable: false,

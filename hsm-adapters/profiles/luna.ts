@@ -1,14 +1,14 @@
-/** The profile of Thales Luna Network HSM 7. */
+/** Defines the HSM profile for Thales Luna Network HSM 7. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
 /**
- * Thales Luna Network HSM 7, from its public documentation (thalesdocs.com/gphsm/luna: partition roles and failed
- * logins, HA performance, mechanisms). Nobody has run this against an appliance.
+ * Based on the public documentation (thalesdocs.com/gphsm/luna: partition roles and failed logins, HA performance,
+ * mechanisms). Not tested against a real appliance.
  *
- * One token is one partition. An HA group of the client is one token too, and then fails over below Lastmile: two
- * partitions configured as two tokens show more, and are what is meant here.
+ * One token is one partition. A client HA group also appears as one token, but hides its failover from Lastmile.
+ * Configure each partition as its own token for better visibility.
  */
 export const luna: Profile = {
   name: 'luna',
@@ -20,7 +20,8 @@ export const luna: Profile = {
     kind: 'authenticated and encrypted',
     says: 'NTLS or STC: TLS with certificates of both sides, or a channel that ends in the partition',
   },
-  // Ed25519: under numbers of the vendor's own. A256GCM: in FIPS mode the HSM makes the IV and appends it.
+  // Ed25519 uses vendor-defined mechanism numbers. For A256GCM in FIPS mode, the HSM generates the IV and appends it to
+  // the output.
   lacks: ['Ed25519', 'A256GCM', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
@@ -31,11 +32,11 @@ export const luna: Profile = {
   },
   pinFlagsReliable: false,
   keyWrap: {
-    // CKM_AES_KWP and CKM_AES_KW of the vendor.
+    // The vendor-defined CKM_AES_KWP and CKM_AES_KW.
     aesKwp: 0x8000_0171,
     aesKw: 0x8000_0170,
     oaepHashes: ['sha256', 'sha1'],
-    // A partition that clones keys does not wrap private ones, and cloning is the vendor's tool to use.
+    // A partition in cloning mode cannot wrap private keys. Replicate them with the vendor's cloning tool.
     wraps: ['aes', 'hmac'],
     unwraps: ['ec', 'rsa', 'aes', 'hmac'],
     valueLenOnUnwrap: false,
@@ -43,7 +44,7 @@ export const luna: Profile = {
   },
   omits: [],
   crossedUsages: false,
-  // CKA_USAGE_COUNT. A key has it once CKA_USAGE_LIMIT is set on it ("Object Usage Count" in the SDK's guide).
+  // CKA_USAGE_COUNT, which a key has once CKA_USAGE_LIMIT is set on it. See "Object Usage Count" in the SDK guide.
   usageCounter: 0x8000_0101,
   libraryParameters: undefined,
   tokenDirectory: undefined,

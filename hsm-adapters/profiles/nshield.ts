@@ -1,14 +1,14 @@
-/** The profile of Entrust nShield. */
+/** Defines the HSM profile for Entrust nShield. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
 /**
- * Entrust nShield, from its public documentation (nshielddocs.entrust.com: the PKCS #11 library's mechanisms, slots and
- * environment variables). Nobody has run this against a module.
+ * Based on the public documentation (nshielddocs.entrust.com: the PKCS #11 library's mechanisms, slots and environment
+ * variables). Not tested against a real HSM.
  *
- * One token is one Operator Card Set or softcard. HSMs of one Security World have the same keys: it is the world that
- * replicates them, not key wrapping.
+ * One token is one Operator Card Set or softcard. The Security World replicates keys among its HSMs, so key wrapping is
+ * not used for replication.
  */
 export const nshield: Profile = {
   name: 'nshield',
@@ -20,7 +20,7 @@ export const nshield: Profile = {
     kind: 'authenticated and encrypted',
     says: 'the hardserver of this machine, and from there an encrypted channel to enrolled HSMs',
   },
-  // HS*: over keys of types of the vendor's own, which are not generic secrets.
+  // HS* requires vendor-defined key types instead of generic secrets.
   lacks: ['HS256', 'HS384', 'HS512', ...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'aes'],
   refinements: {},

@@ -1,9 +1,12 @@
-/** The profile of NSS softokn. */
+/** Defines the HSM profile for NSS softokn. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
-/** NSS softokn 3.87: a software token of Firefox's making, with a database of its own. For development and tests. */
+/**
+ * NSS softokn 3.87 is Firefox's software token, which stores keys in its own database. Use it only for development and
+ * tests.
+ */
 export const nss: Profile = {
   name: 'nss',
   module: 'NSS softokn 3.87',
@@ -21,7 +24,8 @@ export const nss: Profile = {
     aesKwp: 0x210b,
     aesKw: 0x2109,
     oaepHashes: ['sha256', 'sha1'],
-    // Unwrapped EC keys want an attribute of NSS's own; RSA keys come out with usages that nobody asked for.
+    // Unwrapping an EC key requires an NSS-specific attribute. Unwrapped RSA keys get usage flags that were not
+    // requested.
     wraps: ['aes', 'hmac'],
     unwraps: ['aes', 'hmac'],
     valueLenOnUnwrap: false,
@@ -29,7 +33,7 @@ export const nss: Profile = {
   },
   omits: ['CKA_COPYABLE', 'CKA_LOCAL'],
   crossedUsages: false,
-  // Newer versions read this variable themselves; this one wants it in C_Initialize.
+  // Newer versions read this variable themselves. Version 3.87 needs its value passed to C_Initialize.
   libraryParameters: 'NSS_LIB_PARAMS',
   tokenDirectory: undefined,
   sessions: {

@@ -1,9 +1,9 @@
-/** The profile of openCryptoki with its software token. */
+/** Defines the HSM profile for openCryptoki's software token. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
-/** openCryptoki 3.8 with its software token: RSA, HMAC and no more. Wrong PINs lock it. */
+/** The software token of openCryptoki 3.8 supports only RSA and HMAC, and locks after wrong PINs. */
 export const opencryptoki: Profile = {
   name: 'opencryptoki',
   module: 'openCryptoki 3.8.1, swtok',
@@ -25,7 +25,7 @@ export const opencryptoki: Profile = {
     aesKw: undefined,
     oaepHashes: ['sha256', 'sha1'],
     wraps: [],
-    // Keys that it unwraps come out extractable, whatever the template says.
+    // Unwrapped keys are extractable regardless of the template.
     unwraps: [],
     valueLenOnUnwrap: false,
     hidesUnwrappedLength: false,

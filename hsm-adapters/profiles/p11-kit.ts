@@ -1,11 +1,11 @@
-/** The profile of a module that is reached through p11-kit. */
+/** Defines the HSM profile for a module behind p11-kit remoting. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
 /**
- * p11-kit 0.24: another module, reached through a socket. What it passes on is less than what the module behind it
- * can do; the rest is CKR_MECHANISM_INVALID.
+ * p11-kit 0.24 proxies another module over a socket. It forwards only some mechanisms and returns CKR_MECHANISM_INVALID
+ * for the rest.
  */
 export const p11Kit: Profile = {
   name: 'p11-kit',

@@ -1,78 +1,98 @@
-/** The type of a profile: what differs between PKCS#11 modules, as data. */
+/** Defines the HSM profile, which describes a PKCS#11 module's capabilities and quirks. */
 
 import type { AdapterReason, Custody } from '../adapter.ts';
 import type { Algorithm, KeySpec } from '../algorithms.ts';
 
 /**
- * What differs between PKCS#11 modules. Data only, readable in the broker: nothing here loads a native add-on.
+ * Profiles are plain data. The broker can read them without loading a native add-on.
  *
- * A gap is declared, never discovered by a caller: what `lacks`, `makes` and `keyWrap` leave out is refused before
- * the token is asked, with OPERATION_UNSUPPORTED. For modules that can be run without hardware,
- * test/conformance/adapters proves both halves: what is declared missing is refused, everything else works.
+ * Operations that `lacks`, `makes` and `keyWrap` exclude fail with OPERATION_UNSUPPORTED before the token is called.
+ * For modules that run without hardware, test/conformance/adapters checks that the declared gaps are refused and that
+ * everything else works.
  */
 export interface Profile {
   readonly name: string;
-  /** Whose module, and which version this was written for. */
+  /** The product and version that the profile was written for. */
   readonly module: string;
   /**
-   * `run`: the conformance suite runs against the real module with every change. `untested on hardware`: written
-   * from the vendor's public documentation, and nothing more.
+   * `run`: the conformance suite runs against the real module on every change. `untested on hardware`: based only on
+   * the vendor's public documentation.
    */
   readonly tested: 'run' | 'untested on hardware' | 'unknown module';
-  /** `software`: the key material lives in the worker's memory. `hardware` only where no other module can have the profile. */
+  /**
+   * `software`: key material is in the worker's memory. Use `hardware` only if no software module can match the
+   * profile.
+   */
   readonly custody: Custody;
-  /** Why no production key may live there, in words that follow the token's name; undefined when one may. */
+  /**
+   * The reason that the module is unsafe for production keys, printed after the token's name. Undefined if it is
+   * allowed.
+   */
   readonly unfit: string | undefined;
-  /** The way from this process to the keys. */
+  /** The connection between the worker and the keys. */
   readonly transport: Transport;
-  /** Algorithms that do not work, whether or not the token lists their mechanism. */
+  /** Algorithms that do not work, even if the token lists their mechanism. */
   readonly lacks: readonly Algorithm[];
-  /** Key types that the module can make. Others can still be bound where their algorithms work. */
+  /** Key types that the module can generate. Existing keys of other types can be bound if their algorithms work. */
   readonly makes: readonly KeySpec['type'][];
-  /** Codes that mean something else here than in the table of `cryptoki/ckr.ts`, by CKR_ name (hex for vendor's own). */
+  /** Overrides the reasons in `cryptoki/ckr.ts`, by CKR_ name or, for vendor codes, by hex number. */
   readonly refinements: Readonly<Record<string, AdapterReason>>;
   /**
-   * Codes with which the module answers a ciphertext that does not open, as it answers much else. They become
-   * CIPHERTEXT_REJECTED once a known-good ciphertext still opens on that key.
+   * Generic codes that the module also returns for a bad ciphertext. They become CIPHERTEXT_REJECTED if the key still
+   * decrypts a known-good ciphertext.
    */
   readonly ambiguousRejections: Readonly<Record<'A256GCM' | 'RSA-OAEP-256', readonly string[]>>;
   readonly login: Login;
-  /** CKF_USER_PIN_COUNT_LOW is set after a wrong PIN: without it, an attempt that ended in a crash was not counted. */
+  /**
+   * True if the token always sets CKF_USER_PIN_COUNT_LOW after a wrong PIN. If the flag is then clear, a login that was
+   * interrupted by a crash used up no PIN retry.
+   */
   readonly pinFlagsReliable: boolean;
   readonly keyWrap: {
-    /** RFC 5649 (AES key wrap with padding): vendors disagree on its number. Undefined: not there. */
+    /**
+     * The mechanism for AES key wrap with padding (RFC 5649), whose number varies by vendor. Undefined if unsupported.
+     */
     readonly aesKwp: number | undefined;
-    /** RFC 3394. */
+    /** The mechanism for AES key wrap (RFC 3394). */
     readonly aesKw: number | undefined;
     readonly oaepHashes: readonly ('sha1' | 'sha256')[];
-    /** Key types that C_WrapKey takes, in a form that C_UnwrapKey of the same module takes back. */
+    /** Key types that survive a round trip through this module's C_WrapKey and C_UnwrapKey. */
     readonly wraps: readonly KeySpec['type'][];
-    /** Key types that C_UnwrapKey takes from elsewhere: raw bytes of secret keys, PKCS #8 of private ones. */
+    /**
+     * Key types that C_UnwrapKey accepts from external sources: raw bytes for secret keys, PKCS #8 for private keys.
+     */
     readonly unwraps: readonly KeySpec['type'][];
-    /** CKA_VALUE_LEN belongs into the template of an unwrapped secret key. */
+    /** True if the unwrap template of a secret key must include CKA_VALUE_LEN. */
     readonly valueLenOnUnwrap: boolean;
-    /** CKA_VALUE_LEN of an unwrapped secret key reads 0: its length is taken from the blob, or found by trial. */
+    /**
+     * True if CKA_VALUE_LEN of an unwrapped secret key reads as 0. The length is then derived from the blob or probed.
+     */
     readonly hidesUnwrappedLength: boolean;
   };
   /**
-   * Attributes that the module does not know, or does not keep for token objects. They are not set, and are told to
-   * the broker at the value that a key made here would have: a gap that is declared here instead of shown on every key.
+   * Attributes that the module does not support, or does not store for token objects. Templates omit them, and the
+   * worker reports the value that a key generated by Lastmile would have. The gap is thus declared once instead of
+   * flagged on every key.
    */
   readonly omits: readonly OmittedAttribute[];
   /**
-   * The token has one flag for CKA_SIGN and CKA_ENCRYPT and one for CKA_DECRYPT and CKA_VERIFY: public objects show
-   * the wrong half of a pair, and only the private object's own two say anything.
+   * True if the token shares one flag between CKA_SIGN and CKA_ENCRYPT, and one between CKA_DECRYPT and CKA_VERIFY.
+   * Public key objects then report the wrong usage, and only CKA_SIGN and CKA_DECRYPT of the private key are
+   * meaningful.
    */
   readonly crossedUsages: boolean;
-  /** Each C_FindObjectsInit reads every object: many keys are found from one listing, not one by one. */
+  /**
+   * Set if every C_FindObjectsInit reads every object. Bulk lookups then use one listing instead of a search per key.
+   */
   readonly searchReadsAll?: true;
-  /** The vendor's attribute, a CK_ULONG, in which a key counts its uses: what reconciliation reads. */
+  /** The vendor attribute (a CK_ULONG) that counts a key's uses. Reconciliation reads it. */
   readonly usageCounter?: number;
-  /** The environment variable whose value is handed to C_Initialize as library parameters; undefined: none is. */
+  /** The environment variable whose value is passed to C_Initialize as library parameters, if any. */
   readonly libraryParameters: string | undefined;
   /**
-   * The file that says which directory the tokens are in, and how: to tell a token that is not there from one that the
-   * worker's user is kept from, which the module does not. Undefined: a variable leads to them, or they are in no directory.
+   * Locates the token directory: the variable that names the module's configuration file, the default file, and the
+   * setting in it. Lastmile uses it to distinguish a missing token from a permission problem, which the module does not
+   * do. Undefined if an environment variable points directly at the tokens, or they are not stored in a directory.
    */
   readonly tokenDirectory:
     | { readonly variable: string; readonly file: string; readonly setting: RegExp }
@@ -94,29 +114,29 @@ export type OmittedAttribute =
 
 interface Transport {
   /**
-   * - `in process`: the module does the cryptography itself
-   * - `local`: a device or daemon of this machine
-   * - `authenticated and encrypted`: over a network, and each side proves who it is
-   * - `unprotected`: neither; refused in production
-   * - `unknown`: whoever configures it must know
+   * - `in process`: the module performs the cryptography itself.
+   * - `local`: a device or daemon on this machine.
+   * - `authenticated and encrypted`: a network connection with mutual authentication.
+   * - `unprotected`: neither authenticated nor encrypted. Refused in production.
+   * - `unknown`: the operator must assess the connection.
    */
   readonly kind: 'in process' | 'local' | 'authenticated and encrypted' | 'unprotected' | 'unknown';
   readonly says: string;
 }
 
 export interface Login {
-  /** What the PIN file holds. */
+  /** Describes the contents of the PIN file. */
   readonly pin: string;
-  /** What wrong PINs cost. */
+  /** Describes the PIN retry limit and the effect of reaching it. */
   readonly lockout: string;
 }
 
 interface Sessions {
-  /** The module opens sessions that cannot write. Where it does not, every session is a read-write one. */
+  /** True if the module supports read-only sessions. Otherwise all sessions are read-write. */
   readonly readOnly: boolean;
-  /** Stated by the vendor, for one application; undefined: none is stated. */
+  /** The vendor's documented session limit per application, if any. */
   readonly limit: number | undefined;
-  /** Calls on several sessions at once, from several threads of one process. */
+  /** Whether threads of one process can call the module concurrently on different sessions. */
   readonly threads: 'safe' | 'serialised' | 'unknown';
   readonly says: string;
 }

@@ -1,4 +1,4 @@
-/** All profiles by name, and which of them production allows. */
+/** Registers the HSM profiles by name and decides which are allowed in production. */
 
 import { cloudhsm } from './cloudhsm.ts';
 import { generic } from './generic.ts';
@@ -20,12 +20,11 @@ export const PROFILES: ReadonlyMap<string, Profile> = new Map(
 
 export const PROFILE_NAMES: readonly string[] = [...PROFILES.keys()];
 
-/** Undefined for a name that nobody wrote: the caller says which there are. */
 export function findProfile(name: string): Profile | undefined {
   return PROFILES.get(name);
 }
 
-/** Why no token with this profile may be configured in production; undefined when one may. */
+/** Returns the reason that the profile is not allowed in production, or undefined if it is allowed. */
 export function productionObjection(name: string): string | undefined {
   const profile = PROFILES.get(name);
   if (profile?.unfit !== undefined) return profile.unfit;

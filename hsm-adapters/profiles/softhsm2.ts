@@ -1,9 +1,9 @@
-/** The profile of SoftHSM 2. */
+/** Defines the HSM profile for SoftHSM 2. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
-/** SoftHSM 2.6.1: no hardware, no lock-out. Keys are files, and live in the worker's memory while it runs. */
+/** SoftHSM 2.6.1 has no PIN lockout. It stores keys in files and holds them in the worker's memory. */
 export const softhsm2: Profile = {
   name: 'softhsm2',
   module: 'SoftHSM 2.6.1',
@@ -11,11 +11,11 @@ export const softhsm2: Profile = {
   custody: 'software',
   unfit: undefined,
   transport: { kind: 'in process', says: 'keys are files beside the module' },
-  // OAEP takes SHA-1 alone: anything else is CKR_ARGUMENTS_BAD.
+  // OAEP supports only SHA-1. Other hashes return CKR_ARGUMENTS_BAD.
   lacks: ['RSA-OAEP-256', ...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'aes', 'hmac'],
   refinements: {
-    // Unwrapping with the wrong key, or of a blob that was tampered with.
+    // Returned for the wrong unwrapping key or a tampered blob.
     CKR_WRAPPED_KEY_INVALID: 'REQUEST_INVALID',
   },
   ambiguousRejections: { A256GCM: ['CKR_GENERAL_ERROR'], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR'] },
@@ -25,7 +25,7 @@ export const softhsm2: Profile = {
   },
   pinFlagsReliable: true,
   keyWrap: {
-    // Called AES_KEY_WRAP_PAD there, but it is RFC 5649; 0x210b is CKR_MECHANISM_INVALID.
+    // SoftHSM implements RFC 5649 as AES_KEY_WRAP_PAD. The standard number, 0x210b, returns CKR_MECHANISM_INVALID.
     aesKwp: 0x210a,
     aesKw: 0x2109,
     oaepHashes: ['sha1'],

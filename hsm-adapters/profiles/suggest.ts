@@ -1,6 +1,6 @@
-/** Which profile a module is likely to want, by what it says about itself. */
+/** Suggests an HSM profile from a module's metadata and path. */
 
-/** `generic` when nothing is recognised. */
+/** Returns `generic` for an unrecognised module. */
 export function suggestProfile(module: {
   readonly manufacturer: string;
   readonly library: string;
@@ -10,7 +10,7 @@ export function suggestProfile(module: {
   return HINTS.find(([, hint]) => hint.test(text))?.[0] ?? 'generic';
 }
 
-// In this order: p11-kit's client also names what is behind it.
+// p11-kit must come first, because its client also reports the name of the proxied module.
 const HINTS: readonly (readonly [profile: string, hint: RegExp])[] = [
   ['p11-kit', /p11-kit|PKCS#11 Kit/i],
   ['softhsm2', /softhsm/i],

@@ -1,9 +1,9 @@
-/** The profile of tpm2-pkcs11. */
+/** Defines the HSM profile for tpm2-pkcs11. */
 
 import { ML_DSA } from '../algorithms.ts';
 import type { Profile } from './profile.ts';
 
-/** tpm2-pkcs11 1.9 before a TPM 2.0. Keys do not leave the chip; it is slow, and wrong PINs lock all of it. */
+/** tpm2-pkcs11 1.9 with a TPM 2.0. Keys never leave the chip. It is slow, and wrong PINs lock the whole TPM. */
 export const tpm2: Profile = {
   name: 'tpm2',
   module: 'tpm2-pkcs11 1.9.0',
@@ -11,8 +11,8 @@ export const tpm2: Profile = {
   custody: 'unknown',
   unfit: undefined,
   transport: { kind: 'local', says: 'the TPM of this machine, through its resource manager' },
-  // RS*: the module signs them by decrypting, and so with keys that may do both. PS*: not with a digest. ES512: it
-  // makes keys, and fails to sign with them.
+  // RS*: the module signs by decrypting, which needs a key with both usages. PS*: it cannot sign a precomputed digest.
+  // ES512: it generates the keys but fails to sign with them.
   lacks: [
     'ES512',
     'Ed25519',

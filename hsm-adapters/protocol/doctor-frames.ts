@@ -1,12 +1,9 @@
-/** The frames between `lastmile doctor` and the process that loads a module for it. */
+/** Defines the frames between `lastmile doctor` and the child process that loads the module. */
 
 import type { TokenConfig } from '../adapter.ts';
 import type { Algorithm } from '../algorithms.ts';
 
-/**
- * What `lastmile doctor` and its throw-away process say to each other. One order goes to the process; what it finds
- * out comes back piece by piece, so that a module that crashes takes only what was not found out yet with it.
- */
+/** The child receives one command and streams its findings, so that a module crash does not lose earlier results. */
 export const DoctorFrame = {
   /** broker →: JSON `DoctorOrder`. */
   Order: 1,
@@ -23,14 +20,14 @@ export type DoctorOrder =
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
-      /** What the token has to say of itself before it gets the PIN. */
+      /** Conditions that the token must meet before it receives the PIN. */
       readonly require?: TokenConfig['require'];
-      /** The most sessions at once. */
+      /** The maximum number of concurrent sessions to test. */
       readonly sessions: number;
-      /** How long each number of sessions is measured. */
+      /** The duration of the measurement for each session count. */
       readonly measureMs: number;
     }
-  /** With a PIN that the examination has found right. */
+  /** Removes test keys. Send it only with a PIN that the token has just accepted. */
   | {
       readonly part: 'removal';
       readonly module: string;
@@ -38,7 +35,7 @@ export type DoctorOrder =
       readonly serial?: string | undefined;
       readonly label?: string | undefined;
       readonly pin: { readonly file: string };
-      /** CKA_IDs of the examination's own keys. */
+      /** The CKA_IDs of the test keys. */
       readonly keys: readonly string[];
     };
 
@@ -46,7 +43,7 @@ export interface InventoryMechanism {
   readonly name: string;
   readonly minKeySize: number;
   readonly maxKeySize: number;
-  /** As the token states them: sign, verify, encrypt, … */
+  /** The mechanism's flags as the token reports them: sign, verify, encrypt and so on. */
   readonly uses: readonly string[];
 }
 
@@ -62,7 +59,7 @@ export interface InventoryToken {
   readonly pinFinalTry: boolean;
   readonly pinLocked: boolean;
   readonly pinBytes: { readonly least: number; readonly most: number };
-  /** Undefined: no limit is stated. */
+  /** Undefined if the token reports no limit. */
   readonly maxSessions: number | undefined;
   readonly mechanisms: readonly InventoryMechanism[];
 }
@@ -73,7 +70,7 @@ export interface Inventory {
   readonly libraryVersion: string;
   readonly cryptokiVersion: string;
   readonly tokens: readonly InventoryToken[];
-  /** Slots that did not answer, by the code they failed with. */
+  /** The error of each slot that could not be read. */
   readonly silentSlots: readonly string[];
 }
 
@@ -83,13 +80,13 @@ export interface LoadFinding {
   readonly perSecond: number;
   readonly p50Ms: number;
   readonly p99Ms: number;
-  /** Signatures that were wrong, and operations that failed, with several sessions at once. */
+  /** The number of invalid signatures at this session count. `failed` counts operations that returned an error. */
   readonly wrong: number;
   readonly failed: number;
 }
 
 export type DoctorFinding =
-  /** What it is about to do: the last one before a crash is what crashed. */
+  /** Announces the next step. After a crash, the last one identifies the cause. */
   | { readonly kind: 'step'; readonly step: string }
   | { readonly kind: 'inventory'; readonly inventory: Inventory }
   | {
@@ -102,10 +99,10 @@ export type DoctorFinding =
       readonly kind: 'algorithm';
       readonly algorithm: Algorithm;
       readonly works: boolean;
-      /** Call and code where it does not. */
+      /** The failing call and its return code. */
       readonly why?: string | undefined;
     }
-  /** A key to try the token with that outlives its session: told before it is made, and once it is gone. */
+  /** A test key that is a token object. It is reported before its creation and after its removal. */
   | { readonly kind: 'trial-key'; readonly ckaId: string; readonly is: 'made' | 'removed' }
   | { readonly kind: 'load'; readonly load: LoadFinding }
   | { readonly kind: 'failed'; readonly why: string }

@@ -1,4 +1,4 @@
-/** The frames between the broker and a token worker. */
+/** Defines the frames between the broker and a token worker. */
 
 import type {
   AdapterReason,
@@ -64,29 +64,32 @@ export interface WorkerStart {
   readonly profile: string;
   readonly serial?: string | undefined;
   readonly label?: string | undefined;
-  /** With a label: the serial that it is known to stand for. Of several tokens with the label it is the one. */
+  /** The serial pinned to the label. It breaks the tie if several tokens have the label. */
   readonly known?: string | undefined;
-  /** Where the PIN comes from: a path, read as the user the worker was started as, or a descriptor. */
+  /** The PIN source: a file, which the worker reads before it drops privileges, or a descriptor. */
   readonly pin: { readonly file: string } | { readonly descriptor: 5 | 6 };
   readonly sessions: number;
-  /** Of a worker that is to change the PIN: where the next one comes from, and the path of its receipt. */
+  /** For a PIN change: the source of the next PIN and the path of the receipt. */
   readonly change?: { readonly next: WorkerStart['pin']; readonly receipt: string } | undefined;
 }
 
-/** How far C_SetPIN came. A receipt is one of these, a space and the worker's process id, padded with spaces to `RECEIPT_BYTES`. */
+/**
+ * The progress of C_SetPIN. A receipt contains one of these words, a space and the worker's process id, padded with
+ * spaces to `RECEIPT_BYTES`.
+ */
 export const PIN_RECEIPTS = ['unsent', 'begun', 'changed', 'refused'] as const;
 export type PinReceipt = (typeof PIN_RECEIPTS)[number];
 export const RECEIPT_BYTES = 32;
 
-/** Usage counters to read from the token: a vendor's attribute of each of these objects. */
+/** Requests the token's usage counters by reading a vendor attribute from each of these objects. */
 export interface CounterQuery {
   readonly attribute: number;
   readonly ckaIds: readonly string[];
 }
 
-/** Both by CKA_ID in hex. */
+/** Both records are keyed by CKA_ID in hex. */
 export interface WorkerCounts {
-  /** C_Sign, C_Encrypt and C_Decrypt that went well since the last Counted; objects without any are left out. */
+  /** Successful C_Sign, C_Encrypt and C_Decrypt calls since the last Counted frame. Omits objects with none. */
   readonly calls: Readonly<Record<string, number>>;
   readonly counters: Readonly<Record<string, number>>;
 }
@@ -98,7 +101,7 @@ export interface WorkerFailure {
   readonly ckr?: string | undefined;
 }
 
-/** Bytes are base64. Results: the JSON of what `TokenAdministration` resolves to. */
+/** Bytes are base64-encoded. Each result is the JSON form of the corresponding `TokenAdministration` result. */
 export type AdministrationRequest =
   | {
       readonly op: 'bind';
@@ -132,9 +135,9 @@ export type AdministrationRequest =
     }
   | { readonly op: 'destroy'; readonly query: ObjectQuery }
   | { readonly op: 'destroy-bound'; readonly ref: number; readonly publicKey: string }
-  /** C_SetPIN, as `WorkerStart.change` says. */
+  /** Calls C_SetPIN as configured by `WorkerStart.change`. */
   | { readonly op: 'change-pin' }
-  /** The token's flags again (PIN counters), without a login. */
+  /** Rereads the token's flags, including its PIN retry flags, without another login. */
   | { readonly op: 'inspect' };
 
 export type { KeySpec, TokenInfo };

@@ -1,36 +1,41 @@
-/** What a token's supervisor needs kept over restarts. */
+/** Defines the login ledger, the durable record that prevents PIN retries across restarts. */
 
 import type { Device } from '../adapter.ts';
 
-/** What the token's own flags tell of wrong PINs, beyond `isUncounted`. */
+/** The token's PIN retry flags. `isUncounted` is true if they are reliable and show no wrong PIN. */
 export interface PinFlags {
   readonly isUncounted: boolean;
-  /** They show one, whether or not they are known to show all. */
+  /** True if the flags show a wrong PIN, whether or not they are reliable. */
   readonly isCounted: boolean;
-  /** They were read just now, not before a wait. */
+  /** True if the flags were just read, with no wait since. */
   readonly isFresh: boolean;
 }
 
-/** What other brokers have done, or may be doing, keeps this one from logging in. */
+/** A login is blocked by another broker's past or ongoing login attempt. */
 export interface Hindrance {
-  /** The ledger has waited a while, and is to be asked again. Otherwise it is for an operator. */
+  /**
+   * True if the block is temporary: the ledger has already waited, and the caller should call it again. Otherwise an
+   * operator must act.
+   */
   readonly isPassing: boolean;
   readonly why: string;
 }
 
 /**
- * Login attempts, durable before C_Login, findings about tokens, and which token a label stands for. Owned by the
- * broker's state; a worker never writes.
+ * Stores login attempts, findings about tokens and the serial pinned to each label. The broker's state implements it.
+ * Workers never write to it.
  *
- * An attempt without an outcome (the worker or the machine died in between) counts as spent, unless the token's
- * own flags show that no wrong PIN was counted.
+ * Each attempt is durable before C_Login. An attempt with no outcome, because the worker or the machine died, counts as
+ * a used PIN retry unless the token's flags show that no wrong PIN was counted.
  */
 export interface LoginLedger {
   /**
-   * Durable when it resolves to a number, that of the attempt: then Login may be sent. Otherwise an earlier one speaks against
-   * it, which others may have made since `lookup`. Rejects if it is not known to be durable: then no login happens.
+   * Durably records an attempt and resolves to its number. Only then may the caller send Login. Any other result means
+   * that an earlier attempt, possibly made since `lookup`, forbids this one. Rejects if durability is uncertain, and
+   * the caller must then not log in.
    *
-   * @param isUncounted the token's own flags show that no wrong PIN was counted: an unfinished attempt is harmless
+   * @param isUncounted true if the token's flags show that no wrong PIN was counted, which makes an unfinished attempt
+   * harmless
    */
   recordAttempt(
     tokenSerial: string,
@@ -38,29 +43,32 @@ export interface LoginLedger {
     isUncounted: boolean,
     flags?: Omit<PinFlags, 'isUncounted'>,
   ): Promise<number | 'rejected' | 'unfinished' | Hindrance>;
-  /** The worker of an attempt has ended without an outcome: other brokers need not wait for one. */
+  /** Records that the attempt's worker exited without an outcome, so that other brokers stop waiting for one. */
   recordNoOutcome?(tokenSerial: string): Promise<void>;
   recordOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): Promise<void>;
   lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'>;
-  /** `tokens unblock`. */
+  /** Clears the token's login attempts, for `tokens unblock`. */
   clear(tokenSerial: string): Promise<void>;
-  /** Why the token left service (`quarantine`, a broken rule): it stays out, over restarts. Rejects if it is not durable. */
+  /**
+   * Records why the token was quarantined, which keeps it out of service across restarts. Rejects if the record is not
+   * durable.
+   */
   recordFinding(tokenSerial: string, finding: string): Promise<void>;
   finding(tokenSerial: string): Promise<string | undefined>;
-  /** `tokens unblock`, of a token that is out for this finding. */
+  /** Clears the finding that blocks the token, for `tokens unblock`. */
   clearFinding(tokenSerial: string): Promise<void>;
-  /**
-   * The serial that the token of this name in lastmile.yaml has under this label; undefined: none was ever logged into
-   * there, as far as can be told.
-   */
+  /** Returns the serial pinned to this token name and label, or undefined if no login is known. */
   knownSerial(name: string, label: string): string | undefined;
   /**
-   * Before the first login, and when an operator accepts another. Throws if it is not durable, or if it cannot be told
-   * whether it is the first: then no login happens.
+   * Pins a serial before the first login, or when an operator accepts another device. Throws if the record is not
+   * durable or it is uncertain whether this is the first login. The caller must then not log in.
    */
   rememberSerial(name: string, label: string, tokenSerial: string): void;
-  /** The devices that the token of this name has been, one for each serial. */
+  /** Returns the devices that have had this token name, one per serial. */
   devices(name: string): readonly Device[];
-  /** Before a login to a device that is new or has changed. Throws if it is not durable: then no login happens. */
+  /**
+   * Records a new or changed device before login. Throws if the record is not durable, and the caller must then not log
+   * in.
+   */
   rememberDevice(name: string, device: Device): void;
 }

@@ -1,4 +1,6 @@
-/** Decides whether a token may be logged into, and records every attempt before it is made. */
+/**
+ * Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot cause an HSM lockout.
+ */
 
 import { lastmile } from '../../broker/common/command-hint.ts';
 import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
@@ -6,28 +8,31 @@ import { deviceText, unmetBy } from '../firmware.ts';
 import type { LoginLedger } from './ledger.ts';
 import type { PinSource } from './pin-source.ts';
 
-/** What keeps a token out until `unblock`: a login, a finding, or that it is not what lastmile.yaml requires. */
+/**
+ * The cause of a block that lasts until `unblock`: a failed login, a finding, or an unmet requirement in lastmile.yaml.
+ */
 export type BlockedBy = 'login' | 'finding' | 'requirement';
 
-/** Why Login must not be sent, as advice to operators. By `others`: not yet, and the gate is to be asked again. */
+/**
+ * The reason not to send Login, with a hint for operators. `others` means that the login must wait for another broker,
+ * so call `admit` again.
+ */
 interface Refusal {
   readonly by: BlockedBy | 'others';
   readonly advice: string;
 }
 
 /**
- * Whether C_Login may be called on one token, and what is on record of it. Owned by the token's supervisor, which
- * asks before each login; what it owns itself is the token's part of the ledger.
+ * Enforces the PIN retry policy of one token. The token's supervisor consults it before every login.
  *
- *   - a token of another serial than its label has stood for is not logged into until an operator accepts it: whoever
- *     can put a token there is not to be told the PIN
- *   - nor is a token that was drained, or has just been accepted, and now has another firmware or mode
- *   - an attempt is in the ledger, durable, before Login is sent
- *   - a rejected PIN, or an attempt whose outcome nobody knows, is never tried again without `unblock`; the one
- *     exception is a token whose flags are known to tell a wrong PIN and do not
- *   - a token with a finding is not logged into, nor one that does not say of itself what lastmile.yaml requires
- *
- * A crash of the broker between the record and the outcome leaves an attempt unfinished, and so spent.
+ * - Every attempt is durable in the login ledger before Login is sent.
+ * - A rejected PIN is never retried until an operator runs `tokens unblock`.
+ * - The same holds after an attempt with an unknown outcome, such as one interrupted by a broker crash, unless the
+ *   token's PIN flags are reliable and show no wrong PIN.
+ * - If the label now belongs to another serial, an operator must accept that device first. Otherwise an attacker who
+ *   can plant a token would receive the PIN.
+ * - An operator must also accept a drained or newly accepted token whose firmware or mode has changed.
+ * - A token with a finding, or one that does not meet `require` in lastmile.yaml, gets no login.
  */
 export class LoginGate {
   readonly #name: string;
@@ -36,10 +41,10 @@ export class LoginGate {
   readonly #pin: PinSource;
   readonly #arePinFlagsReliable: boolean;
   readonly #log: (line: string) => void;
-  /** As the ledger has it, which nobody else writes. */
+  /** The pinned serial. Caching it is safe because only this class writes it to the ledger. */
   #known: string | undefined;
   #devices: readonly Device[];
-  /** An operator has accepted a device, and no login has followed yet. */
+  /** True from an operator's `accept` until the next successful login. */
   #isJustAccepted = false;
   /** The serial of an attempt that has no outcome yet. */
   #attempted: string | undefined;
@@ -62,12 +67,12 @@ export class LoginGate {
     this.#devices = ledger.devices(name);
   }
 
-  /** What an operator does about a token that is not logged into, after what the sentence before it says. */
+  /** The end of every hint about a blocked token. */
   get #thenUnblock(): string {
     return `then ${lastmile`tokens unblock ${this.#name} --reason '…'`}`;
   }
 
-  /** The serial that an operator means; undefined: none was ever logged into, as far as can be told. */
+  /** The expected serial, or undefined if no login is known. */
   get knownSerial(): string | undefined {
     return this.#known;
   }
@@ -76,7 +81,7 @@ export class LoginGate {
     return this.#devices;
   }
 
-  /** An operator's word for exactly this device. Durable when it returns. Throws otherwise: then nobody logs in. */
+  /** Durably records that an operator accepted exactly this device. If it throws, the caller must not log in. */
   accept(device: Device): void {
     this.#rememberDevice(device);
     this.#remember(device.serial);
@@ -90,7 +95,7 @@ export class LoginGate {
     this.#devices = this.#ledger.devices(this.#name);
   }
 
-  /** From now on this is the token that the label stands for. Durable when it returns. Throws otherwise: then nobody logs in. */
+  /** Durably pins the label to this serial. If it throws, the caller must not log in. */
   #remember(serial: string): void {
     const { label } = this.#configured;
     if (label !== undefined) this.#ledger.rememberSerial(this.#name, label, serial);
@@ -98,8 +103,9 @@ export class LoginGate {
   }
 
   /**
-   * What operators are told of a device that needs their word; undefined: it needs none. The firmware of a token in service may
-   * change, within `require`: providers update theirs without asking, and all tokens would stop on the same day.
+   * Returns a hint if an operator must accept the device, and otherwise undefined. A token in service may change its
+   * firmware within the limits of `require`: cloud providers update firmware without notice, and all tokens would
+   * otherwise stop on the same day.
    */
   adviceForStranger(found: Device, isDrained: boolean): string | undefined {
     const { serial } = found;
@@ -116,11 +122,11 @@ export class LoginGate {
   }
 
   /**
-   * Undefined: Login may be sent, for an attempt is on record, durable. Otherwise why not. Proven by
-   * token-supervisor.test.ts, "one wrong PIN is one Login".
+   * Durably records a login attempt and resolves to undefined if Login may be sent. Otherwise resolves to the refusal.
+   * Tested by "one wrong PIN is one Login" in token-supervisor.test.ts.
    *
-   * @param isFresh `info` was read just now
-   * @throws when the record cannot be made durable: then nobody logs in
+   * @param isFresh true if `info` was just read
+   * @throws if the attempt cannot be recorded durably. The caller must then not log in.
    */
   async admit(info: TokenInfo, isFresh: boolean): Promise<Refusal | undefined> {
     const unmet = unmetBy(info, this.#configured.require ?? {});
@@ -142,7 +148,7 @@ export class LoginGate {
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
     if (this.#known === undefined) this.#remember(info.serial);
     this.#rememberDevice(info);
-    // Somebody else may have begun one since: the record itself says whether this is an attempt.
+    // Another attempt may have started since the lookup, so `recordAttempt` makes the final decision.
     const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted, {
       isCounted,
       isFresh,
@@ -156,7 +162,7 @@ export class LoginGate {
     return undefined;
   }
 
-  /** The worker that was admitted last has ended, or is sent no Login. */
+  /** Records that the last admitted attempt will have no outcome, because its worker exited or was not sent Login. */
   giveUp(): void {
     const serial = this.#attempted;
     this.#attempted = undefined;
@@ -179,7 +185,10 @@ export class LoginGate {
     };
   }
 
-  /** Nobody waits for it: until it is on record the attempt counts as spent, which is safe, and so it does if it never is. */
+  /**
+   * Records the outcome in the background. That is safe, because the attempt counts as a used PIN retry until the
+   * outcome is stored.
+   */
   recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
     this.#attempted = undefined;
     if (outcome === 'accepted') this.#isJustAccepted = false;
@@ -190,22 +199,23 @@ export class LoginGate {
       );
   }
 
-  /** What operators are told of an attempt that the token has just rejected. */
+  /** Returns the hint for a PIN that the token has just rejected. */
   adviceForRejected(code: string): string {
     return `the token rejected the PIN of ${this.#pin.reference} (${code}): correct it, ${this.#thenUnblock}`;
   }
 
-  /** What operators are told of a worker that ends for what is wrong with its PIN. */
+  /** Returns the hint for a worker that exited because its PIN is unusable. */
   adviceForUnusable(why: string): string {
     return `${why}; correct it, ${this.#thenUnblock}`;
   }
 
   /**
-   * What was found counts for the next worker, and for the next broker; `serial` undefined: the token was never reached, so
-   * there is nothing to record it under. The token is out of service before that is durable.
+   * Stores a finding so that it also blocks later workers and survives a restart. The token leaves service before the
+   * record is durable.
    *
-   * @param correct hears another advice when it cannot be made durable
-   * @returns the advice
+   * @param serial undefined if the token was never reached, in which case nothing is stored
+   * @param correct receives a corrected hint if the finding cannot be stored
+   * @returns the hint for operators
    */
   recordFinding(serial: string | undefined, finding: string, correct: (advice: string) => void): string {
     if (serial !== undefined) {
@@ -217,12 +227,12 @@ export class LoginGate {
     return this.#adviceFor(finding);
   }
 
-  /** An operator's `unblock` of what kept the token out. */
+  /** Clears the ledger records behind a block, for `tokens unblock`. */
   async clear(serial: string, blockedBy: BlockedBy): Promise<void> {
-    // Of one that was not logged into nothing is to be forgotten: it is looked at again.
+    // No login was attempted, so there is nothing to clear. The next worker checks the requirement again.
     if (blockedBy === 'requirement') return;
     await this.#ledger.clear(serial);
-    // A finding behind a blocked login was not what the operator was shown.
+    // Clear a finding only if it was the cause that the operator saw.
     if (blockedBy === 'finding') await this.#ledger.clearFinding(serial);
   }
 

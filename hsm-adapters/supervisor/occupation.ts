@@ -1,15 +1,18 @@
-/** Key administration that keeps a token from all else for long: it is told beforehand, so that key use can go elsewhere. */
+/** Marks a token as busy before it generates an RSA key, so that key use can move to other tokens. */
 
 import type { AdministrationRequest } from '../protocol/worker-frames.ts';
 import type { Administer } from './remote-administration.ts';
 import type { Decode, RequestTable } from './request-table.ts';
 
-/** A token that is the only one with some key goes on being asked, and never runs empty. */
+/**
+ * The longest wait for in-flight operations. A token that holds the only replica of a key keeps receiving requests and
+ * may never become idle.
+ */
 const RUN_EMPTY_MS = 250;
 
 /**
- * A worker administers on its main thread (`TokenObjects` says why), and meanwhile neither begins an operation nor answers one.
- * An RSA key takes from a tenth of a second to a minute; all else takes milliseconds.
+ * Key administration blocks the worker's main thread (see `TokenObjects`), so no operation starts or completes
+ * meanwhile. RSA key generation takes from 0.1 seconds to a minute. All other administration takes milliseconds.
  */
 export class Occupation {
   readonly #requests: RequestTable;
@@ -26,7 +29,7 @@ export class Occupation {
     return this.#rsaKeys > 0;
   }
 
-  /** Before an RSA key is made, the operations that the worker has are given time to end. */
+  /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
   async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
     if (!makesRsaKey(request)) return await this.#administer(request, decode);
     this.#rsaKeys += 1;

@@ -1,4 +1,6 @@
-/** The broker's side of the file in which a worker notes how far its C_SetPIN came. It holds a word and a process id, no PIN. */
+/**
+ * Reads the receipt in which a worker records the progress of C_SetPIN, as a status and a process id but never a PIN.
+ */
 
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,7 +10,10 @@ import { PIN_RECEIPTS, type PinReceipt, RECEIPT_BYTES } from '../protocol/worker
 export const BLANK_RECEIPT: string = ('unsent' satisfies PinReceipt).padEnd(RECEIPT_BYTES);
 const LOOK_MS = 50;
 
-/** Waits for a worker of an earlier broker that is still in the call. `begun`: nobody knows, also without a receipt. */
+/**
+ * Returns the receipt's status, after waiting for a previous broker's worker that is still inside C_SetPIN. `begun`
+ * means that the outcome is unknown, and is also returned if the file is missing.
+ */
 export async function readReceipt(file: string): Promise<PinReceipt> {
   for (const until = performance.now() + OUTLIVE_MS; performance.now() < until; await sleep(LOOK_MS)) {
     const { word, pid } = await look(file);

@@ -1,4 +1,4 @@
-/** Opens the PIN's file, credential or command for a worker, without reading a byte of it. */
+/** Gives a worker access to its PIN file, credential or command, without reading the PIN. */
 
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
@@ -7,18 +7,18 @@ import { withoutArguments } from '../pin-command-name.ts';
 import { startProcess } from '../processes/start-process.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 
-/** How a worker gets at the PIN. The PIN itself never enters the broker. */
+/** Describes how a worker obtains the PIN. The PIN never enters the broker process. */
 export interface PinSource {
-  /** What the login ledger calls it. The same string for the same configuration, over restarts. */
+  /** The PIN's name in the login ledger. It is stable across restarts for the same configuration. */
   readonly reference: string;
   readonly start: WorkerStart['pin'];
-  /** Granted to the worker for reading. */
+  /** The file that the worker is allowed to read. */
   readonly file: string | undefined;
-  /** Runs the command, its standard output being the worker's descriptor 5 (6 for the next PIN). */
+  /** Runs the PIN command with its standard output connected to the worker's descriptor 5, or 6 for the next PIN. */
   readonly wire: ((parentEnd: Duplex) => void) | undefined;
 }
 
-/** Throws when the configuration asks for a systemd credential that this process was not given. */
+/** Throws if the PIN is a systemd credential and this process has no credentials directory. */
 export function pinSource(
   reference: PinReference,
   log: (line: string) => void,
@@ -53,7 +53,7 @@ export function pinSource(
   }
 }
 
-/** `PinSource.reference`; empty for none. */
+/** Returns `PinSource.reference` for a PIN, or an empty string for undefined. */
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
   if (pin.kind === 'command') return withoutArguments(`command:${JSON.stringify(pin.argv)}`);
@@ -67,8 +67,8 @@ function fromFile(reference: string, file: string): PinSource {
 const PIN_COMMAND_LIMIT_MS = 30_000;
 
 /**
- * No shell; a fixed search path as the whole environment. Its standard error goes nowhere: commands that fail like
- * to print what they were working on.
+ * Runs the command without a shell, with a fixed PATH as its only environment variable. Standard error is discarded,
+ * because a failing command may print secrets.
  */
 function runPinCommand(argv: readonly string[], output: Duplex, log: (line: string) => void): void {
   const [program = '', ...rest] = argv;

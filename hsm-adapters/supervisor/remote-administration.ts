@@ -1,4 +1,4 @@
-/** Key administration on a token, as requests to its worker. */
+/** Implements `TokenAdministration` by sending requests to the token's worker. */
 
 import type { TokenAdministration } from '../adapter.ts';
 import type { AdministrationRequest } from '../protocol/worker-frames.ts';
@@ -12,12 +12,12 @@ import {
   readTransport,
 } from './worker-messages.ts';
 
-/** Sends one request to the worker that serves now; rejects when none does. */
+/** Sends one request to the current worker. Rejects if no worker is serving. */
 export type Administer = <T>(request: AdministrationRequest, decode: Decode<T>) => Promise<T>;
 
 /**
- * Key administration, spoken over the worker's pipe. `release` may be called at any time: with no worker there, the
- * reference is void already. `reportLost` hears of a release that could not be made.
+ * `release` is safe to call at any time, because references are already invalid when no worker runs. `reportLost`
+ * receives the error of a failed release.
  */
 export function remoteAdministration(
   administer: Administer,

@@ -1,4 +1,4 @@
-/** Key use on a token, as requests to its worker. */
+/** Sends sign, encrypt, decrypt and random requests to the token's worker. */
 
 import {
   AdapterError,
@@ -17,23 +17,23 @@ import type { RequestTable } from './request-table.ts';
 import type { WorkerMeter } from './use-meter.ts';
 import { detach, readEncryptResult } from './worker-messages.ts';
 
-/** The channel for one more operation, or why there is none. */
+/** Returns the worker's channel if it can take another operation, and otherwise the error to reject with. */
 type Admit = () => FrameChannel | AdapterError;
 
 /**
- * Key use, spoken over the worker's pipe: each request is framed, and entered in the table that is handed in. The
- * hottest path of a supervisor, so no operation makes a header of its own. Owns nothing but that header.
+ * Encodes each operation as a frame and registers it in the request table. This is the supervisor's hottest path, so
+ * all operations share one header buffer.
  */
 export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' | 'decrypt' | 'random'> {
-  /** Of the worker that is logged in, where uses are counted. */
+  /** The logged-in worker's meter, if key uses are counted. */
   meter: WorkerMeter | undefined;
   readonly #requests: RequestTable;
   readonly #hangLimitMs: number;
   readonly #admit: Admit;
-  /** Headers are written here and copied into the channel's buffer before the next one. */
+  /** Safe to reuse, because `FrameChannel.send` copies it immediately. */
   readonly #header: Buffer = Buffer.alloc(40);
 
-  /** `hangLimitMs`: unanswered for longer, the module hangs. */
+  /** The module is considered hung if an operation has no reply after `hangLimitMs`. */
   constructor(requests: RequestTable, hangLimitMs: number, admit: Admit) {
     this.#requests = requests;
     this.#hangLimitMs = hangLimitMs;
@@ -107,7 +107,7 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
       );
     };
     const metered = this.meter?.object(object);
-    // Two calls at most: after a rejection the worker may open a ciphertext that it knows to be good.
+    // A decryption can make two calls: after a failure, the worker may decrypt a known-good ciphertext.
     return this.#requests.operation<Uint8Array>(context, this.#hangLimitMs, detach, send, metered, 2);
   }
 
@@ -127,13 +127,13 @@ export class RemoteOperations implements Pick<TokenAdapter, 'sign' | 'encrypt' |
   }
 }
 
-/** What is added to the type of a request's frame. */
+/** Reports the call to the trace, if any, and returns the flag to add to the frame type. */
 function timing({ trace }: OperationContext, call: TokenCall): number {
   trace?.calls(call);
   return trace === undefined ? 0 : TIMED;
 }
 
-/** Signatures and MACs; a plaintext may be empty. */
+/** Rejects an empty signature or MAC. Plaintexts may be empty and do not use this decoder. */
 function readSignature(payload: Buffer): Uint8Array {
   if (payload.length === 0) throw new FrameError('token worker: an empty result');
   return detach(payload);

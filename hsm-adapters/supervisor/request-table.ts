@@ -1,4 +1,4 @@
-/** The requests that a worker has not answered yet, with the deadline of each. */
+/** Tracks a worker's pending requests and enforces their deadlines. */
 
 import {
   AdapterError,
@@ -15,42 +15,47 @@ import { UnderWay } from '../processes/under-way.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { MeteredObject } from './use-meter.ts';
 
-/** Turns the payload of Done or DoneJson into the result. A throw ends the worker. */
+/** Decodes the payload of Done or DoneJson. If it throws, the worker is killed. */
 export type Decode<T> = (payload: Buffer) => T;
 
 interface Pending {
   readonly resolve: (result: unknown) => void;
   readonly reject: (error: AdapterError) => void;
   readonly decode: Decode<unknown>;
-  /** Done or DoneJson. */
+  /** The expected reply type: Done or DoneJson. */
   readonly answer: number;
-  /** On the timers' clock; Infinity for none. */
+  /** On the clock of `Timers`, or Infinity for no deadline. */
   readonly deadline: number;
-  /** Unanswered by then, the module hangs. Moved while key administration holds up the worker. */
+  /**
+   * The module is considered hung if there is no reply by this time. Extended while key administration blocks the
+   * worker.
+   */
   hangsAt: number;
   readonly signal: CancelSignal | undefined;
   readonly trace: TokenTrace | undefined;
   onAbort: (() => void) | undefined;
   isAborted: boolean;
-  /** The caller has its answer; the worker still owes one. */
+  /** True if the caller's promise has settled. The worker may still owe a reply. */
   isSettled: boolean;
-  /** Of a request that uses a key: where it is counted, and how many calls it can make at most. */
+  /**
+   * The meter of the key that the request uses, if any. `calls` is the most PKCS#11 calls that the request can make.
+   */
   readonly metered: MeteredObject | undefined;
   readonly calls: number;
 }
 
 interface RequestTableEvents {
-  /** Tells the worker to leave a request undone if it has not begun. */
+  /** Asks the worker to drop a request that has not started. */
   cancel(id: number): void;
-  /** A request went unanswered for longer than the module may take. Called once until `failAll`. */
+  /** A request has exceeded the hang limit. Called at most once until `failAll`. */
   hangs(): void;
 }
 
 /**
- * What the worker was asked and has not answered. Owned by one token's supervisor.
+ * The pending requests of one token's supervisor, which also bounds their number.
  *
- * One timer serves all requests: it is set to the earliest instant that matters, and looks at the whole table when
- * it fires. A request that is answered in time costs no timer of its own, and the table is bounded by its owner.
+ * All requests share one timer, which is set to the earliest deadline or hang limit and sweeps the whole table. A
+ * request that completes in time therefore costs no timer.
  */
 export class RequestTable {
   readonly #timers: Timers;
@@ -58,7 +63,7 @@ export class RequestTable {
   readonly #pending = new UnderWay<Pending>();
   #operations = 0;
   #administrations = 0;
-  /** Meaningful while `#administrations` is not 0. */
+  /** Valid only while `#administrations` is not 0. */
   #administrationUntil = 0;
   #cancelTimer: (() => void) | undefined;
   #timerAt = Number.POSITIVE_INFINITY;
@@ -70,7 +75,7 @@ export class RequestTable {
     this.#events = events;
   }
 
-  /** Key use that the worker has not answered. */
+  /** The number of key-use requests that the worker has not answered. */
   get operations(): number {
     return this.#operations;
   }
@@ -79,7 +84,7 @@ export class RequestTable {
     return this.#administrations;
   }
 
-  /** Resolves when the worker owes no answer to key use, or after `limitMs`. Only while it owes some. */
+  /** Resolves when no key-use request is pending, or after `limitMs`. Call it only while at least one is pending. */
   untilNoOperations(limitMs: number): Promise<void> {
     return new Promise((resolve) => {
       this.#whenNoOperations.push(this.#timers.after(limitMs, resolve), resolve);
@@ -87,8 +92,8 @@ export class RequestTable {
   }
 
   /**
-   * Enters a key use; `send` puts the frame with that id on the pipe, and is not called when it is too late already.
-   * Rejects with DEADLINE_EXCEEDED, CANCELLED, or what the worker answers.
+   * Registers a key-use request and calls `send` to write its frame, unless it has already expired or been cancelled.
+   * Rejects with DEADLINE_EXCEEDED, CANCELLED or the worker's error.
    */
   operation<T>(
     context: OperationContext,
@@ -142,7 +147,7 @@ export class RequestTable {
     });
   }
 
-  /** Enters an act of key administration: no deadline of a caller's, only the one after which the module hangs. */
+  /** Registers a key administration request. It has a hang limit but no deadline. */
   administration<T>(limitMs: number, decode: Decode<T>, send: (id: number) => void): Promise<T> {
     return new Promise<T>((resolve, reject) => {
       const hangsAt = this.#timers.now() + limitMs;
@@ -169,13 +174,17 @@ export class RequestTable {
       }
       this.#administrations += 1;
       this.#administrationUntil = hangsAt;
-      // It runs on the worker's main thread: what waits behind it is slow, and does not hang before it does.
+      // Administration blocks the worker's main thread, so extend the hang limits of all pending requests to match.
       for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
       this.#wakeBy(hangsAt);
     });
   }
 
-  /** Takes the moments off a Done that is `TIMED`. @returns the result. @throws when nobody asked for them, or they are cut short */
+  /**
+   * Reports the timestamps of a `TIMED` Done frame to the trace and returns the remaining payload.
+   *
+   * @throws if the request is not traced or the timestamps are truncated
+   */
   timed(id: number, payload: Buffer): Buffer {
     const pending = this.#pending.get(id);
     if (pending?.trace === undefined) throw new FrameError('token worker: times that nobody asked for');
@@ -184,7 +193,7 @@ export class RequestTable {
     return payload.subarray(2 * MOMENT_BYTES);
   }
 
-  /** Done or DoneJson. Throws a FrameError when nobody asked for it. */
+  /** Handles a Done or DoneJson frame. Throws FrameError if it matches no pending request. */
   done(type: number, id: number, payload: Buffer): void {
     const pending = this.#pending.get(id);
     if (pending === undefined || pending.answer !== type)
@@ -203,7 +212,7 @@ export class RequestTable {
   failed(id: number, failure: WorkerFailure): void {
     const pending = this.#pending.get(id);
     if (pending === undefined) throw new FrameError('token worker: an answer to no question');
-    // A token may count a call that it refused.
+    // A token's usage counter may include calls that it rejected.
     pending.metered?.failed(pending.calls, failure.performed !== 'no' || failure.ckr !== undefined);
     this.#remove(id, pending);
     if (pending.isSettled) return;
@@ -216,7 +225,7 @@ export class RequestTable {
     );
   }
 
-  /** The worker is gone: nothing of what it was asked will be answered, and any of it may have happened. */
+  /** Rejects all pending requests after the worker has exited. Any of them may have been performed. */
   failAll(message: string): void {
     const all = this.#pending.takeAll();
     this.#operations = 0;
@@ -295,7 +304,10 @@ export class RequestTable {
 
 const MAX_MILLISECONDS = 0x7fffffff;
 
-/** The worker is told a little less than there is: its word that nothing was done then arrives in time to be believed. */
+/**
+ * Gives the worker a slightly earlier deadline, so that its `performed: no` reply arrives before the broker's own
+ * timeout.
+ */
 function workerMilliseconds(left: number): number {
   return Math.min(MAX_MILLISECONDS, Math.max(1, Math.floor(left - Math.min(30, left / 5))));
 }

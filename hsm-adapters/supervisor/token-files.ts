@@ -1,4 +1,4 @@
-/** Finds the files that a token lives in, and what keeps its worker's user from them. */
+/** Diagnoses file permissions that prevent a worker from accessing its token. */
 
 import type { Stats } from 'node:fs';
 import { readdir, readFile, realpath, stat } from 'node:fs/promises';
@@ -8,36 +8,34 @@ import type { ChildUser } from '../processes/child-side.ts';
 import { findProfile } from '../profiles/profiles.ts';
 
 /**
- * The files that a token lives in, and what keeps a worker's user from them.
- *
- * Modules do not tell: a directory that they may not read has no tokens for them, or is a general error. So owner and mode
- * are looked at from outside, by whoever starts the worker. They show nothing of access lists and remote file systems, and
- * so this explains a token that is not there; it never says that one is.
+ * Modules do not report permission problems: an unreadable directory appears as no tokens or as a general error. The
+ * process that starts the worker therefore checks owners and modes itself. That check ignores ACLs and network file
+ * systems, so it can explain a missing token but never proves that one is accessible.
  */
 export type TokenPlace = Pick<TokenConfig, 'module' | 'profile' | 'directory' | 'environment'>;
 
-/** What a user is kept from, and in what way. */
+/** A path that is missing, or that a user cannot access (`closed`). */
 export interface Obstacle {
   readonly path: string;
   readonly is: 'closed' | 'missing';
-  /** A sentence without its full stop. */
+  /** A description without a final period. */
   readonly says: string;
-  /** What an operator does about it, where that is certain. */
+  /** The fix, if it is certain. */
   readonly remedy?: string;
 }
 
 interface Store {
   readonly path: string;
   /**
-   * Where the way to it begins: a worker is put into its directory while it may still go anywhere, and finds what has a
-   * relative name from there, whatever is above.
+   * The directory at which path traversal starts. A worker enters its working directory before it drops privileges, so
+   * a relative path needs no access to the directories above that.
    */
   readonly from: string;
-  /** The module's own configuration says that tokens are here, and so nothing else is. */
+  /** Set if the module's configuration names this as the token directory, which therefore contains only tokens. */
   readonly isTokens?: true;
 }
 
-/** Directories and files that the tokens are in, or that say where: as far as variables and profile tell. */
+/** Returns the token directories and configuration files that the environment and the profile point to. */
 export async function storesOf({ profile, directory, environment }: TokenPlace): Promise<readonly Store[]> {
   const storeAt = (name: string): Store => ({
     path: resolve(directory, name),
@@ -56,8 +54,8 @@ export async function storesOf({ profile, directory, environment }: TokenPlace):
 }
 
 /**
- * What keeps `user` from the module, from where it runs, and from the token's files. Undefined: the user of this process.
- * `write`: it is to make a token there.
+ * Returns the paths that `user` cannot access among the module, the working directory and the token's files. `user`
+ * defaults to this process's user. Pass `write` to check that a token can be created.
  */
 export async function obstaclesTo(
   token: TokenPlace,
@@ -72,16 +70,16 @@ export async function obstaclesTo(
   const who = user ?? ourselves;
   const found = new Map<string, Obstacle>();
   const add = (obstacle: Obstacle | undefined): void => {
-    // One closed directory is on the way to many files.
+    // Deduplicate by path, because one inaccessible directory can block many files.
     if (obstacle !== undefined) found.set(obstacle.path, obstacle);
   };
   const { module, directory } = token;
   const ofModule = await obstacleAt({ path: module, from: '/' }, who, READ);
   add(ofModule?.is === 'missing' ? { ...ofModule, remedy: BRING_MODULE } : ofModule);
-  // Entered before the worker becomes its user.
+  // The worker enters this directory before it drops privileges.
   add(await obstacleAt({ path: directory, from: '/' }, ourselves, ENTER));
   const stores = await storesOf(token);
-  // Of all that leads there, the last is where tokens are.
+  // The last path is the token directory.
   const last = stores.at(-1);
   if (purpose === 'write' && last !== undefined) add(await obstacleAt(last, who, READ | WRITE));
   for (const store of stores)
@@ -92,7 +90,7 @@ export async function obstaclesTo(
 const BRING_MODULE =
   'install the module there (in a container: add it to the image, or mount it), or correct `module`';
 
-/** Only a directory of tokens is given away: whatever lies above it is others' too. */
+/** Suggests chown only for the token directory. Its parent directories may be shared with other users. */
 function withOwner(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: ChildUser): Obstacle {
   if (isTokens !== true || obstacle.is !== 'closed' || !`${obstacle.path}/`.startsWith(`${path}/`))
     return obstacle;
@@ -100,7 +98,7 @@ function withOwner(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: 
   return { ...obstacle, remedy: `if no other user has tokens there, run ${commands}` };
 }
 
-/** SoftHSM: a directory of tokens, each a directory of objects. */
+/** SoftHSM's token directory has one subdirectory per token, which contains the object files. */
 const STORE_DEPTH = 2;
 const MAX_ENTRIES = 1000;
 const READ = 4;
@@ -125,7 +123,7 @@ async function* obstaclesIn(store: Store, who: ChildUser, depth: number): AsyncG
     yield* obstaclesIn({ ...store, path: join(store.path, name) }, who, depth - 1);
 }
 
-/** The first directory on the way that `who` may not enter, or the place itself. */
+/** Checks each parent directory and then the path itself, and returns the first that `who` cannot access. */
 async function obstacleAt(
   { path, from }: Store,
   who: ChildUser,
@@ -134,7 +132,7 @@ async function obstacleAt(
   try {
     const stats = await stat(path);
     const [target, start] = [await realpath(path), await realpath(from)];
-    // What links lead to has a way of its own.
+    // A symlink's target has its own parent directories to check.
     const isWithin = target === start || target.startsWith(join(start, '/'));
     for (const above of [...waysTo(path, from), ...waysTo(target, isWithin ? start : '/')]) {
       const at = await stat(above);
@@ -170,20 +168,23 @@ function may({ uid, gid, groups }: ChildUser, stats: Stats, need: number): boole
   return ((stats.mode >> shift) & need) === need;
 }
 
-/** Directories above a path, beginning with `from`. */
+/** Returns the parent directories of a path, starting at `from`. */
 function waysTo(path: string, from: string): string[] {
   const above = dirname(path);
   return path === from || above === path ? [] : [...waysTo(above, from), above];
 }
 
-/** `/srv/x`, `unix:path=/srv/x`, `configDir='sql:/srv/x'`; or a name that is there where the module runs. */
+/**
+ * Extracts a path from a variable's value, such as `/srv/x`, `unix:path=/srv/x` or `configDir='sql:/srv/x'`, or a
+ * relative path that exists in `directory`.
+ */
 async function nameIn(value: string, directory: string): Promise<string | undefined> {
   const absolute = /(?:^|[=:'"])(\/[^'",;]+)/.exec(value)?.[1];
   if (absolute !== undefined) return absolute;
   return value !== '' && !(await isMissing(resolve(directory, value))) ? value : undefined;
 }
 
-/** What cannot be looked at is there, as far as anybody knows. */
+/** A path that cannot be inspected is assumed to exist. */
 async function isMissing(path: string): Promise<boolean> {
   try {
     await stat(path);
@@ -197,7 +198,7 @@ async function settingIn(file: string, named: RegExp): Promise<string | undefine
   try {
     return named.exec(await readFile(file, 'utf8'))?.[1];
   } catch (error) {
-    // Told as an obstacle of the file itself.
+    // The file's own access check reports this error.
     if (typeof (error as NodeJS.ErrnoException).code === 'string') return undefined;
     throw error;
   }

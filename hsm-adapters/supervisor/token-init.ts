@@ -1,4 +1,4 @@
-/** Makes a token in a software module's free slot, in a process of its own. */
+/** Initialises a software token in a separate process. */
 
 import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
@@ -13,11 +13,11 @@ interface TokenToMake {
   readonly label: string;
   readonly soPinFile: string;
   readonly pinFile: string;
-  /** Whose files the token's are to be: the process becomes it before the module is loaded. */
+  /** The owner of the new token's files. The process switches to this user before it loads the module. */
   readonly user: ChildUser | undefined;
 }
 
-/** @throws Error with what the module said */
+/** @throws Error with the module's error message */
 export async function initialiseToken(token: TokenToMake): Promise<void> {
   const { module, label, soPinFile, pinFile, user } = token;
   const child = startProcess(

@@ -1,4 +1,4 @@
-/** The phase that a token's supervisor is in, and what operators are told of it. */
+/** Tracks the phase of a token's supervisor and derives the state and hints that operators see. */
 
 import { lastmile } from '../../broker/common/command-hint.ts';
 import type { TokenState } from '../adapter.ts';
@@ -6,13 +6,14 @@ import type { BlockedBy } from './login-gate.ts';
 import type { Obstacle } from './token-files.ts';
 
 /**
- * - `idle`: no worker was ever started
- * - `starting`: Start is sent; `logging-in`: an attempt is on record and Login is sent
- * - `serving`: operations are admitted; drained, it serves those alone who do not ask the pool
- * - `reconnecting`: the worker answers what it has, and is then replaced on purpose
- * - `down`: the worker died, or is about to; a replacement comes after the back-off
- * - `blocked`: only `unblock` helps; of a stranger, only `accept`
- * - `closing`, `closed`: for good
+ * - `idle`: no worker has been started.
+ * - `starting`: Start has been sent.
+ * - `logging-in`: the attempt is recorded and Login has been sent.
+ * - `serving`: operations are accepted. A drained token serves only callers that bypass the token pool.
+ * - `reconnecting`: the worker finishes its requests and is then replaced.
+ * - `down`: the worker has died or is being killed. It restarts after the back-off.
+ * - `blocked`: waiting for `unblock`, or for `accept` if the device is unrecognised.
+ * - `closing`, `closed`: shutting down permanently.
  */
 export type Phase =
   | { readonly kind: 'idle' }
@@ -27,17 +28,17 @@ export type Phase =
   | { readonly kind: 'closed' };
 
 /**
- * Where one token stands, what operators are told of it, and who is told of a change. Owned by the token's
- * supervisor, which decides what to enter; `enter` is the only place that changes the phase.
+ * Holds one token's phase and notifies watchers of changes. The supervisor decides the transitions, and all of them go
+ * through `enter`.
  */
 export class TokenStatus {
   readonly #name: string;
   readonly #log: (line: string) => void;
   readonly #watchers = new Set<() => void>();
   #phase: Phase = { kind: 'idle' };
-  /** Why the last worker died: to be told while its successor starts. */
+  /** The reason that the last worker died, shown while its replacement starts. */
   #lastCause: string | undefined;
-  /** What keeps workers from the token's files, as far as it can be told; empty: nothing that is known. */
+  /** Known problems with access to the token's files. */
   #obstacles: readonly Obstacle[] = [];
 
   constructor(name: string, log: (line: string) => void) {
@@ -53,12 +54,14 @@ export class TokenStatus {
     return publicState(this.#phase);
   }
 
-  /** Nothing but `closed` comes after. */
+  /** True once shutdown has begun. Only `closed` can follow. */
   get isOver(): boolean {
     return this.#phase.kind === 'closing' || this.#phase.kind === 'closed';
   }
 
-  /** What an operator should know or do. `failures`: workers that died in a row; `running`: operations not answered. */
+  /**
+   * Returns a hint for operators. `failures` counts consecutive worker deaths, and `running` counts pending operations.
+   */
   advice(failures: number, running: number): string | undefined {
     const phase = this.#phase;
     if (phase.kind === 'blocked') return phase.advice;
@@ -71,7 +74,7 @@ export class TokenStatus {
       ];
       if (failures > 1) {
         const last = cause === undefined ? '' : `, the last time: ${cause}`;
-        // What is closed is the whole reason; what is missing may be one of several.
+        // A permission problem fully explains the failure. A missing file may be one of several causes.
         const isClosed = this.#obstacles.some(({ is }) => is === 'closed');
         const next = isClosed ? [] : ['look at the module, its configuration and the path to the HSM'];
         return [`the token worker died ${failures} times in a row${last}`, ...obstacles, ...next].join('; ');
@@ -86,7 +89,10 @@ export class TokenStatus {
     return undefined;
   }
 
-  /** Told while the token is away, logged when it changes, forgotten when the token is back. */
+  /**
+   * Records file access problems while the token is down. They are logged when they change and cleared when it
+   * recovers.
+   */
   obstructed(obstacles: readonly Obstacle[]): void {
     const isAway = this.#phase.kind === 'down' || this.#phase.kind === 'starting';
     const text = obstacles.map(({ says }) => says).join('; ');
@@ -95,24 +101,25 @@ export class TokenStatus {
     if (text !== '') this.#log(text);
   }
 
-  /** Says the same phase in other words. Nobody hears of it: for the token nothing has changed. */
+  /** Replaces the hint of a blocked phase. Watchers are not notified, because the state is unchanged. */
   advise(phase: Phase & { readonly kind: 'blocked' }, advice: string): void {
     if (this.#phase === phase) this.#phase = { ...phase, advice };
   }
 
-  /** Says why a worker that has found its token is not sent Login yet. Nobody hears of it. */
+  /** Records why Login has not been sent yet. Watchers are not notified. */
   waitsFor(why: string): void {
     if (this.#phase.kind === 'starting') this.#phase = { kind: 'starting', waitsFor: why };
   }
 
-  /** Returns the end of watching. */
+  /** Returns a function that unsubscribes. */
   watch(watcher: () => void): () => void {
     this.#watchers.add(watcher);
     return () => this.#watchers.delete(watcher);
   }
 
   enter(phase: Phase): void {
-    // Nothing leaves these two: what leaves `blocked` is the supervisor's `unblock` and `accept`.
+    // Shutdown is irreversible. `blocked` needs no check here, because the supervisor's `unblock` and `accept` leave
+    // it.
     if (this.#phase.kind === 'closed') return;
     if (this.#phase.kind === 'closing' && phase.kind !== 'closed') return;
     if (phase.kind === 'down') this.#lastCause = phase.cause;
@@ -125,7 +132,7 @@ export class TokenStatus {
       try {
         watcher();
       } catch (error) {
-        // A watcher's mistake must not end the worker whose frame was being read.
+        // An exception here would otherwise kill the worker whose frame is being handled.
         this.#log(`a watcher failed: ${error instanceof Error ? error.message : String(error)}`);
       }
     }

@@ -1,8 +1,4 @@
-/**
- * Runs one token's worker process, and brings the token back after every failure that is not for people to decide. In one file
- * because everything that moves a token from one phase to another has to be read together: spread over files, nobody could tell
- * which of two moves comes first.
- */
+/** Supervises one token's worker process and recovers from every failure that needs no operator decision. */
 
 import {
   AdapterError,
@@ -43,62 +39,68 @@ import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
 import { type PinOrder, startMessage, workerSpec } from './worker-start.ts';
 
-/** What the supervisor needs of its worker process: `SupervisedChild`, or a fake in tests. */
+/** The part of `SupervisedChild` that the supervisor uses, so that tests can supply a fake. */
 export type WorkerProcess = Pick<
   SupervisedChild,
   'start' | 'stop' | 'kill' | 'pid' | 'uid' | 'restarts' | 'startedOn' | 'consecutiveFailures'
 >;
 
 export interface PinChanger extends TokenAdapter {
-  /** C_SetPIN, once, in a worker that was started with `pinReceipt`. After an AdapterError the receipt says what happened. */
+  /**
+   * Calls C_SetPIN once. The worker must have been started with `pinReceipt`. After an AdapterError, read the receipt
+   * for the outcome.
+   */
   changePin(): Promise<void>;
 }
 
 interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
   readonly config: TokenConfig;
   readonly ledger: LoginLedger;
-  /** What the worker becomes; absent when user ids are shared. */
+  /** The user that the worker switches to. Absent if processes share the broker's user id. */
   readonly user?: ChildUser | undefined;
-  /** The tree that the worker runs from; by default this one. */
+  /** The source tree that the worker runs from. Defaults to this one. */
   readonly root?: string | undefined;
   readonly log: (line: string) => void;
-  /** Operations at the worker for each of its sessions; the rest of a rush waits, or is refused, in the broker. */
+  /** The number of in-flight operations per session. Excess requests wait or are refused in the broker. */
   readonly pipelining?: number | undefined;
   readonly timers?: Timers | undefined;
-  /** An operator took it out of service before this broker started. */
+  /** True if an operator drained the token before this broker started. */
   readonly isDrained?: boolean | undefined;
-  /** Asked before every login: why this device gets no PIN now. It is then blocked until `reconnect` or `unblock`. */
+  /**
+   * Called before every login. If it returns a reason, the device gets no PIN and is blocked until `reconnect` or
+   * `unblock`.
+   */
   readonly objection?: ((found: TokenInfo) => string | undefined) | undefined;
-  /** The worker is to change the PIN to `config.nextPin`, and to note in this file how far it came (`pin-receipt.ts`). */
+  /** Enables a PIN change to `config.nextPin`. The worker records its progress in this file (see `pin-receipt.ts`). */
   readonly pinReceipt?: string | undefined;
-  /** Where the uses of keys are counted. */
+  /** Counts key uses for reconciliation. */
   readonly meter?: UseMeter | undefined;
   readonly startWorker?: ((spec: ChildSpec, handlers: ChildHandlers) => WorkerProcess) | undefined;
 }
 
-/** While one operation runs, the next is on its way: with 1 a session idles for a round trip between two. */
+/** Keeps the next operations queued at the worker. With 1, a session would idle for a round trip between operations. */
 const DEFAULT_PIPELINING = 4;
 const MAX_ADMINISTRATIONS = 64;
-/** Loading a module, reaching the token, a PIN command, C_Login. */
+/** The minimum startup timeout. It covers the PIN command, loading the module, finding the token and C_Login. */
 const LEAST_START_LIMIT_MS = 30_000;
-/** An RSA pair takes a slow token a minute. */
+/** A slow token can take a minute to generate an RSA key pair. */
 const ADMINISTRATION_HANG_FACTOR = 12;
 const DRAIN_LIMIT_MS = 5_000;
-/** Closed files of one token: the first ones tell it all. */
+/** The number of inaccessible paths to report. The first few explain the problem. */
 const MAX_OBSTACLES = 3;
-/** An HSM that was away is back in service within this long of its return. */
+/** `maxDelayMs` bounds the time until a recovered HSM is back in service. */
 const RESTARTS = { firstDelayMs: 50, maxDelayMs: 5_000, healthyAfterMs: 30_000 } as const;
-/** Good answers after a failure of the token's own, before it counts as healthy again. */
+/** The number of successful operations after which a degraded token is healthy again. */
 const PROBATION = 16;
 
 /**
- * One token's worker process, seen from the broker.
+ * The broker's handle on one token. It owns the worker, its pending requests and all phase transitions, which are
+ * driven by worker frames, worker exits and operator commands.
  *
- * Owns the worker, the table of what it was asked, and what moves the token from one phase to the next: the worker's
- * frames, its death, and an operator's word. How an operation is framed is in `remote-operations.ts`, whether C_Login
- * may be called in `login-gate.ts`; that the gate is asked, and an attempt on record, before Login leaves is `#seekLogin`.
+ * `remote-operations.ts` encodes operations. `login-gate.ts` limits PIN retries, and `#seekLogin` sends Login only
+ * after it has recorded the attempt.
  *
- * A crash of the broker takes the worker with it; what was in flight may have happened.
+ * If the broker crashes, the worker exits too, and in-flight operations may have been performed.
  */
 class TokenSupervisor implements PinChanger {
   readonly administration: TokenAdministration;
@@ -111,7 +113,7 @@ class TokenSupervisor implements PinChanger {
   readonly #gate: LoginGate;
   readonly #occupation: Occupation;
   readonly #objection: TokenAdapterOptions['objection'];
-  /** Of the worker. */
+  /** The worker's user. */
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
   readonly #requests: RequestTable;
@@ -119,15 +121,15 @@ class TokenSupervisor implements PinChanger {
   readonly #status: TokenStatus;
   readonly #meter: UseMeter | undefined;
   #channel: FrameChannel | undefined;
-  /** The worker of which the ledger was asked whether it may log in: once in its life. */
+  /** The channel of the worker whose login has been requested. Each worker gets at most one login. */
   #admitting: FrameChannel | undefined;
   #info: TokenInfo | undefined;
   #inheritedSerial: string | undefined;
   #loginGeneration = 0;
   #inFlightLimit = 0;
-  /** Good answers still to come before a degraded token counts as healthy. */
+  /** The number of successful operations still needed to leave `degraded`. */
   #probation = 0;
-  /** An operator's word: it holds for every worker to come. */
+  /** Set by an operator, and kept across worker restarts. */
   #isDrained: boolean;
   #cancelStartLimit: (() => void) | undefined;
   readonly #whenAnswered: (() => void)[] = [];
@@ -163,7 +165,7 @@ class TokenSupervisor implements PinChanger {
     this.administration = remoteAdministration(
       (request, decode) => this.#occupation.administer(request, decode),
       (error) => {
-        // Without a worker that serves, references are void anyway.
+        // An AdapterError means that no worker is serving, so the reference is already invalid.
         if (!(error instanceof AdapterError)) this.#log(`release failed: ${String(error)}`);
       },
       () => this.#operations.meter,
@@ -268,7 +270,7 @@ class TokenSupervisor implements PinChanger {
   }
 
   watch(listener: (token: TokenAdapter) => void): () => void {
-    // Wrapped: the same function watching twice is two watchers.
+    // The wrapper lets one listener subscribe twice.
     return this.#status.watch(() => listener(this));
   }
 
@@ -278,7 +280,9 @@ class TokenSupervisor implements PinChanger {
     this.#leaveService(finding);
   }
 
-  /** Whatever the phase: what was found counts for the next worker, and for the next broker. */
+  /**
+   * Blocks the token and stores the finding in any phase, so that it also applies to later workers and after a restart.
+   */
   #leaveService(finding: string): void {
     const advice = this.#gate.recordFinding(this.#info?.serial, finding, (corrected) =>
       this.#status.advise(phase, corrected),
@@ -289,7 +293,7 @@ class TokenSupervisor implements PinChanger {
 
   async unblock({ isCleared } = { isCleared: false }): Promise<void> {
     if (this.#phase.kind !== 'blocked' || this.#phase.by === 'stranger') return;
-    // Of a token that was never reached nothing is in the ledger, but for a finding against an earlier worker.
+    // If this supervisor never reached the token, the ledger can hold only a finding against an earlier worker.
     const serial = this.#info?.serial ?? this.#inheritedSerial;
     this.#inheritedSerial = undefined;
     if (serial !== undefined && !isCleared) await this.#gate.clear(serial, this.#phase.by);
@@ -313,7 +317,7 @@ class TokenSupervisor implements PinChanger {
     const phase = { kind: 'reconnecting' } as const;
     this.#status.enter(phase);
     if (this.#isAsked) await this.#untilAnswered();
-    // A finding, `close` or the death of the worker may have come between.
+    // A finding, `close` or the worker's death may have changed the phase during the wait.
     if (this.#phase === phase) await this.#stopWorker();
     if (this.#phase !== phase) return;
     this.#status.enter({ kind: 'starting' });
@@ -321,10 +325,10 @@ class TokenSupervisor implements PinChanger {
   }
 
   async #leaveBlocked(): Promise<void> {
-    // Somebody else may have unblocked or closed it while the ledger was asked: its new worker is not to be stopped.
+    // A concurrent call may have unblocked or closed the token during the ledger update. Do not stop its new worker.
     if (this.#phase.kind !== 'blocked') return;
     await this.#worker.stop();
-    // Or while the old worker ended.
+    // The same can happen while the old worker stops.
     if (this.#phase.kind !== 'blocked') return;
     this.#status.enter({ kind: 'starting' });
     this.#worker.start();
@@ -366,7 +370,7 @@ class TokenSupervisor implements PinChanger {
     return this.#requests.operations + this.#requests.administrations > 0;
   }
 
-  /** For `DRAIN_LIMIT_MS` at the most. */
+  /** Waits for pending requests, for at most `DRAIN_LIMIT_MS`. */
   #untilAnswered(): Promise<void> {
     return new Promise((resolve) => {
       const cancel = this.#timers.after(DRAIN_LIMIT_MS, resolve);
@@ -384,7 +388,7 @@ class TokenSupervisor implements PinChanger {
     });
   }
 
-  /** The channel for one more operation, or why there is none. */
+  /** Returns the worker's channel if it can take another operation, and otherwise the error to reject with. */
   #admit(): FrameChannel | AdapterError {
     const channel = this.#channel;
     if (this.#phase.kind !== 'serving' || channel === undefined) return this.#notServing();
@@ -431,7 +435,7 @@ class TokenSupervisor implements PinChanger {
     this.#status.enter({ kind: 'starting' });
   }
 
-  /** A throw ends the worker. */
+  /** Handles a frame from the worker. If this throws, the worker is killed. */
   #receive(type: number, id: number, payload: Buffer): void {
     switch (type) {
       case WorkerFrame.Done:
@@ -453,7 +457,7 @@ class TokenSupervisor implements PinChanger {
         this.#operations.meter.counted(payload);
         break;
       case WorkerFrame.Load:
-        // Only for whoever looks at the worker itself: the table here counts what this side needs.
+        // Load frames are only for diagnostics. The request table has the counts that the supervisor needs.
         break;
       case WorkerFrame.Found:
         this.#found(readTokenInfo(payload));
@@ -487,7 +491,10 @@ class TokenSupervisor implements PinChanger {
     this.#seekLogin(channel, info, true);
   }
 
-  /** Again and again while other brokers have the token's login, or the ledger of a cluster is away. */
+  /**
+   * Requests permission to log in, then sends Login. Repeats while another broker is logging in or the cluster's ledger
+   * is unavailable.
+   */
   #seekLogin(channel: FrameChannel, info: TokenInfo, isFresh: boolean): void {
     const objection = this.#objection?.(info);
     if (objection !== undefined) {
@@ -495,8 +502,9 @@ class TokenSupervisor implements PinChanger {
       return;
     }
     this.#admitting = channel;
-    // Others are heard while the ledger answers. When this worker is gone by then, or the token is blocked or closed, no Login
-    // is sent; an attempt that is on record counts as spent, which asks an operator once too often, and never the token.
+    // The worker may exit, or the token be blocked or closed, while the ledger responds. Login is then not sent. A
+    // recorded attempt still counts as a used PIN retry, which may need an unnecessary `unblock` but never risks a
+    // lockout.
     const isAwaited = (): boolean => this.#channel === channel && this.#phase.kind === 'starting';
     this.#gate
       .admit(info, isFresh)
@@ -520,7 +528,7 @@ class TokenSupervisor implements PinChanger {
     const { outcome, ckr, why } = readLoginOutcome(payload);
     const code = [ckr ?? 'no code', ...(why === undefined ? [] : [why])].join(', ');
     const info = this.#info;
-    // Blocked or closed while the token was asked: what came of the attempt is on record all the same.
+    // Record the outcome even if the token was blocked or closed during C_Login.
     const isExpected = this.#phase.kind === 'logging-in';
     if (info === undefined || (!isExpected && this.#phase.kind !== 'blocked' && !this.#status.isOver)) {
       throw new FrameError('token worker: LoggedIn out of turn');
@@ -561,7 +569,7 @@ class TokenSupervisor implements PinChanger {
     else this.#replaceWorker(text);
   }
 
-  /** A module does not tell a token that it may not see from one that is not there: owners and modes do. */
+  /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
   #lookForObstacles(): void {
     obstaclesTo(this.#config, this.#user).then(
       (found) => {
@@ -574,7 +582,7 @@ class TokenSupervisor implements PinChanger {
 
   #exited({ code, signal, error }: ChildExit): void {
     const how = error?.message ?? (signal === null ? `exit code ${code}` : signal);
-    // Of a directory that the process cannot start in, the system says that the program is not there.
+    // spawn reports an unusable working directory as a missing program.
     if (error !== undefined && 'syscall' in error) this.#lookForObstacles();
     const hasRun = this.#channel !== undefined;
     this.#gate.giveUp();
@@ -592,12 +600,12 @@ class TokenSupervisor implements PinChanger {
     this.#answered();
   }
 
-  /** In the other phases the worker is meant to end. */
+  /** False in the phases in which the worker is expected to exit. */
   get #mayGoDown(): boolean {
     return !this.#status.isOver && this.#phase.kind !== 'blocked' && this.#phase.kind !== 'reconnecting';
   }
 
-  /** Not an orderly stop: what is in the module's hands may never come back. */
+  /** Kills the worker instead of stopping it gracefully, because a call into the module may never return. */
   #replaceWorker(cause: string): void {
     if (this.#mayGoDown) this.#status.enter({ kind: 'down', cause });
     this.#worker.kill(new Error(cause));
@@ -610,7 +618,7 @@ class TokenSupervisor implements PinChanger {
   #enterBlocked(phase: Phase & { readonly kind: 'blocked' }): void {
     if (this.#phase.kind === 'blocked' || this.#status.isOver) return;
     this.#status.enter(phase);
-    // A new worker would ask the same token the same thing.
+    // Do not restart the worker. A new one would hit the same block.
     this.#worker
       .stop()
       .catch((error: unknown) => this.#log(`the worker was not stopped: ${messageOf(error)}`));
@@ -640,17 +648,17 @@ class TokenSupervisor implements PinChanger {
   }
 }
 
-/** Starts the worker of one token. Throws when the configuration cannot work; the token itself may be away. */
+/** Starts the worker for one token. Throws if the configuration is invalid, but not if the token is unreachable. */
 export function createTokenAdapter(options: TokenAdapterOptions): PinChanger {
   return new TokenSupervisor(options);
 }
 
-/** The message, with the code where it does not have it already. */
+/** Appends the return code to the message unless it is already there. */
 function withCode({ message, ckr }: WorkerFailure): string {
   return ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
 }
 
-/** A failure that says something about the token, not about the request. */
+/** True if the failure was caused by the token and not by the request. */
 function isTokensOwn({ reason }: WorkerFailure): boolean {
   return reason === 'TOKEN_UNREACHABLE' || reason === 'SESSION_LOST' || reason === 'SESSION_LIMIT';
 }

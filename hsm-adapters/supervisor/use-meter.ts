@@ -1,6 +1,6 @@
 /**
- * Counts, on the broker's side of the pipe, the calls that use each key on each token, and holds the workers' own counters against
- * them. A call is one C_Sign, C_Encrypt or C_Decrypt.
+ * Counts the C_Sign, C_Encrypt and C_Decrypt calls per key and token in the broker, and reconciles them with the
+ * workers' counts.
  */
 
 import type { ObjectRef } from '../adapter.ts';
@@ -8,30 +8,30 @@ import { FrameError } from '../processes/frame-channel.ts';
 import type { CounterQuery } from '../protocol/worker-frames.ts';
 import { readCounted } from './worker-messages.ts';
 
-/** Calls with one object since this broker started, over all its workers. Only `pending` ever goes down. */
+/** The totals for one object across all workers since this broker started. Only `pending` can decrease. */
 export class Tally {
-  /** Requests that were sent. */
+  /** Requests sent. */
   asked = 0;
-  /** Those of `asked` that were proofs, canaries and signatures of the log's key. */
+  /** The part of `asked` that was self-tests, canaries and log key signatures. */
   own = 0;
-  /** Answered with a result. */
+  /** Requests that succeeded. */
   done = 0;
-  /** The most that failed requests, and those lost with their worker, may have made. */
+  /** The most calls that failed requests, and requests lost with their worker, can have made. */
   doubtful = 0;
-  /** The most that unanswered requests may make. */
+  /** The most calls that pending requests can make. */
   pending = 0;
-  /** What the workers say that they have done. */
+  /** Calls that the workers reported. */
   worker = 0;
-  /** Those of `done` whose worker ended before it was asked for its counter. */
+  /** The part of `done` whose worker exited before it reported its counts. */
   unreported = 0;
-  /** By how much the workers' counters were outside what their answers allow. */
+  /** The total by which the workers' reports fell outside the range that their replies allow. */
   difference = 0;
 }
 
-/** One object in the life of one worker. */
+/** Counts the calls on one object during one worker's lifetime. */
 export class MeteredObject {
   readonly #tally: Tally;
-  /** Since the worker's last report. */
+  /** Counted since the worker's last report. */
   #done = 0;
   #doubtful = 0;
 
@@ -39,7 +39,7 @@ export class MeteredObject {
     this.#tally = tally;
   }
 
-  /** `calls`: the most that the request can make. */
+  /** `calls` is the most calls that the request can make. */
   asked(calls: number, isOwn: boolean): void {
     this.#tally.asked += 1;
     this.#tally.pending += calls;
@@ -59,7 +59,10 @@ export class MeteredObject {
     this.#doubtful += calls;
   }
 
-  /** Exact under any load: the pipe keeps its order, so a report follows the very answers that it counts. */
+  /**
+   * Compares a worker's report with its replies. This is exact under any load, because the pipe delivers a report after
+   * the replies that it counts.
+   */
   reported(calls: number): void {
     this.#tally.worker += calls;
     this.#tally.difference += Math.max(0, this.#done - calls, calls - this.#done - this.#doubtful);
@@ -72,10 +75,10 @@ export class MeteredObject {
   }
 }
 
-/** The token's usage counters by CKA_ID; undefined: the worker ended first. */
+/** The token's usage counters by CKA_ID, or undefined if the worker exited first. */
 type Counters = ReadonlyMap<string, number> | undefined;
 
-/** One worker, from its login to its end. */
+/** Counts the calls of one worker from its login until it exits. */
 export class WorkerMeter {
   readonly #token: TokenMeter;
   readonly #send: (payload: Buffer) => void;
@@ -83,7 +86,7 @@ export class WorkerMeter {
   readonly #byCkaId = new Map<string, MeteredObject>();
   readonly #waiting: ((counters: Counters) => void)[] = [];
 
-  /** `send` puts a Count frame on the pipe. */
+  /** `send` writes a Count frame to the worker. */
   constructor(token: TokenMeter, send: (payload: Buffer) => void) {
     this.#token = token;
     this.#send = send;
@@ -104,7 +107,9 @@ export class WorkerMeter {
     return this.#byRef.get(ref);
   }
 
-  /** Has the worker report its counters, and read those of the token that `query` names. Never rejects; has no time limit. */
+  /**
+   * Requests the worker's counts and the token's usage counters that `query` names. Never rejects and has no timeout.
+   */
   count(query?: CounterQuery): Promise<Counters> {
     return new Promise((resolve) => {
       this.#waiting.push(resolve);
@@ -112,7 +117,7 @@ export class WorkerMeter {
     });
   }
 
-  /** A Counted frame. @throws FrameError */
+  /** Handles a Counted frame. @throws FrameError */
   counted(payload: Buffer): void {
     const { calls, counters } = readCounted(payload);
     if (this.#waiting.length === 0) throw new FrameError('token worker: an answer to no question');
@@ -129,10 +134,10 @@ export class WorkerMeter {
   }
 }
 
-/** One device. It has two workers during a module swap or a PIN change. */
+/** The counts for one device. It has two workers during a module swap or a PIN change. */
 export class TokenMeter {
   readonly workers = new Set<WorkerMeter>();
-  /** By CKA_ID in hex. */
+  /** Keyed by CKA_ID in hex. */
   readonly tallies = new Map<string, Tally>();
 
   of(ckaId: string): Tally {
@@ -145,7 +150,7 @@ export class TokenMeter {
   }
 }
 
-/** All devices that this broker has logged into. */
+/** The counts for all devices that this broker has logged into. */
 export class UseMeter {
   readonly #tokens = new Map<string, TokenMeter>();
 

@@ -1,4 +1,4 @@
-/** Reads the JSON that a worker sends, believing none of it unchecked. */
+/** Parses and validates the messages that a token worker sends. */
 
 import type {
   AdapterReason,
@@ -16,8 +16,8 @@ import { FrameError } from '../processes/frame-channel.ts';
 import type { WorkerCounts, WorkerFailure } from '../protocol/worker-frames.ts';
 
 /**
- * Reads what a token worker says. The worker runs a vendor's code and may have been taken over: every shape and
- * length is checked here, and a `FrameError` ends that worker.
+ * The worker runs vendor code and may be compromised, so every type and length is checked. A `FrameError` kills the
+ * worker.
  */
 type Json = Readonly<Record<string, unknown>>;
 
@@ -79,7 +79,7 @@ function oneOf<T extends string>(known: readonly T[], json: Json, name: string):
 interface LoginOutcome {
   readonly outcome: 'accepted' | 'rejected' | 'error';
   readonly ckr: string | undefined;
-  /** What the code says, in words. */
+  /** A description of the return code. */
   readonly why: string | undefined;
 }
 
@@ -110,7 +110,7 @@ export function readCounted(payload: Buffer): Record<keyof WorkerCounts, Readonl
     const all = Object.entries(object(json[name], name));
     return new Map(all.map(([ckaId, count]) => [ckaId, integer({ count }, 'count', 0, most)]));
   };
-  // Bounded so that their sums stay numbers that an entry can hold.
+  // The bounds keep sums small enough for an audit entry to represent.
   return { calls: counts('calls', 2 ** 32), counters: counts('counters', 2 ** 48) };
 }
 
@@ -121,7 +121,7 @@ function isReason(value: string): value is AdapterReason {
 const IV_BYTES = 12;
 const TAG_BYTES = 16;
 
-/** `length`: of the plaintext. */
+/** `length` is the length of the plaintext. */
 export function readEncryptResult(payload: Buffer, length: number): EncryptResult {
   if (payload.length !== 2 + IV_BYTES + length + TAG_BYTES) throw wrong('ciphertext');
   const own = detach(payload);
@@ -132,13 +132,13 @@ export function readEncryptResult(payload: Buffer, length: number): EncryptResul
   };
 }
 
-/** A small result keeps the whole receive buffer alive as long as it lives itself: such are copied. */
+/** Copies a small result, which would otherwise retain the whole receive buffer. */
 export function detach(payload: Buffer): Buffer {
   return payload.length < 8192 ? Buffer.from(payload) : payload;
 }
 
 export function readNothing(payload: Buffer): void {
-  // What an operation without a result answers is of no interest, but must have come through the JSON encoder.
+  // The result is unused, but it must be valid JSON.
   JSON.parse(payload.toString('utf8'));
 }
 
@@ -212,7 +212,7 @@ function permitted(json: Json): PermittedAlgorithms {
   return found;
 }
 
-/** Names of attributes and usages that were changed. */
+/** Returns the names of the changed attributes and usages. */
 export function readChanges(payload: Buffer): readonly string[] {
   const changed = list(parse(payload), 'changed');
   if (!changed.every((name) => typeof name === 'string' && name.length <= 32)) throw wrong('changed');
@@ -252,7 +252,7 @@ function list(json: Json, name: string): readonly unknown[] {
   return value;
 }
 
-/** Cut rather than refused: a vendor's text may be long, and it ends up in a log. */
+/** Truncates long text instead of rejecting it. Vendor messages can be long, and they go to the operational log. */
 function text(json: Json, name: string): string {
   const value = json[name];
   if (typeof value !== 'string') throw wrong(name);

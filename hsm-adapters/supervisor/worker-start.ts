@@ -1,4 +1,4 @@
-/** How a token's worker process is started, and the first message that it gets. */
+/** Builds a token worker's process settings and its Start message. */
 
 import type { TokenConfig } from '../adapter.ts';
 import type { ChildSpec } from '../processes/child-process.ts';
@@ -8,18 +8,17 @@ import { MALLOC_THRESHOLDS } from '../processes/modest-memory.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
-/** A worker keeps little, and V8 would let its old generation grow fourfold between collections (bench/memory.md). */
+/** A worker has little live data. By default V8 would let its old generation grow fourfold between collections. */
 const HEAP_FLAGS = ['--max-semi-space-size=2', '--initial-old-space-size=12', '--heap-growing-percent=60'];
 
-/** Of a worker that is to change the PIN. */
+/** The parameters of a PIN change. */
 export interface PinOrder {
   readonly next: PinSource;
   readonly receipt: string;
 }
 
 /**
- * What a token's worker process is started with, and the first thing it is told. Decided by the configuration alone,
- * so it is the same for every worker of that token. Owns nothing.
+ * Returns the worker's process settings. They depend only on the configuration, so they are the same for every restart.
  */
 export function workerSpec(
   config: TokenConfig,
@@ -47,7 +46,7 @@ export function workerSpec(
   };
 }
 
-/** The payload of Start. `known`: the serial that the label stands for, as far as that is known. */
+/** Returns the payload of Start. `known` is the serial pinned to the label, if any. */
 export function startMessage(
   config: TokenConfig,
   pin: PinSource,
@@ -71,8 +70,8 @@ export function startMessage(
 }
 
 /**
- * The module's own variables and nothing else: none that makes Node or the dynamic linker run other code. One
- * thread for each session, and one that is free.
+ * Returns the worker's environment. Rejects variables that could make Node or the dynamic linker load other code. The
+ * thread pool gets one thread per session and one spare.
  */
 function workerEnvironment(config: TokenConfig): Record<string, string> {
   for (const name of Object.keys(config.environment)) {
@@ -80,7 +79,7 @@ function workerEnvironment(config: TokenConfig): Record<string, string> {
       throw new Error(`token \`${config.name}\`: \`${name}\` may not be set for a token worker`);
     }
   }
-  // An arena for each thread that calls the module would keep what the busiest moment of each has freed.
+  // With one malloc arena per thread, each arena would retain the memory of its peak load.
   return {
     MALLOC_ARENA_MAX: '2',
     ...MALLOC_THRESHOLDS,
