@@ -34,7 +34,7 @@ describe('firmware is compared number by number', () => {
     '%j asks for nothing',
     (text) => {
       expect(isFirmwareCondition(text)).toBe(false);
-      expect(() => firmwareIs('7.8', text)).toThrow('no condition on firmware');
+      expect(() => firmwareIs('7.8', text)).toThrow('not a valid firmware condition');
     },
   );
 });

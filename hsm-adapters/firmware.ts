@@ -12,7 +12,7 @@ const CONDITION = /^(<=|>=|<|>|=) ?(\d{1,5}(?:\.\d{1,5}){0,3})$/;
 /** The result of comparing a version with the condition's version: older, equal or newer. */
 type Order = -1 | 0 | 1;
 
-const HOLDS: Readonly<Record<string, (order: Order) => boolean>> = {
+const OPERATORS: Readonly<Record<string, (order: Order) => boolean>> = {
   '<': (order) => order < 0,
   '<=': (order) => order <= 0,
   '=': (order) => order === 0,
@@ -34,10 +34,10 @@ export function isFirmwareCondition(text: string): boolean {
  */
 export function firmwareIs(firmware: string, condition: string): boolean | undefined {
   const [, operator = '', version = ''] = CONDITION.exec(condition) ?? [];
-  const holds = HOLDS[operator];
-  if (holds === undefined) throw new Error(`${JSON.stringify(condition)} is no condition on firmware`);
+  const holds = OPERATORS[operator];
+  if (holds === undefined) throw new Error(`${JSON.stringify(condition)} is not a valid firmware condition`);
   if (!/^\d+(\.\d+)*$/.test(firmware)) return undefined;
-  const answers = new Set(ordersOf(numbers(firmware), numbers(version)).map(holds));
+  const answers = new Set(possibleOrders(numbers(firmware), numbers(version)).map(holds));
   return answers.size === 1 ? answers.has(true) : undefined;
 }
 
@@ -52,13 +52,11 @@ export function unmetBy(
   const found: string[] = [];
   if (require.firmware !== undefined) {
     const isMet = firmwareIs(firmware, require.firmware);
-    const says = `lastmile.yaml requires firmware ${require.firmware}, and the token says ${JSON.stringify(firmware)}`;
-    if (isMet !== true) found.push(isMet === false ? says : `${says}, which does not tell`);
+    const says = `lastmile.yaml requires firmware ${require.firmware}, but the token reports ${JSON.stringify(firmware)}`;
+    if (isMet !== true) found.push(isMet === false ? says : `${says}, which is not precise enough to decide`);
   }
   if (require.mode !== undefined && mode !== require.mode)
-    found.push(
-      `lastmile.yaml requires the mode ${require.mode}, and the token does not say that it is in it`,
-    );
+    found.push(`lastmile.yaml requires the mode ${require.mode}, but the token does not report that mode`);
   return found;
 }
 
@@ -67,7 +65,7 @@ export function deviceText({ serial, firmware, mode }: Device): string {
   return `${serial}/${firmware}/${mode}`;
 }
 
-function ordersOf(said: readonly number[], asked: readonly number[]): readonly Order[] {
+function possibleOrders(said: readonly number[], asked: readonly number[]): readonly Order[] {
   for (const [i, number] of asked.entries()) {
     const own = said[i];
     // An unreported component can be any value from zero up.

@@ -299,7 +299,7 @@ export class SupervisedChild {
     try {
       wire?.(parentEnd);
     } catch (cause) {
-      this.#handlers.log(`descriptor ${descriptor} leads nowhere: ${asError(cause).message}`);
+      this.#handlers.log(`cannot connect descriptor ${descriptor}: ${asError(cause).message}`);
     } finally {
       parentEnd.destroy();
     }
@@ -310,7 +310,7 @@ export class SupervisedChild {
     if (running.exit === undefined) {
       if (error === undefined || isReset(error)) {
         running.cancelKill ??= this.#timers.after(EXIT_AFTER_END_MS, () => {
-          running.error ??= new Error('ended its pipe and did not exit');
+          running.error ??= new Error('closed its pipe but did not exit');
           running.process.kill('SIGKILL');
         });
       } else {

@@ -152,7 +152,7 @@ export function dropPrivileges(user: ChildUser | undefined): void {
     process.getegid?.() !== user.gid ||
     left !== undefined
   ) {
-    throw new Error('the process kept a part of the identity it should have dropped');
+    throw new Error('the process still has a user or group id that it should have dropped');
   }
 }
 

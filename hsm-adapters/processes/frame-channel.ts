@@ -53,7 +53,7 @@ export class FrameChannel {
   #outFrames = 0;
   #flushScheduled = false;
   /** The timer that flushes frames queued by `sendWithin`. */
-  #latest: NodeJS.Timeout | undefined;
+  #flushTimer: NodeJS.Timeout | undefined;
   #closed = false;
 
   constructor(stream: Duplex, handlers: FrameHandlers) {
@@ -90,7 +90,7 @@ export class FrameChannel {
   /** Like `send`, but delays the frame for batching, until the next flush or for at most `milliseconds`. */
   sendWithin(milliseconds: number, type: number, id: number, ...parts: readonly Uint8Array[]): void {
     this.#put(type, id, parts);
-    if (this.#outFrames > 0) this.#latest ??= setTimeout(() => this.flush(), milliseconds);
+    if (this.#outFrames > 0) this.#flushTimer ??= setTimeout(() => this.flush(), milliseconds);
   }
 
   #put(type: number, id: number, parts: readonly Uint8Array[]): void {
@@ -117,8 +117,8 @@ export class FrameChannel {
   /** Writes all queued frames now. */
   flush(): void {
     this.#flushScheduled = false;
-    clearTimeout(this.#latest);
-    this.#latest = undefined;
+    clearTimeout(this.#flushTimer);
+    this.#flushTimer = undefined;
     if (this.#outLength === 0 || this.#closed) return;
     this.#stream.write(this.#out.subarray(0, this.#outLength));
     // Usually the kernel has accepted all bytes, and the buffer is reused. A slowly filled buffer would be promoted to
@@ -156,13 +156,13 @@ export class FrameChannel {
       const total = this.#totalAt(chunk, at);
       if (total === undefined) return;
       if (chunk.length - at < total) {
-        this.#keep(chunk.subarray(at), total);
+        this.#startPartial(chunk.subarray(at), total);
         return;
       }
       this.#deliver(chunk.subarray(at, at + total));
       at += total;
     }
-    if (!this.#closed && at < chunk.length) this.#keep(chunk.subarray(at), 4);
+    if (!this.#closed && at < chunk.length) this.#startPartial(chunk.subarray(at), 4);
   }
 
   /** Appends to the incomplete frame. Returns the number of bytes consumed from `chunk`. */
@@ -179,13 +179,13 @@ export class FrameChannel {
         break;
       }
       const total = this.#totalAt(partial, 0);
-      if (total !== undefined) this.#keep(partial, total);
+      if (total !== undefined) this.#startPartial(partial, total);
     }
     return at;
   }
 
   /** Allocates the whole frame at once, so that a peer that trickles bytes costs one buffer and no repeated copying. */
-  #keep(begun: Buffer, total: number): void {
+  #startPartial(begun: Buffer, total: number): void {
     this.#partial = Buffer.allocUnsafe(total);
     this.#partialLength = begun.copy(this.#partial);
   }
@@ -222,7 +222,7 @@ export class FrameChannel {
   #close(error: FrameError | undefined): void {
     if (this.#closed) return;
     this.#closed = true;
-    clearTimeout(this.#latest);
+    clearTimeout(this.#flushTimer);
     this.#partial = undefined;
     this.#handlers.closed(error);
   }

@@ -36,7 +36,7 @@ export function entryUrl(pathWithoutExtension: string, root: string = treeRoot()
 
 // `node:sqlite` bypasses the permission model for file writes. SIGUSR1 would open the inspector for any process that
 // can send signals. Parallel scavenging costs more than it saves on these small young generations.
-const EVERY_ROLE = [
+const COMMON_FLAGS = [
   '--permission',
   '--no-parallel-scavenge',
   '--no-experimental-sqlite',
@@ -51,32 +51,32 @@ const EVERY_ROLE = [
 
 /** Flags for the gateway and the control gateway, which drop `net` and `fs.read` once they listen. */
 export function gatewayFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
+  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, GATEWAY_CODE))];
 }
 
 /** Flags for the fetcher, which keeps network access and drops `fs.read` after loading. */
 export function fetcherFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
+  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, FETCHER_CODE))];
 }
 
 /** Flags for the Workload API client, which keeps network access and drops `fs.read` after loading. */
 export function workloadApiFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
+  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, WORKLOAD_API_CODE))];
 }
 
 /** Flags for the publication gateway. It drops the same permissions as the other gateways and reads no packages. */
 export function publicationFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
+  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, PUBLICATION_CODE))];
 }
 
 /** Flags for the metrics gateway, which drops the same permissions as the publication gateway. */
 export function metricsFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
+  return [...COMMON_FLAGS, '--allow-net', '--no-addons', ...reads(codePaths(root, METRICS_CODE))];
 }
 
 /** Flags for the verifier, which never has network access and drops `fs.read` after loading. */
 export function verifierFlags(root: string): string[] {
-  return [...EVERY_ROLE, '--no-addons', ...reads(codePaths(root, VERIFIER_CODE))];
+  return [...COMMON_FLAGS, '--no-addons', ...reads(codePaths(root, VERIFIER_CODE))];
 }
 
 interface WorkerFiles {
@@ -96,7 +96,7 @@ interface WorkerFiles {
 export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = WORKER_CODE): string[] {
   const granted = [files.module, files.pinFile, files.nextPinFile].filter((file) => file !== undefined);
   return [
-    ...EVERY_ROLE,
+    ...COMMON_FLAGS,
     '--allow-addons',
     '--allow-worker',
     '--disable-warning=SecurityWarning',
@@ -110,7 +110,7 @@ export function doctorFlags(root: string, files: WorkerFiles): string[] {
   return workerFlags(root, files, DOCTOR_CODE);
 }
 
-interface CourierFiles {
+interface EgressFiles {
   /** Needs read and write access. */
   readonly queueDirectory: string;
   /** The destinations' secrets and CA certificates, which the process reads before it drops privileges. */
@@ -124,11 +124,11 @@ interface CourierFiles {
 /** Flags for the egress process, which keeps network access. */
 export function courierFlags(
   root: string,
-  { queueDirectory, files, sinkFiles = [], hasHooks }: CourierFiles,
+  { queueDirectory, files, sinkFiles = [], hasHooks }: EgressFiles,
 ): string[] {
   const written = [...withTarget(join(queueDirectory, '/')), ...sinkFiles];
   return [
-    ...EVERY_ROLE,
+    ...COMMON_FLAGS,
     '--allow-net',
     '--no-addons',
     ...(hasHooks ? ['--allow-child-process', '--disable-warning=SecurityWarning'] : []),
@@ -172,7 +172,7 @@ export interface RoleUsers {
   worker(number: number, groups?: readonly string[]): ChildUser | undefined;
 }
 
-const WORKERS_FROM = 10;
+const WORKER_UID_OFFSET = 10;
 const NOBODY = 65_534;
 
 export function roleUsers(
@@ -193,7 +193,7 @@ export function roleUsers(
     };
   }
   if (!Number.isSafeInteger(base) || base < 1000)
-    throw new Error('user ids for the children start at 1000 or above');
+    throw new Error('user ids for child processes must start at 1000 or above');
   return {
     gateway: { uid: base, gid: base, groups: [] },
     controlGateway: { uid: base + 1, gid: base + 1, groups: [] },
@@ -207,8 +207,11 @@ export function roleUsers(
       if (!Number.isInteger(number) || number < 0 || number > 999) {
         throw new Error(`no user id for token worker ${number}`);
       }
-      const id = base + WORKERS_FROM + number;
-      if (id === NOBODY) throw new Error('the user ids for the children reach `nobody`, whom others share');
+      const id = base + WORKER_UID_OFFSET + number;
+      if (id === NOBODY)
+        throw new Error(
+          'the user ids for child processes include that of `nobody`, which other services share',
+        );
       return { uid: id, gid: id, groups: groups.map(groupId) };
     },
   };
@@ -220,7 +223,7 @@ function groupId(name: string): number {
     .find((entry) => entry.startsWith(`${name}:`));
   const id = Number(line?.split(':')[2]);
   if (!Number.isSafeInteger(id) || id <= 0)
-    throw new Error(`no group \`${name}\` that a token worker could keep`);
+    throw new Error(`no group \`${name}\` that a token worker can use`);
   return id;
 }
 

@@ -22,11 +22,11 @@ function closeInherited(): void {
   // Only Linux exposes descriptor flags this way. Other systems are supported only for evaluation.
   if (!existsSync('/proc/self/fdinfo')) return;
   for (const descriptor of readdirSync('/proc/self/fdinfo').map(Number)) {
-    if (descriptor > 2 && !isMarked(descriptor)) closeSync(descriptor);
+    if (descriptor > 2 && !isCloseOnExec(descriptor)) closeSync(descriptor);
   }
 }
 
-function isMarked(descriptor: number): boolean {
+function isCloseOnExec(descriptor: number): boolean {
   try {
     const [, flags = ''] =
       /^flags:\s*([0-7]+)$/m.exec(readFileSync(`/proc/self/fdinfo/${descriptor}`, 'latin1')) ?? [];

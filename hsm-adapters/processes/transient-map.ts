@@ -13,49 +13,49 @@ const RENEW_AFTER = 256;
  * periodically copies to a new Map to cut the chain.
  */
 export class TransientMap<K, V extends object> implements Iterable<readonly [K, V]> {
-  #places = new Map<K, { value: V | undefined }>();
-  #taken = 0;
+  #cells = new Map<K, { value: V | undefined }>();
+  #removals = 0;
 
   get size(): number {
-    return this.#places.size;
+    return this.#cells.size;
   }
 
   has(key: K): boolean {
-    return this.#places.has(key);
+    return this.#cells.has(key);
   }
 
   get(key: K): V | undefined {
-    return this.#places.get(key)?.value;
+    return this.#cells.get(key)?.value;
   }
 
   set(key: K, value: V): void {
-    const place = this.#places.get(key);
-    if (place === undefined) this.#places.set(key, { value });
+    const place = this.#cells.get(key);
+    if (place === undefined) this.#cells.set(key, { value });
     else place.value = value;
   }
 
   /** Removes and returns the value, or returns undefined if the key is absent. */
   take(key: K): V | undefined {
-    const place = this.#places.get(key);
+    const place = this.#cells.get(key);
     if (place === undefined) return undefined;
-    this.#places.delete(key);
+    this.#cells.delete(key);
     const { value } = place;
     place.value = undefined;
     // Wait for at least `size` removals, which amortises the copy.
-    if (++this.#taken >= Math.max(RENEW_AFTER, this.#places.size)) {
-      this.#places = new Map(this.#places);
-      this.#taken = 0;
+    if (++this.#removals >= Math.max(RENEW_AFTER, this.#cells.size)) {
+      this.#cells = new Map(this.#cells);
+      this.#removals = 0;
     }
     return value;
   }
 
   /** Removes and returns all values, oldest first. */
   takeAll(): V[] {
-    return [...this.#places.keys()].map((key) => this.take(key)!);
+    return [...this.#cells.keys()].map((key) => this.take(key)!);
   }
 
   /** Iterates over a snapshot taken at the first step, oldest first. Skips entries that are removed meanwhile. */
   *[Symbol.iterator](): Iterator<readonly [K, V]> {
-    for (const [key, place] of [...this.#places]) if (place.value !== undefined) yield [key, place.value];
+    for (const [key, place] of [...this.#cells]) if (place.value !== undefined) yield [key, place.value];
   }
 }

@@ -18,7 +18,7 @@ export const cloudhsm: Profile = {
   unfit: undefined,
   transport: {
     kind: 'authenticated and encrypted',
-    says: 'TLS to the HSM, which proves itself by the cluster’s certificate',
+    says: 'TLS to the HSM, which authenticates with the cluster’s certificate',
   },
   // A256GCM: the HSM generates the IV and writes it to the caller's IV buffer, after the caller has released that
   // buffer.
@@ -27,8 +27,8 @@ export const cloudhsm: Profile = {
   refinements: {},
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
   login: {
-    pin: 'name and password of a crypto user, with a colon between: `name:password`',
-    lockout: 'not stated: reckon with one try',
+    pin: 'the name and password of a crypto user, as `name:password`',
+    lockout: 'not documented: assume one attempt',
   },
   pinFlagsReliable: false,
   keyWrap: {
@@ -56,6 +56,6 @@ export const cloudhsm: Profile = {
     readOnly: false,
     limit: undefined,
     threads: 'safe',
-    says: 'no number is stated; 900 clients of a cluster at once; MACs of at most 16,224 bytes',
+    says: 'no documented session limit; at most 900 concurrent clients per cluster; MAC input of at most 16,224 bytes',
   },
 };

@@ -9,14 +9,14 @@ export const generic: Profile = {
   tested: 'unknown module',
   custody: 'unknown',
   unfit: undefined,
-  transport: { kind: 'unknown', says: 'how the module reaches its keys is not known' },
+  transport: { kind: 'unknown', says: 'the module’s connection to its keys is unknown' },
   lacks: [],
   makes: ['ec', 'ed25519', 'ml-dsa', 'rsa', 'aes', 'hmac'],
   refinements: {},
   // Some modules return these generic codes for a bad OAEP ciphertext, although the standard has specific ones. None is
   // known to do so for a bad GCM tag.
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
-  login: { pin: 'the user PIN', lockout: 'not known: reckon with one try' },
+  login: { pin: 'the user PIN', lockout: 'unknown: assume one attempt' },
   pinFlagsReliable: false,
   keyWrap: {
     aesKwp: 0x210b,
@@ -35,6 +35,6 @@ export const generic: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'unknown',
-    says: 'what the token itself states is kept to',
+    says: 'the limit that the token reports applies',
   },
 };

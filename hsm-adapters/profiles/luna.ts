@@ -18,7 +18,7 @@ export const luna: Profile = {
   unfit: undefined,
   transport: {
     kind: 'authenticated and encrypted',
-    says: 'NTLS or STC: TLS with certificates of both sides, or a channel that ends in the partition',
+    says: 'NTLS (mutual TLS) or STC (a secure channel that ends in the partition)',
   },
   // Ed25519 uses vendor-defined mechanism numbers. For A256GCM in FIPS mode, the HSM generates the IV and appends it to
   // the output.
@@ -28,7 +28,8 @@ export const luna: Profile = {
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
   login: {
     pin: 'the password, or the challenge secret, of the partition’s Crypto Officer or Crypto User',
-    lockout: 'ten in a row lock Crypto Officer and Crypto User, fewer where partition policy 20 says so',
+    lockout:
+      'ten consecutive failures lock the Crypto Officer and Crypto User, or fewer if partition policy 20 is lowered',
   },
   pinFlagsReliable: false,
   keyWrap: {
@@ -52,6 +53,6 @@ export const luna: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: 'an HSM is best used by about 30 threads at once',
+    says: 'an HSM performs best with about 30 concurrent threads',
   },
 };

@@ -18,7 +18,7 @@ export const nshield: Profile = {
   unfit: undefined,
   transport: {
     kind: 'authenticated and encrypted',
-    says: 'the hardserver of this machine, and from there an encrypted channel to enrolled HSMs',
+    says: 'the local hardserver, which has an encrypted channel to the enrolled HSMs',
   },
   // HS* requires vendor-defined key types instead of generic secrets.
   lacks: ['HS256', 'HS384', 'HS512', ...ML_DSA],
@@ -30,7 +30,7 @@ export const nshield: Profile = {
   },
   login: {
     pin: 'the passphrase of the softcard or Operator Card Set; with `preload`, it is not checked',
-    lockout: 'not stated: reckon with one try',
+    lockout: 'not documented: assume one attempt',
   },
   pinFlagsReliable: false,
   keyWrap: {
@@ -50,6 +50,6 @@ export const nshield: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: 'no number is stated; keys of other processes are seen with CKNFAST_ASSUME_SINGLE_PROCESS=0',
+    says: 'no documented session limit; set CKNFAST_ASSUME_SINGLE_PROCESS=0 to see keys that other processes create',
   },
 };

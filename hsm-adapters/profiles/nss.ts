@@ -12,8 +12,8 @@ export const nss: Profile = {
   module: 'NSS softokn 3.87',
   tested: 'run',
   custody: 'software',
-  unfit: 'NSS wraps keys that are not extractable, so that whoever may use one can take it away',
-  transport: { kind: 'in process', says: 'keys are in a database beside the module' },
+  unfit: 'NSS wraps even non-extractable keys, so any user of a key can export it',
+  transport: { kind: 'in process', says: 'keys are stored in a local database' },
   lacks: ['Ed25519', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
@@ -40,6 +40,6 @@ export const nss: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: '5,000 were opened without meeting a limit',
+    says: 'no limit found at 5,000 sessions',
   },
 };

@@ -10,7 +10,7 @@ export const opencryptoki: Profile = {
   tested: 'run',
   custody: 'software',
   unfit: undefined,
-  transport: { kind: 'local', says: 'pkcsslotd on this machine, over shared memory of the group pkcs11' },
+  transport: { kind: 'local', says: 'the local pkcsslotd, through shared memory owned by the group pkcs11' },
   lacks: ['ES256', 'ES384', 'ES512', 'Ed25519', 'A256GCM', ...ML_DSA],
   makes: ['rsa', 'hmac'],
   refinements: {},
@@ -38,6 +38,6 @@ export const opencryptoki: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: '5,000 were opened without meeting a limit',
+    says: 'no limit found at 5,000 sessions',
   },
 };

@@ -9,19 +9,19 @@ import type { Profile } from './profile.ts';
  */
 export const p11Kit: Profile = {
   name: 'p11-kit',
-  module: 'p11-kit-client 0.24.1 before SoftHSM 2.6.1',
+  module: 'p11-kit-client 0.24.1 in front of SoftHSM 2.6.1',
   tested: 'run',
   custody: 'software',
   unfit: undefined,
   transport: {
     kind: 'unprotected',
-    says: 'whoever can write to the socket of p11-kit is believed, and what passes is in the clear, the PIN too',
+    says: 'p11-kit trusts any process that can write to its socket, and sends all data, including the PIN, unencrypted',
   },
   lacks: ['Ed25519', 'A256GCM', 'RSA-OAEP-256', ...ML_DSA],
   makes: ['ec', 'rsa', 'aes', 'hmac'],
   refinements: {},
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': [] },
-  login: { pin: 'the user PIN of the token behind it', lockout: 'that of the token behind it' },
+  login: { pin: 'the user PIN of the proxied token', lockout: 'depends on the proxied token' },
   pinFlagsReliable: true,
   keyWrap: {
     aesKwp: undefined,

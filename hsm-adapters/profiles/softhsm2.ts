@@ -10,7 +10,7 @@ export const softhsm2: Profile = {
   tested: 'run',
   custody: 'software',
   unfit: undefined,
-  transport: { kind: 'in process', says: 'keys are files beside the module' },
+  transport: { kind: 'in process', says: 'keys are stored in local files' },
   // OAEP supports only SHA-1. Other hashes return CKR_ARGUMENTS_BAD.
   lacks: ['RSA-OAEP-256', ...ML_DSA],
   makes: ['ec', 'ed25519', 'rsa', 'aes', 'hmac'],
@@ -47,6 +47,6 @@ export const softhsm2: Profile = {
     readOnly: true,
     limit: undefined,
     threads: 'safe',
-    says: '20,000 were opened without meeting a limit',
+    says: 'no limit found at 20,000 sessions',
   },
 };

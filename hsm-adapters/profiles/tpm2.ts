@@ -10,7 +10,7 @@ export const tpm2: Profile = {
   tested: 'run',
   custody: 'unknown',
   unfit: undefined,
-  transport: { kind: 'local', says: 'the TPM of this machine, through its resource manager' },
+  transport: { kind: 'local', says: 'the local TPM, through its resource manager' },
   // RS*: the module signs by decrypting, which needs a key with both usages. PS*: it cannot sign a precomputed digest.
   // ES512: it generates the keys but fails to sign with them.
   lacks: [
@@ -33,7 +33,8 @@ export const tpm2: Profile = {
   ambiguousRejections: { A256GCM: [], 'RSA-OAEP-256': ['CKR_GENERAL_ERROR', 'CKR_FUNCTION_FAILED'] },
   login: {
     pin: 'the user PIN',
-    lockout: 'the third failure locks the TPM for everybody, until time or its owner resets it',
+    lockout:
+      'the third failure locks the TPM for all users, until the lockout expires or its owner resets it',
   },
   pinFlagsReliable: false,
   keyWrap: {

@@ -11,19 +11,19 @@ import type {
 import type { KeyPurpose, KeySpec } from '../algorithms.ts';
 
 /**
- * What the broker and a token worker say to each other. Numbers are big-endian; `data` runs to the frame's end.
+ * Numbers are big-endian. `data` extends to the end of the frame.
  *
  * | frame       | direction | payload |
  * | --- | --- | --- |
  * | Start       | broker →  | JSON `WorkerStart` |
  * | Found       | ← worker  | JSON `TokenInfo`: module loaded, token matched, not logged in |
- * | Login       | broker →  | –: the attempt is on record, C_Login may be called, once |
- * | LoggedIn    | ← worker  | JSON `{ outcome: 'accepted' \| 'rejected' \| 'error', ckr?, why? }` and then the pool is open |
+ * | Login       | broker →  | empty: the attempt is recorded, so the worker may call C_Login once |
+ * | LoggedIn    | ← worker  | JSON `{ outcome: 'accepted' \| 'rejected' \| 'error', ckr?, why? }`: if accepted, the session pool is open |
  * | Sign        | broker →  | u32 object · u8 algorithm (index in ALGORITHMS) · u32 milliseconds left · data |
  * | Encrypt     | broker →  | u32 object · u32 milliseconds left · u32 associated data length · associated data · data |
- * | Decrypt     | broker →  | u32 object · u8 algorithm · u32 milliseconds left · u16 not this session (0xffff: any) · u8 IV length · IV · u32 associated data length · associated data · data |
+ * | Decrypt     | broker →  | u32 object · u8 algorithm · u32 milliseconds left · u16 session to avoid (0xffff: none) · u8 IV length · IV · u32 associated data length · associated data · data |
  * | Random      | broker →  | u32 milliseconds left · u32 length |
- * | Cancel      | broker →  | –: the id's work is not done if it has not begun; it is answered all the same |
+ * | Cancel      | broker →  | empty: drops the request with this id if it has not started; the request is still answered |
  * | Administer  | broker →  | JSON `AdministrationRequest` (bytes as base64) |
  * | Done        | ← worker  | result bytes; for Encrypt: u16 session · 12-byte IV · sealed |
  * | DoneJson    | ← worker  | JSON result of Administer |
@@ -31,11 +31,11 @@ import type { KeyPurpose, KeySpec } from '../algorithms.ts';
  * | Gone        | ← worker  | JSON `WorkerFailure`: the whole token failed; the worker exits after it |
  * | Load        | ← worker  | u32 sessions open · u32 sessions lent · u32 queued: at most twice a second, when changed |
  * | Count       | broker →  | JSON `{ counters?: CounterQuery }` |
- * | Counted     | ← worker  | JSON `WorkerCounts`: one for each Count, in their order, behind the answers that it counts |
- * | Stop        | broker →  | –: finish what runs, C_Finalize only with nothing in flight, exit 0 |
+ * | Counted     | ← worker  | JSON `WorkerCounts`: one per Count, in order, sent after the replies that it counts |
+ * | Stop        | broker →  | empty: finish running calls, call C_Finalize once none is in flight, exit 0 |
  *
  * Every other request is answered exactly once by Done, DoneJson or Failed with its id. Sign, Encrypt, Decrypt and Random
- * may be `TIMED`. Their Done is so too, and begins with two moments (shared-clock.ts): it got its session, and its result.
+ * may be `TIMED`. Their Done is then `TIMED` too and starts with two timestamps (shared-clock.ts): session granted, result ready.
  */
 export const WorkerFrame = {
   Start: 1,

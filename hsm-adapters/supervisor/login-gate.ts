@@ -42,12 +42,12 @@ export class LoginGate {
   readonly #arePinFlagsReliable: boolean;
   readonly #log: (line: string) => void;
   /** The pinned serial. Caching it is safe because only this class writes it to the ledger. */
-  #known: string | undefined;
+  #knownSerial: string | undefined;
   #devices: readonly Device[];
   /** True from an operator's `accept` until the next successful login. */
   #isJustAccepted = false;
   /** The serial of an attempt that has no outcome yet. */
-  #attempted: string | undefined;
+  #pendingSerial: string | undefined;
 
   constructor(
     config: Pick<TokenConfig, 'name' | 'serial' | 'label' | 'require'>,
@@ -63,7 +63,7 @@ export class LoginGate {
     this.#arePinFlagsReliable = arePinFlagsReliable;
     this.#log = log;
     const { name, serial, label } = config;
-    this.#known = label === undefined ? serial : ledger.knownSerial(name, label);
+    this.#knownSerial = label === undefined ? serial : ledger.knownSerial(name, label);
     this.#devices = ledger.devices(name);
   }
 
@@ -74,7 +74,7 @@ export class LoginGate {
 
   /** The expected serial, or undefined if no login is known. */
   get knownSerial(): string | undefined {
-    return this.#known;
+    return this.#knownSerial;
   }
 
   get devices(): readonly Device[] {
@@ -84,7 +84,7 @@ export class LoginGate {
   /** Durably records that an operator accepted exactly this device. If it throws, the caller must not log in. */
   accept(device: Device): void {
     this.#rememberDevice(device);
-    this.#remember(device.serial);
+    this.#pinSerial(device.serial);
     this.#isJustAccepted = true;
   }
 
@@ -96,10 +96,10 @@ export class LoginGate {
   }
 
   /** Durably pins the label to this serial. If it throws, the caller must not log in. */
-  #remember(serial: string): void {
+  #pinSerial(serial: string): void {
     const { label } = this.#configured;
     if (label !== undefined) this.#ledger.rememberSerial(this.#name, label, serial);
-    this.#known = serial;
+    this.#knownSerial = serial;
   }
 
   /**
@@ -109,16 +109,16 @@ export class LoginGate {
    */
   adviceForStranger(found: Device, isDrained: boolean): string | undefined {
     const { serial } = found;
-    const known = this.#known ?? serial;
+    const known = this.#knownSerial ?? serial;
     const readmit = lastmile`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
     if (known === serial) {
       const was = this.#devices.find((device) => device.serial === serial && device.firmware !== '');
       const isChanged = was !== undefined && deviceText(was) !== deviceText(found);
       if (!isChanged || !(isDrained || this.#isJustAccepted)) return undefined;
-      return `it had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}: it was not logged into; if you have changed that, ${readmit}; if not, find out who has`;
+      return `login withheld: the token had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}; if you made this change, run ${readmit}; otherwise find out who did`;
     }
     const pair = `${this.#name}=${serial}`;
-    return `the label ${JSON.stringify(this.#configured.label)} stood for the token with serial ${known}, and now another has it, with serial ${serial}: it was not logged into; if it is the one that you have put there, ${readmit} brings it and its keys back (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); if not, find out who has`;
+    return `login withheld: the label ${JSON.stringify(this.#configured.label)} belonged to serial ${known} and now belongs to serial ${serial}; if you installed this token, run ${readmit} to return it and its keys to service (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); otherwise find out who did`;
   }
 
   /**
@@ -133,20 +133,20 @@ export class LoginGate {
     if (unmet.length > 0)
       return {
         by: 'requirement',
-        advice: `${unmet.join('; ')}: it was not logged into; put it right, ${this.#thenUnblock}`,
+        advice: `${unmet.join('; ')}: login withheld; correct this, ${this.#thenUnblock}`,
       };
     const finding = await this.#ledger.finding(info.serial);
     if (finding !== undefined) return { by: 'finding', advice: this.#adviceFor(finding) };
     if (info.pinLocked)
       return {
         by: 'login',
-        advice: `the token says that its PIN is locked: have it reset, ${this.#thenUnblock}`,
+        advice: `the token reports that its PIN is locked: have it reset, ${this.#thenUnblock}`,
       };
     const isCounted = info.pinCountLow || info.pinFinalTry;
     const isUncounted = this.#arePinFlagsReliable && !isCounted;
     const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
     if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
-    if (this.#known === undefined) this.#remember(info.serial);
+    if (this.#knownSerial === undefined) this.#pinSerial(info.serial);
     this.#rememberDevice(info);
     // Another attempt may have started since the lookup, so `recordAttempt` makes the final decision.
     const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted, {
@@ -158,14 +158,14 @@ export class LoginGate {
       return attempt.isPassing
         ? { by: 'others', advice: attempt.why }
         : { by: 'login', advice: `${attempt.why}, ${this.#thenUnblock}` };
-    this.#attempted = info.serial;
+    this.#pendingSerial = info.serial;
     return undefined;
   }
 
   /** Records that the last admitted attempt will have no outcome, because its worker exited or was not sent Login. */
   giveUp(): void {
-    const serial = this.#attempted;
-    this.#attempted = undefined;
+    const serial = this.#pendingSerial;
+    this.#pendingSerial = undefined;
     if (serial === undefined) return;
     this.#ledger
       .recordNoOutcome?.(serial)
@@ -181,7 +181,7 @@ export class LoginGate {
       advice:
         last === 'rejected'
           ? `the token rejected the PIN of ${pin}: correct it, ${this.#thenUnblock}`
-          : `a login was begun and its outcome is not known: make sure that the PIN of ${pin} is right, ${this.#thenUnblock}`,
+          : `a login attempt has an unknown outcome: check that the PIN of ${pin} is correct, ${this.#thenUnblock}`,
     };
   }
 
@@ -190,7 +190,7 @@ export class LoginGate {
    * outcome is stored.
    */
   recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
-    this.#attempted = undefined;
+    this.#pendingSerial = undefined;
     if (outcome === 'accepted') this.#isJustAccepted = false;
     this.#ledger
       .recordOutcome(serial, this.#pin.reference, outcome)

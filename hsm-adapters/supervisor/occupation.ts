@@ -8,7 +8,7 @@ import type { Decode, RequestTable } from './request-table.ts';
  * The longest wait for in-flight operations. A token that holds the only replica of a key keeps receiving requests and
  * may never become idle.
  */
-const RUN_EMPTY_MS = 250;
+const IDLE_WAIT_MS = 250;
 
 /**
  * Key administration blocks the worker's main thread (see `TokenObjects`), so no operation starts or completes
@@ -31,10 +31,10 @@ export class Occupation {
 
   /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
   async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
-    if (!makesRsaKey(request)) return await this.#administer(request, decode);
+    if (!generatesRsaKey(request)) return await this.#administer(request, decode);
     this.#rsaKeys += 1;
     try {
-      if (this.#requests.operations > 0) await this.#requests.untilNoOperations(RUN_EMPTY_MS);
+      if (this.#requests.operations > 0) await this.#requests.untilNoOperations(IDLE_WAIT_MS);
       return await this.#administer(request, decode);
     } finally {
       this.#rsaKeys -= 1;
@@ -42,7 +42,7 @@ export class Occupation {
   }
 }
 
-function makesRsaKey(request: AdministrationRequest): boolean {
+function generatesRsaKey(request: AdministrationRequest): boolean {
   return request.op === 'generate' || request.op === 'generate-replicated'
     ? request.object.spec.type === 'rsa'
     : request.op === 'open-replica-transport';

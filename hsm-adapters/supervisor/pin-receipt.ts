@@ -8,21 +8,21 @@ import { OUTLIVE_MS } from '../processes/child-side.ts';
 import { PIN_RECEIPTS, type PinReceipt, RECEIPT_BYTES } from '../protocol/worker-frames.ts';
 
 export const BLANK_RECEIPT: string = ('unsent' satisfies PinReceipt).padEnd(RECEIPT_BYTES);
-const LOOK_MS = 50;
+const POLL_MS = 50;
 
 /**
  * Returns the receipt's status, after waiting for a previous broker's worker that is still inside C_SetPIN. `begun`
  * means that the outcome is unknown, and is also returned if the file is missing.
  */
 export async function readReceipt(file: string): Promise<PinReceipt> {
-  for (const until = performance.now() + OUTLIVE_MS; performance.now() < until; await sleep(LOOK_MS)) {
-    const { word, pid } = await look(file);
+  for (const until = performance.now() + OUTLIVE_MS; performance.now() < until; await sleep(POLL_MS)) {
+    const { word, pid } = await readOnce(file);
     if (word !== 'begun' || !isRunning(pid)) break;
   }
-  return (await look(file)).word;
+  return (await readOnce(file)).word;
 }
 
-async function look(file: string): Promise<{ readonly word: PinReceipt; readonly pid: number }> {
+async function readOnce(file: string): Promise<{ readonly word: PinReceipt; readonly pid: number }> {
   try {
     await using handle = await open(file);
     const [word, pid] = (await handle.read(Buffer.alloc(RECEIPT_BYTES))).buffer.toString().split(' ');

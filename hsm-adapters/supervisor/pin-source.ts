@@ -30,7 +30,7 @@ export function pinSource(
     case 'credential': {
       if (credentialsDirectory === undefined || credentialsDirectory === '') {
         throw new Error(
-          `PIN \`${reference.name}\`: no systemd credentials here; add LoadCredential= to the unit`,
+          `PIN \`${reference.name}\`: no systemd credentials are available; add LoadCredential= to the unit`,
         );
       }
       if (!/^[\w.-]+$/.test(reference.name) || /^\.+$/.test(reference.name)) {

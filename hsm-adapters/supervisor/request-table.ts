@@ -143,7 +143,7 @@ export class RequestTable {
         pending.onAbort = onAbort;
         signal.addEventListener('abort', onAbort, { once: true });
       }
-      this.#wakeBy(Math.min(deadline, pending.hangsAt));
+      this.#scheduleSweep(Math.min(deadline, pending.hangsAt));
     });
   }
 
@@ -176,7 +176,7 @@ export class RequestTable {
       this.#administrationUntil = hangsAt;
       // Administration blocks the worker's main thread, so extend the hang limits of all pending requests to match.
       for (const [, pending] of this.#pending) pending.hangsAt = Math.max(pending.hangsAt, hangsAt);
-      this.#wakeBy(hangsAt);
+      this.#scheduleSweep(hangsAt);
     });
   }
 
@@ -187,7 +187,8 @@ export class RequestTable {
    */
   timed(id: number, payload: Buffer): Buffer {
     const pending = this.#pending.get(id);
-    if (pending?.trace === undefined) throw new FrameError('token worker: times that nobody asked for');
+    if (pending?.trace === undefined)
+      throw new FrameError('token worker: timestamps for a request that is not traced');
     const [began, ended] = [readMoment(payload, 0), readMoment(payload, MOMENT_BYTES)];
     if (!pending.isSettled) pending.trace.called(began, ended);
     return payload.subarray(2 * MOMENT_BYTES);
@@ -197,7 +198,7 @@ export class RequestTable {
   done(type: number, id: number, payload: Buffer): void {
     const pending = this.#pending.get(id);
     if (pending === undefined || pending.answer !== type)
-      throw new FrameError('token worker: an answer to no question');
+      throw new FrameError('token worker: a reply that matches no request');
     const result = pending.decode(payload);
     pending.metered?.done(pending.calls);
     this.#remove(id, pending);
@@ -211,7 +212,7 @@ export class RequestTable {
 
   failed(id: number, failure: WorkerFailure): void {
     const pending = this.#pending.get(id);
-    if (pending === undefined) throw new FrameError('token worker: an answer to no question');
+    if (pending === undefined) throw new FrameError('token worker: a reply that matches no request');
     // A token's usage counter may include calls that it rejected.
     pending.metered?.failed(pending.calls, failure.performed !== 'no' || failure.ckr !== undefined);
     this.#remove(id, pending);
@@ -229,7 +230,7 @@ export class RequestTable {
   failAll(message: string): void {
     const all = this.#pending.takeAll();
     this.#operations = 0;
-    this.#tellOfNoOperations();
+    this.#notifyIfIdle();
     this.#administrations = 0;
     this.#isHanging = false;
     this.#cancelTimer?.();
@@ -252,10 +253,10 @@ export class RequestTable {
     this.#pending.take(id);
     if (pending.answer === WorkerFrame.Done) this.#operations -= 1;
     else this.#administrations -= 1;
-    this.#tellOfNoOperations();
+    this.#notifyIfIdle();
   }
 
-  #tellOfNoOperations(): void {
+  #notifyIfIdle(): void {
     if (this.#operations > 0 || this.#whenNoOperations.length === 0) return;
     for (const tell of this.#whenNoOperations.splice(0)) tell();
   }
@@ -270,7 +271,7 @@ export class RequestTable {
     if (pending.onAbort !== undefined) pending.signal?.removeEventListener('abort', pending.onAbort);
   }
 
-  #wakeBy(at: number): void {
+  #scheduleSweep(at: number): void {
     if (at >= this.#timerAt) return;
     this.#cancelTimer?.();
     this.#timerAt = at;
@@ -294,7 +295,7 @@ export class RequestTable {
       if (pending.hangsAt <= now) hangs = true;
       else next = Math.min(next, pending.hangsAt);
     }
-    if (next < Number.POSITIVE_INFINITY) this.#wakeBy(next);
+    if (next < Number.POSITIVE_INFINITY) this.#scheduleSweep(next);
     if (hangs && !this.#isHanging) {
       this.#isHanging = true;
       this.#events.hangs();

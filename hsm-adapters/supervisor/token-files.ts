@@ -43,7 +43,7 @@ export async function storesOf({ profile, directory, environment }: TokenPlace):
   });
   const stores: Store[] = [];
   for (const value of Object.values(environment)) {
-    const name = await nameIn(value, directory);
+    const name = await pathIn(value, directory);
     if (name !== undefined) stores.push(storeAt(name));
   }
   const known = findProfile(profile)?.tokenDirectory;
@@ -75,7 +75,7 @@ export async function obstaclesTo(
   };
   const { module, directory } = token;
   const ofModule = await obstacleAt({ path: module, from: '/' }, who, READ);
-  add(ofModule?.is === 'missing' ? { ...ofModule, remedy: BRING_MODULE } : ofModule);
+  add(ofModule?.is === 'missing' ? { ...ofModule, remedy: INSTALL_MODULE_HINT } : ofModule);
   // The worker enters this directory before it drops privileges.
   add(await obstacleAt({ path: directory, from: '/' }, ourselves, ENTER));
   const stores = await storesOf(token);
@@ -83,15 +83,16 @@ export async function obstaclesTo(
   const last = stores.at(-1);
   if (purpose === 'write' && last !== undefined) add(await obstacleAt(last, who, READ | WRITE));
   for (const store of stores)
-    for await (const obstacle of obstaclesIn(store, who, STORE_DEPTH)) add(withOwner(obstacle, store, who));
+    for await (const obstacle of obstaclesIn(store, who, STORE_DEPTH))
+      add(withChownHint(obstacle, store, who));
   return [...found.values()];
 }
 
-const BRING_MODULE =
+const INSTALL_MODULE_HINT =
   'install the module there (in a container: add it to the image, or mount it), or correct `module`';
 
 /** Suggests chown only for the token directory. Its parent directories may be shared with other users. */
-function withOwner(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: ChildUser): Obstacle {
+function withChownHint(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: ChildUser): Obstacle {
   if (isTokens !== true || obstacle.is !== 'closed' || !`${obstacle.path}/`.startsWith(`${path}/`))
     return obstacle;
   const commands = `\`chown -R ${uid}:${gid} ${path}\` and \`chmod -R u+rwX ${path}\``;
@@ -134,12 +135,15 @@ async function obstacleAt(
     const [target, start] = [await realpath(path), await realpath(from)];
     // A symlink's target has its own parent directories to check.
     const isWithin = target === start || target.startsWith(join(start, '/'));
-    for (const above of [...waysTo(path, from), ...waysTo(target, isWithin ? start : '/')]) {
+    for (const above of [
+      ...parentDirectories(path, from),
+      ...parentDirectories(target, isWithin ? start : '/'),
+    ]) {
       const at = await stat(above);
-      if (!may(who, at, ENTER)) return closed(above, at, who, 'enter');
+      if (!hasAccess(who, at, ENTER)) return closed(above, at, who, 'enter');
     }
     const needs = stats.isDirectory() ? need | ENTER : need;
-    return may(who, stats, needs) ? undefined : closed(path, stats, who, verbOf(need));
+    return hasAccess(who, stats, needs) ? undefined : closed(path, stats, who, verbOf(need));
   } catch (error) {
     return obstacleOf(path, error);
   }
@@ -152,8 +156,8 @@ function verbOf(need: number): string {
 function obstacleOf(path: string, error: unknown): Obstacle {
   const { code } = error as NodeJS.ErrnoException;
   if (code === undefined) throw error;
-  if (code === 'ENOENT' || code === 'ENOTDIR') return { path, is: 'missing', says: `there is no ${path}` };
-  return { path, is: 'closed', says: `${path} cannot be looked at (${code})` };
+  if (code === 'ENOENT' || code === 'ENOTDIR') return { path, is: 'missing', says: `${path} does not exist` };
+  return { path, is: 'closed', says: `cannot access ${path} (${code})` };
 }
 
 function closed(path: string, { uid, mode }: Stats, who: ChildUser, verb: string): Obstacle {
@@ -162,23 +166,23 @@ function closed(path: string, { uid, mode }: Stats, who: ChildUser, verb: string
   return { path, is: 'closed', says };
 }
 
-function may({ uid, gid, groups }: ChildUser, stats: Stats, need: number): boolean {
+function hasAccess({ uid, gid, groups }: ChildUser, stats: Stats, need: number): boolean {
   if (uid === 0) return true;
   const shift = stats.uid === uid ? 6 : stats.gid === gid || groups.includes(stats.gid) ? 3 : 0;
   return ((stats.mode >> shift) & need) === need;
 }
 
 /** Returns the parent directories of a path, starting at `from`. */
-function waysTo(path: string, from: string): string[] {
+function parentDirectories(path: string, from: string): string[] {
   const above = dirname(path);
-  return path === from || above === path ? [] : [...waysTo(above, from), above];
+  return path === from || above === path ? [] : [...parentDirectories(above, from), above];
 }
 
 /**
  * Extracts a path from a variable's value, such as `/srv/x`, `unix:path=/srv/x` or `configDir='sql:/srv/x'`, or a
  * relative path that exists in `directory`.
  */
-async function nameIn(value: string, directory: string): Promise<string | undefined> {
+async function pathIn(value: string, directory: string): Promise<string | undefined> {
   const absolute = /(?:^|[=:'"])(\/[^'",;]+)/.exec(value)?.[1];
   if (absolute !== undefined) return absolute;
   return value !== '' && !(await isMissing(resolve(directory, value))) ? value : undefined;

@@ -6,7 +6,7 @@ import type { ChildUser } from '../processes/child-process.ts';
 import { entryUrl } from '../processes/isolation.ts';
 import { startProcess } from '../processes/start-process.ts';
 
-interface TokenToMake {
+interface NewToken {
   readonly module: string;
   readonly directory: string;
   readonly environment: Readonly<Record<string, string>>;
@@ -18,7 +18,7 @@ interface TokenToMake {
 }
 
 /** @throws Error with the module's error message */
-export async function initialiseToken(token: TokenToMake): Promise<void> {
+export async function initialiseToken(token: NewToken): Promise<void> {
   const { module, label, soPinFile, pinFile, user } = token;
   const child = startProcess(
     process.execPath,

@@ -76,7 +76,7 @@ export class TokenStatus {
         const last = cause === undefined ? '' : `, the last time: ${cause}`;
         // A permission problem fully explains the failure. A missing file may be one of several causes.
         const isClosed = this.#obstacles.some(({ is }) => is === 'closed');
-        const next = isClosed ? [] : ['look at the module, its configuration and the path to the HSM'];
+        const next = isClosed ? [] : ['check the module, its configuration and the connection to the HSM'];
         return [`the token worker died ${failures} times in a row${last}`, ...obstacles, ...next].join('; ');
       }
       return cause === undefined ? undefined : [cause, ...obstacles].join('; ');
@@ -85,7 +85,7 @@ export class TokenStatus {
       return `taken out of service by an operator${running === 0 ? '' : `, ${running} operations are still running`}; ${lastmile`tokens undrain ${this.#name} --reason '…'`} brings it back`;
     }
     if (phase.kind === 'serving' && phase.isDegraded)
-      return 'operations failed on this token lately; see the log';
+      return 'operations recently failed on this token; see the operational log';
     return undefined;
   }
 

@@ -5,7 +5,7 @@ import { WorkerFrame } from '../protocol/worker-frames.ts';
 
 const NEW_SERIAL = 'cafe0002';
 
-/** A token that was logged into by an earlier broker, under another serial than the one that is there now. */
+/** A token whose label an earlier broker pinned to a different serial. */
 async function replaced(options: Parameters<typeof openToken>[0] = {}) {
   const { ledger } = await serve(openToken());
   ledger.events.length = 0;
@@ -137,8 +137,8 @@ describe('a token that is not what lastmile.yaml requires', () => {
   const config = { require: { firmware: '>=7.8.4', mode: 'fips' } } as const;
 
   test.each([
-    [{ firmware: '7.7', mode: 'fips' }, 'requires firmware >=7.8.4, and the token says "7.7": it'],
-    [{ firmware: '7.8', mode: 'fips' }, 'the token says "7.8", which does not tell: it'],
+    [{ firmware: '7.7', mode: 'fips' }, 'requires firmware >=7.8.4, but the token reports "7.7": it'],
+    [{ firmware: '7.8', mode: 'fips' }, 'the token reports "7.8", which is not precise enough to decide: it'],
     [{ firmware: '7.9', mode: 'unknown' }, 'requires the mode fips'],
   ] as const)('%j gets no PIN, is not learnt, and says why', async (info, why) => {
     const { token, worker, ledger, ...rest } = openToken({ config });

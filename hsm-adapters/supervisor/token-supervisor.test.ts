@@ -150,7 +150,7 @@ describe('login', () => {
 });
 
 describe('a ledger that answers late', () => {
-  /** Holds back what it is asked, until the test lets it answer. */
+  /** Delays its replies until the test releases them. */
   function withLateLedger(method: 'finding' | 'recordAttempt' | 'clear', ledger = new FakeLedger()) {
     const answer = Promise.withResolvers<void>();
     const asked = ledger[method].bind(ledger) as (...parameters: unknown[]) => Promise<never>;
@@ -178,7 +178,7 @@ describe('a ledger that answers late', () => {
     const supervised = withLateLedger('recordAttempt');
     await find(supervised);
     await find(supervised);
-    expect(supervised.worker.kills).toEqual(['token worker: Found out of turn']);
+    expect(supervised.worker.kills).toEqual(['token worker: unexpected Found frame']);
     supervised.worker.exit();
     await supervised.answers();
     expect(supervised.worker.logins).toBe(0);

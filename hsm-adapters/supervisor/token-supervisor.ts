@@ -82,7 +82,7 @@ interface TokenAdapterOptions extends Pick<ChildSpec, 'beforeStart'> {
 const DEFAULT_PIPELINING = 4;
 const MAX_ADMINISTRATIONS = 64;
 /** The minimum startup timeout. It covers the PIN command, loading the module, finding the token and C_Login. */
-const LEAST_START_LIMIT_MS = 30_000;
+const MIN_START_TIMEOUT_MS = 30_000;
 /** A slow token can take a minute to generate an RSA key pair. */
 const ADMINISTRATION_HANG_FACTOR = 12;
 const DRAIN_LIMIT_MS = 5_000;
@@ -91,7 +91,7 @@ const MAX_OBSTACLES = 3;
 /** `maxDelayMs` bounds the time until a recovered HSM is back in service. */
 const RESTARTS = { firstDelayMs: 50, maxDelayMs: 5_000, healthyAfterMs: 30_000 } as const;
 /** The number of successful operations after which a degraded token is healthy again. */
-const PROBATION = 16;
+const SUCCESSES_TO_RECOVER = 16;
 
 /**
  * The broker's handle on one token. It owns the worker, its pending requests and all phase transitions, which are
@@ -112,7 +112,7 @@ class TokenSupervisor implements PinChanger {
   readonly #pinOrder: PinOrder | undefined;
   readonly #gate: LoginGate;
   readonly #occupation: Occupation;
-  readonly #objection: TokenAdapterOptions['objection'];
+  readonly #loginBlocker: TokenAdapterOptions['objection'];
   /** The worker's user. */
   readonly #user: ChildUser | undefined;
   readonly #worker: WorkerProcess;
@@ -128,7 +128,7 @@ class TokenSupervisor implements PinChanger {
   #loginGeneration = 0;
   #inFlightLimit = 0;
   /** The number of successful operations still needed to leave `degraded`. */
-  #probation = 0;
+  #successesToRecover = 0;
   /** Set by an operator, and kept across worker restarts. */
   #isDrained: boolean;
   #cancelStartLimit: (() => void) | undefined;
@@ -140,13 +140,13 @@ class TokenSupervisor implements PinChanger {
     const profile = findProfile(config.profile);
     if (profile === undefined) {
       throw new Error(
-        `token \`${config.name}\`: no profile \`${config.profile}\`; there are: ${PROFILE_NAMES.join(', ')}`,
+        `token \`${config.name}\`: unknown profile \`${config.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`,
       );
     }
     this.#config = config;
     this.#user = user;
     this.#meter = options.meter;
-    this.#objection = options.objection;
+    this.#loginBlocker = options.objection;
     this.#log = (line) => log(`token \`${config.name}\`: ${line}`);
     this.#timers = options.timers ?? systemTimers;
     this.#isDrained = options.isDrained ?? false;
@@ -275,7 +275,7 @@ class TokenSupervisor implements PinChanger {
   }
 
   quarantine(finding: string): void {
-    this.#log(`leaves service: ${finding}`);
+    this.#log(`quarantined: ${finding}`);
     this.#inheritedSerial = this.#gate.knownSerial;
     this.#leaveService(finding);
   }
@@ -302,8 +302,8 @@ class TokenSupervisor implements PinChanger {
 
   async accept(serial: string): Promise<void> {
     if (this.#info === undefined || this.stranger !== serial) {
-      const there = this.stranger === undefined ? '' : `, but one with serial ${this.stranger}`;
-      const text = `there is no token with serial ${JSON.stringify(serial)} that waits to be accepted as ${this.name}${there}`;
+      const there = this.stranger === undefined ? '' : `; the waiting token has serial ${this.stranger}`;
+      const text = `no token with serial ${JSON.stringify(serial)} is waiting to be accepted as ${this.name}${there}`;
       throw new AdapterError('REQUEST_INVALID', text, { performed: 'no' });
     }
     this.#gate.accept(this.#info);
@@ -316,7 +316,7 @@ class TokenSupervisor implements PinChanger {
     if (before.kind !== 'serving' && !isOnlyRead) return;
     const phase = { kind: 'reconnecting' } as const;
     this.#status.enter(phase);
-    if (this.#isAsked) await this.#untilAnswered();
+    if (this.#hasPendingRequests) await this.#untilAnswered();
     // A finding, `close` or the worker's death may have changed the phase during the wait.
     if (this.#phase === phase) await this.#stopWorker();
     if (this.#phase !== phase) return;
@@ -358,7 +358,7 @@ class TokenSupervisor implements PinChanger {
   }
 
   async #close(): Promise<void> {
-    if (this.#phase.kind === 'serving' && this.#isAsked) {
+    if (this.#phase.kind === 'serving' && this.#hasPendingRequests) {
       this.#status.enter({ kind: 'closing' });
       await this.#untilAnswered();
     }
@@ -366,7 +366,7 @@ class TokenSupervisor implements PinChanger {
     await this.#stopWorker();
   }
 
-  get #isAsked(): boolean {
+  get #hasPendingRequests(): boolean {
     return this.#requests.operations + this.#requests.administrations > 0;
   }
 
@@ -412,7 +412,9 @@ class TokenSupervisor implements PinChanger {
     if (this.#phase.kind !== 'serving' || channel === undefined) return Promise.reject(this.#notServing());
     if (this.#requests.administrations >= MAX_ADMINISTRATIONS) {
       return Promise.reject(
-        new AdapterError('QUEUE_FULL', 'too much key administration at once', { performed: 'no' }),
+        new AdapterError('QUEUE_FULL', 'too many concurrent key administration requests', {
+          performed: 'no',
+        }),
       );
     }
     const limitMs = this.#config.hangLimitMs * ADMINISTRATION_HANG_FACTOR;
@@ -428,7 +430,7 @@ class TokenSupervisor implements PinChanger {
       0,
       startMessage(this.#config, this.#pin, this.#gate.knownSerial, this.#pinOrder),
     );
-    const limitMs = Math.max(LEAST_START_LIMIT_MS, this.#config.hangLimitMs);
+    const limitMs = Math.max(MIN_START_TIMEOUT_MS, this.#config.hangLimitMs);
     this.#cancelStartLimit = this.#timers.after(limitMs, () =>
       this.#replaceWorker(`not ready ${limitMs} ms after its start`),
     );
@@ -440,7 +442,7 @@ class TokenSupervisor implements PinChanger {
     switch (type) {
       case WorkerFrame.Done:
         this.#requests.done(type, id, payload);
-        this.#wentWell();
+        this.#onSuccess();
         break;
       case WorkerFrame.Done | TIMED:
         this.#receive(WorkerFrame.Done, id, this.#requests.timed(id, payload));
@@ -450,10 +452,11 @@ class TokenSupervisor implements PinChanger {
         this.#answered();
         break;
       case WorkerFrame.Failed:
-        this.#wentWrong(id, readFailure(payload));
+        this.#onFailure(id, readFailure(payload));
         break;
       case WorkerFrame.Counted:
-        if (this.#operations.meter === undefined) throw new FrameError('token worker: Counted out of turn');
+        if (this.#operations.meter === undefined)
+          throw new FrameError('token worker: unexpected Counted frame');
         this.#operations.meter.counted(payload);
         break;
       case WorkerFrame.Load:
@@ -477,7 +480,7 @@ class TokenSupervisor implements PinChanger {
     if (this.#phase.kind === 'blocked' || this.#status.isOver) return;
     const channel = this.#channel;
     if (channel === undefined || this.#phase.kind !== 'starting' || this.#admitting === channel)
-      throw new FrameError('token worker: Found out of turn');
+      throw new FrameError('token worker: unexpected Found frame');
     const { serial, label } = this.#config;
     if ((serial !== undefined && info.serial !== serial) || (label !== undefined && info.label !== label)) {
       throw new FrameError(`token worker: found token ${info.serial} instead of the configured one`);
@@ -496,7 +499,7 @@ class TokenSupervisor implements PinChanger {
    * is unavailable.
    */
   #seekLogin(channel: FrameChannel, info: TokenInfo, isFresh: boolean): void {
-    const objection = this.#objection?.(info);
+    const objection = this.#loginBlocker?.(info);
     if (objection !== undefined) {
       this.#block('requirement', objection);
       return;
@@ -531,7 +534,7 @@ class TokenSupervisor implements PinChanger {
     // Record the outcome even if the token was blocked or closed during C_Login.
     const isExpected = this.#phase.kind === 'logging-in';
     if (info === undefined || (!isExpected && this.#phase.kind !== 'blocked' && !this.#status.isOver)) {
-      throw new FrameError('token worker: LoggedIn out of turn');
+      throw new FrameError('token worker: unexpected LoggedIn frame');
     }
     if (outcome !== 'error') this.#gate.recordOutcome(info.serial, outcome);
     if (!isExpected) return;
@@ -545,7 +548,7 @@ class TokenSupervisor implements PinChanger {
           new WorkerMeter(this.#meter.of(info.serial), (query) =>
             this.#channel?.send(WorkerFrame.Count, 0, query),
           );
-        this.#probation = 0;
+        this.#successesToRecover = 0;
         this.#inFlightLimit = this.capacity * this.#pipelining;
         this.#serve(false);
         break;
@@ -562,28 +565,28 @@ class TokenSupervisor implements PinChanger {
 
   #gone(failure: WorkerFailure): void {
     const text = withCode(failure);
-    if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#lookForObstacles();
-    this.#log(`the worker gives up: ${text}`);
+    if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
+    this.#log(`the worker is exiting: ${text}`);
     if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.adviceForUnusable(text));
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
   }
 
   /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
-  #lookForObstacles(): void {
+  #checkFileAccess(): void {
     obstaclesTo(this.#config, this.#user).then(
       (found) => {
         const closed = found.filter(({ is }) => is === 'closed');
         this.#status.obstructed((closed.length === 0 ? found : closed).slice(0, MAX_OBSTACLES));
       },
-      (error: unknown) => this.#log(`the token’s files cannot be looked at: ${messageOf(error)}`),
+      (error: unknown) => this.#log(`cannot inspect the token’s files: ${messageOf(error)}`),
     );
   }
 
   #exited({ code, signal, error }: ChildExit): void {
     const how = error?.message ?? (signal === null ? `exit code ${code}` : signal);
     // spawn reports an unusable working directory as a missing program.
-    if (error !== undefined && 'syscall' in error) this.#lookForObstacles();
+    if (error !== undefined && 'syscall' in error) this.#checkFileAccess();
     const hasRun = this.#channel !== undefined;
     this.#gate.giveUp();
     this.#operations.meter?.ended();
@@ -593,7 +596,7 @@ class TokenSupervisor implements PinChanger {
     this.#cancelStartLimit = undefined;
     if (this.#mayGoDown) {
       const cause = hasRun && this.#phase.kind === 'down' ? this.#phase.cause : how;
-      this.#log(`the worker is gone: ${cause}${isChain(error) ? `: ${messageOf(error.cause)}` : ''}`);
+      this.#log(`the worker is gone: ${cause}${hasCause(error) ? `: ${messageOf(error.cause)}` : ''}`);
       this.#status.enter({ kind: 'down', cause });
     }
     this.#requests.failAll(`the worker of token \`${this.name}\` is gone: ${how}`);
@@ -624,26 +627,26 @@ class TokenSupervisor implements PinChanger {
       .catch((error: unknown) => this.#log(`the worker was not stopped: ${messageOf(error)}`));
   }
 
-  #wentWell(): void {
-    if (this.#probation > 0) {
-      this.#probation -= 1;
-      if (this.#probation === 0 && this.#phase.kind === 'serving') this.#serve(false);
+  #onSuccess(): void {
+    if (this.#successesToRecover > 0) {
+      this.#successesToRecover -= 1;
+      if (this.#successesToRecover === 0 && this.#phase.kind === 'serving') this.#serve(false);
     }
     this.#answered();
   }
 
-  #wentWrong(id: number, failure: WorkerFailure): void {
+  #onFailure(id: number, failure: WorkerFailure): void {
     this.#requests.failed(id, failure);
-    if (isTokensOwn(failure)) {
+    if (isTokenFault(failure)) {
       this.#log(`an operation failed: ${withCode(failure)}`);
-      this.#probation = PROBATION;
+      this.#successesToRecover = SUCCESSES_TO_RECOVER;
       if (this.#phase.kind === 'serving' && !this.#phase.isDegraded) this.#serve(true);
     }
     this.#answered();
   }
 
   #answered(): void {
-    if (this.#whenAnswered.length === 0 || this.#isAsked) return;
+    if (this.#whenAnswered.length === 0 || this.#hasPendingRequests) return;
     for (const then of this.#whenAnswered.splice(0)) then();
   }
 }
@@ -659,11 +662,11 @@ function withCode({ message, ckr }: WorkerFailure): string {
 }
 
 /** True if the failure was caused by the token and not by the request. */
-function isTokensOwn({ reason }: WorkerFailure): boolean {
+function isTokenFault({ reason }: WorkerFailure): boolean {
   return reason === 'TOKEN_UNREACHABLE' || reason === 'SESSION_LOST' || reason === 'SESSION_LIMIT';
 }
 
-function isChain(error: Error | undefined): error is Error {
+function hasCause(error: Error | undefined): error is Error {
   return error?.cause !== undefined;
 }
 

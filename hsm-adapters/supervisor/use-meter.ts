@@ -120,7 +120,7 @@ export class WorkerMeter {
   /** Handles a Counted frame. @throws FrameError */
   counted(payload: Buffer): void {
     const { calls, counters } = readCounted(payload);
-    if (this.#waiting.length === 0) throw new FrameError('token worker: an answer to no question');
+    if (this.#waiting.length === 0) throw new FrameError('token worker: a reply that matches no request');
     if ([...calls.keys()].some((ckaId) => !this.#byCkaId.has(ckaId)))
       throw new FrameError('token worker: a counter of an object that was never bound');
     for (const [ckaId, object] of this.#byCkaId) object.reported(calls.get(ckaId) ?? 0);

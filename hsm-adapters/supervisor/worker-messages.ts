@@ -45,9 +45,9 @@ export function readTokenInfo(payload: Buffer): TokenInfo {
   const known: readonly string[] = ALGORITHMS;
   const listed = list(json, 'algorithms').filter((name) => known.includes(name as string));
   const moduleSha256 = text(json, 'moduleSha256');
-  if (!/^[0-9a-f]{64}$/.test(moduleSha256)) throw wrong('moduleSha256');
+  if (!/^[0-9a-f]{64}$/.test(moduleSha256)) throw malformed('moduleSha256');
   const serial = text(json, 'serial');
-  if (serial === '') throw wrong('serial');
+  if (serial === '') throw malformed('serial');
   return {
     serial,
     label: text(json, 'label'),
@@ -64,7 +64,7 @@ export function readTokenInfo(payload: Buffer): TokenInfo {
     algorithms: listed as TokenInfo['algorithms'],
     moduleSha256,
     namesakes: list(json, 'namesakes').map((serial) => {
-      if (typeof serial !== 'string') throw wrong('namesakes');
+      if (typeof serial !== 'string') throw malformed('namesakes');
       return serial.slice(0, MAX_TEXT);
     }),
   };
@@ -72,7 +72,7 @@ export function readTokenInfo(payload: Buffer): TokenInfo {
 
 function oneOf<T extends string>(known: readonly T[], json: Json, name: string): T {
   const found = known.find((one) => one === json[name]);
-  if (found === undefined) throw wrong(name);
+  if (found === undefined) throw malformed(name);
   return found;
 }
 
@@ -86,16 +86,16 @@ interface LoginOutcome {
 export function readLoginOutcome(payload: Buffer): LoginOutcome {
   const json = parse(payload);
   const outcome = json.outcome;
-  if (outcome !== 'accepted' && outcome !== 'rejected' && outcome !== 'error') throw wrong('outcome');
+  if (outcome !== 'accepted' && outcome !== 'rejected' && outcome !== 'error') throw malformed('outcome');
   return { outcome, ckr: ckrOf(json), why: json.why === undefined ? undefined : text(json, 'why') };
 }
 
 export function readFailure(payload: Buffer): WorkerFailure {
   const json = parse(payload);
   const reason = text(json, 'reason');
-  if (!isReason(reason)) throw wrong('reason');
+  if (!isReason(reason)) throw malformed('reason');
   const performed = json.performed;
-  if (performed !== 'no' && performed !== 'unknown') throw wrong('performed');
+  if (performed !== 'no' && performed !== 'unknown') throw malformed('performed');
   return {
     reason,
     performed: performed satisfies Performed,
@@ -123,7 +123,7 @@ const TAG_BYTES = 16;
 
 /** `length` is the length of the plaintext. */
 export function readEncryptResult(payload: Buffer, length: number): EncryptResult {
-  if (payload.length !== 2 + IV_BYTES + length + TAG_BYTES) throw wrong('ciphertext');
+  if (payload.length !== 2 + IV_BYTES + length + TAG_BYTES) throw malformed('ciphertext');
   const own = detach(payload);
   return {
     session: own.readUInt16BE(0),
@@ -163,13 +163,13 @@ export function readReplicas(
     const replica = object(item, 'replicas');
     return { wrappedKek: bytes(replica, 'wrappedKek'), wrappedKey: bytes(replica, 'wrappedKey') };
   });
-  if (replicas.length !== destinations) throw wrong('replicas');
+  if (replicas.length !== destinations) throw malformed('replicas');
   return { attributes: attributesOf(object(json.attributes, 'attributes')), replicas };
 }
 
 function attributesOf(json: Json): ObjectAttributes {
   const usages = list(json, 'usages');
-  if (!usages.every((usage) => typeof usage === 'string' && usage.length <= 32)) throw wrong('usages');
+  if (!usages.every((usage) => typeof usage === 'string' && usage.length <= 32)) throw malformed('usages');
   return {
     ckaId: text(json, 'ckaId'),
     label: text(json, 'label'),
@@ -198,7 +198,7 @@ const ORIGINS: Readonly<Record<ObjectAttributes['publicKeyFrom'], true>> = {
 };
 
 function origin(value: unknown): ObjectAttributes['publicKeyFrom'] {
-  if (typeof value !== 'string' || !Object.hasOwn(ORIGINS, value)) throw wrong('publicKeyFrom');
+  if (typeof value !== 'string' || !Object.hasOwn(ORIGINS, value)) throw malformed('publicKeyFrom');
   return value as ObjectAttributes['publicKeyFrom'];
 }
 
@@ -207,7 +207,7 @@ function permitted(json: Json): PermittedAlgorithms {
   for (const algorithm of ALGORITHMS) {
     const takes = json[algorithm];
     if (takes === 'digest' || takes === 'message') found[algorithm] = takes;
-    else if (takes !== undefined) throw wrong('permitted');
+    else if (takes !== undefined) throw malformed('permitted');
   }
   return found;
 }
@@ -215,7 +215,7 @@ function permitted(json: Json): PermittedAlgorithms {
 /** Returns the names of the changed attributes and usages. */
 export function readChanges(payload: Buffer): readonly string[] {
   const changed = list(parse(payload), 'changed');
-  if (!changed.every((name) => typeof name === 'string' && name.length <= 32)) throw wrong('changed');
+  if (!changed.every((name) => typeof name === 'string' && name.length <= 32)) throw malformed('changed');
   return changed as readonly string[];
 }
 
@@ -228,7 +228,7 @@ function keySpec(json: Json): KeySpec {
     return { type, modulusBits: modulusBits as number };
   if (type === 'aes' && length === 32) return { type, bytes: length };
   if (type === 'hmac' && (length === 32 || length === 48 || length === 64)) return { type, bytes: length };
-  throw wrong('spec');
+  throw malformed('spec');
 }
 
 function parse(payload: Buffer): Json {
@@ -236,55 +236,55 @@ function parse(payload: Buffer): Json {
   try {
     value = JSON.parse(payload.toString('utf8'));
   } catch (cause) {
-    throw new FrameError('token worker: a frame that should be JSON is none', { cause });
+    throw new FrameError('token worker: the frame is not valid JSON', { cause });
   }
   return object(value, 'frame');
 }
 
 function object(value: unknown, what: string): Json {
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw wrong(what);
+  if (typeof value !== 'object' || value === null || Array.isArray(value)) throw malformed(what);
   return value as Json;
 }
 
 function list(json: Json, name: string): readonly unknown[] {
   const value = json[name];
-  if (!Array.isArray(value) || value.length > 256) throw wrong(name);
+  if (!Array.isArray(value) || value.length > 256) throw malformed(name);
   return value;
 }
 
 /** Truncates long text instead of rejecting it. Vendor messages can be long, and they go to the operational log. */
 function text(json: Json, name: string): string {
   const value = json[name];
-  if (typeof value !== 'string') throw wrong(name);
+  if (typeof value !== 'string') throw malformed(name);
   return value.slice(0, MAX_TEXT);
 }
 
 function ckrOf(json: Json): string | undefined {
   const value = json.ckr;
   if (value === undefined) return undefined;
-  if (typeof value !== 'string' || !/^\w{1,64}$/.test(value)) throw wrong('ckr');
+  if (typeof value !== 'string' || !/^\w{1,64}$/.test(value)) throw malformed('ckr');
   return value;
 }
 
 function flag(json: Json, name: string): boolean {
   const value = json[name];
-  if (typeof value !== 'boolean') throw wrong(name);
+  if (typeof value !== 'boolean') throw malformed(name);
   return value;
 }
 
 function integer(json: Json, name: string, least: number, most: number): number {
   const value = json[name];
   if (!Number.isSafeInteger(value) || (value as number) < least || (value as number) > most)
-    throw wrong(name);
+    throw malformed(name);
   return value as number;
 }
 
 function bytes(json: Json, name: string): Uint8Array {
   const value = json[name];
-  if (typeof value !== 'string' || !/^[A-Za-z0-9+/]*={0,2}$/.test(value)) throw wrong(name);
+  if (typeof value !== 'string' || !/^[A-Za-z0-9+/]*={0,2}$/.test(value)) throw malformed(name);
   return new Uint8Array(Buffer.from(value, 'base64'));
 }
 
-function wrong(what: string): FrameError {
+function malformed(what: string): FrameError {
   return new FrameError(`token worker: \`${what}\` is missing or malformed`);
 }

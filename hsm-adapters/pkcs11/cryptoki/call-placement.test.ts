@@ -60,7 +60,7 @@ describe('calls', () => {
     const call = caller();
     call(4 + 1024, SLOW);
     expect(inlineOf(call(5000, QUICK))).toBe(5000);
-    // And all four slow ones are granted again, with the first pause.
+    // The allowance of four slow calls and the back-off are both reset.
     expect(inlineOf(call(4, SLOW))).toBe(4);
     expect(inlineOf(call(1025, SLOW))).toBe(1);
   });

@@ -62,10 +62,10 @@ export class MeasuredPlacement implements CallPlacement {
     const from = this.#now();
     call('inline');
     this.#tookMs = this.#now() - from;
-    this.#judge(restMs);
+    this.#updateBackoff(restMs);
   }
 
-  #judge(restMs: number): void {
+  #updateBackoff(restMs: number): void {
     if (this.#tookMs <= QUICK_MS) {
       this.#slow = 0;
       this.#pause = FIRST_PAUSE;

@@ -20,7 +20,7 @@ describe('CKR table', () => {
     for (const text of texts) expect(text).toMatch(/^[a-z][^\n]{8,}[^.]$/);
     expect(ckrText(0x8000_0001)).toContain('documentation');
     expect(new CkrError(ckr('CKR_MECHANISM_INVALID'), 'C_SignInit').message).toBe(
-      'C_SignInit: CKR_MECHANISM_INVALID, the token does not do this mechanism, or the key does not permit it',
+      'C_SignInit: CKR_MECHANISM_INVALID, the token does not support this mechanism, or the key does not permit it',
     );
   });
 

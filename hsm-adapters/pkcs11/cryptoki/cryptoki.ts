@@ -125,7 +125,7 @@ type NativeCall = (
 
 const UNAVAILABLE = 0xffffffff;
 /** An empty buffer with a non-null address. */
-const NOTHING: Buffer = Buffer.allocUnsafeSlow(1).subarray(0, 0);
+const EMPTY_INPUT: Buffer = Buffer.allocUnsafeSlow(1).subarray(0, 0);
 
 export class Cryptoki {
   readonly #native: pkcs11js.PKCS11;
@@ -370,7 +370,7 @@ export class Cryptoki {
     where: Placement = 'thread',
   ): void {
     // pkcs11js passes a zero-length allocation as NULL, which modules reject.
-    const data = input.length === 0 ? NOTHING : input;
+    const data = input.length === 0 ? EMPTY_INPUT : input;
     if (where === 'thread') {
       this.#start(call, native, session, data, output, done);
       return;
@@ -379,7 +379,7 @@ export class Cryptoki {
     try {
       written = native.call(this.#native, session, data as Buffer, output) as Buffer;
     } catch (error) {
-      done(failure(call, error), 0);
+      done(toCryptokiError(call, error), 0);
       return;
     }
     done(undefined, written.length);
@@ -398,12 +398,12 @@ export class Cryptoki {
     try {
       run.call(this.#native, session, input as Buffer, output, (error, written) => {
         this.#inFlight.delete(held);
-        if (error || written === null) done(failure(call, error), 0);
+        if (error || written === null) done(toCryptokiError(call, error), 0);
         else done(undefined, written.length);
       });
     } catch (error) {
       this.#inFlight.delete(held);
-      throw failure(call, error);
+      throw toCryptokiError(call, error);
     }
   }
 
@@ -411,7 +411,7 @@ export class Cryptoki {
     try {
       return run();
     } catch (error) {
-      throw failure(call, error);
+      throw toCryptokiError(call, error);
     }
   }
 }
@@ -427,7 +427,7 @@ function unpadded(text: string): string {
   return text.slice(0, end);
 }
 
-function failure(call: string, error: unknown): CkrError | CryptokiError {
+function toCryptokiError(call: string, error: unknown): CkrError | CryptokiError {
   if (error instanceof pkcs11js.Pkcs11Error) return new CkrError(error.code, call, error);
   // In some versions, C_FindObjects and C_Initialize throw the raw native error, `CKR_NAME:number`.
   const found = error instanceof Error ? /CKR_\w+:(\d+)/.exec(error.message) : null;

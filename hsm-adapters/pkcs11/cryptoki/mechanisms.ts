@@ -135,17 +135,17 @@ function rowOf(algorithm: Algorithm): readonly [usual: SigningMechanism, whole?:
 
 const SIGNING = new Map<Algorithm, SigningMechanism>();
 /** Hash-and-sign mechanisms, for objects whose CKA_ALLOWED_MECHANISMS excludes the raw ones. */
-const WHOLE = new Map<Algorithm, SigningMechanism>();
+const HASH_AND_SIGN = new Map<Algorithm, SigningMechanism>();
 for (const algorithm of ALGORITHMS) {
   const [usual, whole] = rowOf(algorithm) ?? [];
   if (usual !== undefined) SIGNING.set(algorithm, usual);
   if (usual !== undefined && whole !== undefined)
-    WHOLE.set(algorithm, { ...usual, mechanism: whole, data: { kind: 'message' } });
+    HASH_AND_SIGN.set(algorithm, { ...usual, mechanism: whole, data: { kind: 'message' } });
 }
 
 /** Returns the algorithm's hash-and-sign mechanism, or undefined if its default mechanism already takes the message. */
 export function wholeMessageMechanism(algorithm: Algorithm): SigningMechanism | undefined {
-  return WHOLE.get(algorithm);
+  return HASH_AND_SIGN.get(algorithm);
 }
 
 /** Returns undefined for A256GCM and RSA-OAEP-256, which do not sign. */

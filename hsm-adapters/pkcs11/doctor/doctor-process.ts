@@ -29,7 +29,7 @@ const channel = connectToParent({
   frame: (type, _id, payload) => {
     if (type !== DoctorFrame.Order || isBusy) throw new FrameError(`frame of type ${type}`);
     isBusy = true;
-    void carryOut(JSON.parse(payload.toString('utf8')) as DoctorOrder);
+    void execute(JSON.parse(payload.toString('utf8')) as DoctorOrder);
   },
   closed: () => {
     // exit() would block on, or crash in, a call that is still inside the module.
@@ -42,7 +42,7 @@ function tell(finding: DoctorFinding): void {
   channel.flush();
 }
 
-async function carryOut(order: DoctorOrder): Promise<void> {
+async function execute(order: DoctorOrder): Promise<void> {
   try {
     if (order.part === 'inventory') takeInventory(order);
     else if (order.part === 'examination') await examineToken(order);
@@ -61,24 +61,24 @@ async function carryOut(order: DoctorOrder): Promise<void> {
 
 function takeInventory(order: Extract<DoctorOrder, { part: 'inventory' }>): void {
   isolate();
-  tell({ kind: 'step', step: 'loading the module and reading what it says about itself' });
+  tell({ kind: 'step', step: 'loading the module and reading its metadata' });
   tell({ kind: 'inventory', inventory: readInventory(order.module, order.libraryParameters) });
 }
 
 async function examineToken(order: Extract<DoctorOrder, { part: 'examination' }>): Promise<void> {
-  const reached = reach(order);
+  const reached = openToken(order);
   await examine({ ...reached, order, tell });
 }
 
 function removeKeys(order: Extract<DoctorOrder, { part: 'removal' }>): void {
-  const { cryptoki, token, profile, pin } = reach(order);
-  tell({ kind: 'step', step: 'removing the keys it was tried with' });
+  const { cryptoki, token, profile, pin } = openToken(order);
+  tell({ kind: 'step', step: 'removing the test keys' });
   const { outcome, why } = login(cryptoki, openForUse(cryptoki, token.slot, profile), pin);
-  if (outcome !== 'accepted') throw new Error(`no login: ${why ?? outcome}`);
+  if (outcome !== 'accepted') throw new Error(`login failed: ${why ?? outcome}`);
   removeTrialKeys(new Administration(cryptoki, token.slot, profile), order.keys, tell);
 }
 
-function reach(order: Exclude<DoctorOrder, { part: 'inventory' }>) {
+function openToken(order: Exclude<DoctorOrder, { part: 'inventory' }>) {
   const profile = findProfile(order.profile);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
   // Read the PIN before dropping privileges. The module runs as another user.

@@ -47,7 +47,7 @@ async function findingsOn(
   return findings;
 }
 
-/** A token that answers C_Login as told, and nothing else. */
+/** A fake token that supports only C_Login, with a scripted result. */
 async function loginsAt(flags: number, require?: TokenConfig['require']) {
   const logins: string[] = [];
   const cryptoki = {
@@ -70,7 +70,7 @@ describe('the PIN of a token that is only looked at', () => {
     expect(login).toEqual({
       kind: 'login',
       outcome: 'rejected',
-      why: 'CKR_PIN_INCORRECT, it is another PIN',
+      why: 'CKR_PIN_INCORRECT, the PIN is incorrect',
     });
   });
 

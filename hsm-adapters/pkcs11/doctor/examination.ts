@@ -33,7 +33,7 @@ interface Examination {
 
 export async function examine(examination: Examination): Promise<void> {
   const { cryptoki, token, profile, order, pin, tell } = examination;
-  const objection = objectionToLogin(examination);
+  const objection = reasonToSkipLogin(examination);
   if (objection !== undefined) {
     pin.forget();
     tell({ kind: 'login', outcome: 'not-tried', why: objection });
@@ -50,12 +50,12 @@ export async function examine(examination: Examination): Promise<void> {
   const opened = openAsMany(() => openForUse(cryptoki, token.slot, profile), order.sessions);
   for (const session of opened.sessions) cryptoki.closeSession(session);
   tell({ kind: 'sessions', opened: opened.sessions.length, refusedWith: opened.refusedWith });
-  const trial = new Trial(examination, keys, Math.max(1, opened.sessions.length));
+  const trial = new TokenProbe(examination, keys, Math.max(1, opened.sessions.length));
   const working = await trial.algorithms();
-  for (const algorithm of LOADED.filter((name) => working.has(name))) await trial.load(algorithm);
+  for (const algorithm of BENCHMARKED.filter((name) => working.has(name))) await trial.load(algorithm);
 }
 
-function objectionToLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
+function reasonToSkipLogin({ cryptoki, token, profile, order }: Examination): string | undefined {
   const { flags, firmware } = token.raw;
   // A diagnostic must never use up the last PIN retry and lock the token.
   if ((flags & CKF.USER_PIN_LOCKED) !== 0) return 'the PIN is locked';
@@ -67,7 +67,7 @@ function objectionToLogin({ cryptoki, token, profile, order }: Examination): str
 }
 
 /** The two most common signing algorithms. Their relative speed varies between devices. */
-const LOADED = ['ES256', 'RS256'] as const;
+const BENCHMARKED = ['ES256', 'RS256'] as const;
 
 function openAsMany(
   open: () => SessionHandle,
@@ -87,9 +87,9 @@ function openAsMany(
 
 const MESSAGE = Buffer.from('lastmile doctor');
 const AAD = Buffer.from('lastmile doctor, associated data');
-const FAR = Number.MAX_SAFE_INTEGER;
+const NO_DEADLINE = Number.MAX_SAFE_INTEGER;
 
-class Trial {
+class TokenProbe {
   readonly #cryptoki: Cryptoki;
   readonly #profile: Profile;
   readonly #keys: TrialKeys;
@@ -125,7 +125,7 @@ class Trial {
 
   /** Measures throughput with one key on an increasing number of sessions, then verifies every signature. */
   async load(algorithm: 'ES256' | 'RS256'): Promise<void> {
-    const key = this.#keys.key(trialSpec(algorithm), 'sign');
+    const key = this.#keys.key(testKeySpec(algorithm), 'sign');
     if (typeof key === 'string') return;
     for (const sessions of powersUpTo(this.#sessions)) {
       this.#tell({ kind: 'step', step: `${algorithm} on ${sessions} sessions at once` });
@@ -145,8 +145,8 @@ class Trial {
         const message = crypto.randomBytes(32);
         const digest = crypto.createHash('sha256').update(message).digest();
         const from = performance.now();
-        const outcome = await this.#ask((id) =>
-          admission.sign(id, 1, ALGORITHMS.indexOf(algorithm), FAR, digest),
+        const outcome = await this.#request((id) =>
+          admission.sign(id, 1, ALGORITHMS.indexOf(algorithm), NO_DEADLINE, digest),
         );
         times.push(performance.now() - from);
         if (Buffer.isBuffer(outcome)) outcomes.push({ message, signature: outcome });
@@ -180,7 +180,7 @@ class Trial {
 
   /** Returns the reason that the algorithm fails, or undefined if it works. */
   async #try(admission: Admission, algorithm: Algorithm): Promise<string | undefined> {
-    const spec = trialSpec(algorithm);
+    const spec = testKeySpec(algorithm);
     const purpose = purposeOf(algorithm);
     const key = this.#keys.key(spec, purpose);
     if (typeof key === 'string') return key;
@@ -203,7 +203,8 @@ class Trial {
   ): Promise<string | undefined> {
     const isMessage = signingMechanism(algorithm)?.data.kind === 'message';
     const data = isMessage ? MESSAGE : crypto.createHash(hashOf(algorithm)).update(MESSAGE).digest();
-    const sign = () => this.#ask((id) => admission.sign(id, ref, ALGORITHMS.indexOf(algorithm), FAR, data));
+    const sign = () =>
+      this.#request((id) => admission.sign(id, ref, ALGORITHMS.indexOf(algorithm), NO_DEADLINE, data));
     const first = await sign();
     if (!Buffer.isBuffer(first)) return first.message;
     if (purposeOf(algorithm) === 'mac') {
@@ -220,15 +221,15 @@ class Trial {
   }
 
   async #tryGcm(admission: Admission, ref: number): Promise<string | undefined> {
-    const sealed = await this.#ask((id) => admission.encrypt(id, ref, FAR, AAD, MESSAGE));
+    const sealed = await this.#request((id) => admission.encrypt(id, ref, NO_DEADLINE, AAD, MESSAGE));
     if (!Buffer.isBuffer(sealed)) return sealed.message;
     // u16 session · 12-byte IV · ciphertext and tag.
     const message = { iv: sealed.subarray(2, 14), associatedData: AAD, sealed: sealed.subarray(14) };
-    const opened = await this.#ask((id) =>
-      admission.decrypt(id, ref, ALGORITHMS.indexOf('A256GCM'), FAR, -1, message),
+    const opened = await this.#request((id) =>
+      admission.decrypt(id, ref, ALGORITHMS.indexOf('A256GCM'), NO_DEADLINE, -1, message),
     );
     if (!Buffer.isBuffer(opened)) return opened.message;
-    return opened.equals(MESSAGE) ? undefined : 'what was encrypted opens to something else';
+    return opened.equals(MESSAGE) ? undefined : 'the decrypted data differs from the plaintext';
   }
 
   async #tryOaep(admission: Admission, ref: number, key: TrialKey): Promise<string | undefined> {
@@ -239,18 +240,18 @@ class Trial {
     });
     const sealed = crypto.publicEncrypt({ key: publicKey, oaepHash: 'sha256' }, MESSAGE);
     const none = new Uint8Array(0);
-    const opened = await this.#ask((id) =>
-      admission.decrypt(id, ref, ALGORITHMS.indexOf('RSA-OAEP-256'), FAR, -1, {
+    const opened = await this.#request((id) =>
+      admission.decrypt(id, ref, ALGORITHMS.indexOf('RSA-OAEP-256'), NO_DEADLINE, -1, {
         iv: none,
         associatedData: none,
         sealed,
       }),
     );
     if (!Buffer.isBuffer(opened)) return opened.message;
-    return opened.equals(MESSAGE) ? undefined : 'what was encrypted opens to something else';
+    return opened.equals(MESSAGE) ? undefined : 'the decrypted data differs from the plaintext';
   }
 
-  #ask(start: (id: number) => void): Promise<Buffer | WorkerFailure> {
+  #request(start: (id: number) => void): Promise<Buffer | WorkerFailure> {
     const id = this.#nextId;
     this.#nextId += 1;
     return new Promise((resolve) => {
@@ -288,7 +289,7 @@ class Trial {
 }
 
 /** Returns the test key's type. One 64-byte key covers all three HMAC algorithms. */
-function trialSpec(algorithm: Algorithm): KeySpec {
+function testKeySpec(algorithm: Algorithm): KeySpec {
   const spec = specFor(algorithm, 2048);
   return spec.type === 'hmac' ? { type: 'hmac', bytes: 64 } : spec;
 }

@@ -26,7 +26,7 @@ export function initialiseToken(request: {
       throw new CryptokiError(`there is a token with label "${label}" already`);
     }
     const free = slots.find(({ info }) => !isInitialised(info.flags));
-    if (free === undefined) throw new CryptokiError('no slot without a token');
+    if (free === undefined) throw new CryptokiError('the module has no free slot');
     cryptoki.initToken(free.slot, soPin, label);
     const made = setUserPin(cryptoki, label, soPin, pin);
     return { serial: cryptoki.tokenInfo(made).serial, label };
@@ -41,7 +41,7 @@ function setUserPin(cryptoki: Cryptoki, label: string, soPin: string, pin: strin
     const { flags, label: found } = cryptoki.tokenInfo(each);
     return (flags & CKF.TOKEN_INITIALIZED) !== 0 && found === label;
   });
-  if (slot === undefined) throw new CryptokiError(`the new token "${label}" is not to be found`);
+  if (slot === undefined) throw new CryptokiError(`cannot find the new token "${label}"`);
   const session = openForObjects(cryptoki, slot);
   try {
     cryptoki.login(session, CKU.SO, soPin);

@@ -12,7 +12,7 @@ import {
 } from '../cryptoki/cryptoki.ts';
 import { TrialKeys } from './trial-keys.ts';
 
-/** A token that makes keys where `refuse` has nothing against it, and cannot read them back. */
+/** A fake token that generates keys unless `refuse` rejects them, and cannot read them back. */
 function tokenThat(
   refuse: (asked: { readonly canWrite: boolean; readonly isLasting: boolean }) => string | undefined,
 ) {

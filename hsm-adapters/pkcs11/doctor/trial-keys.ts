@@ -29,7 +29,7 @@ export interface TrialKey {
 
 const LABEL = 'lastmile doctor';
 /** Codes that mean that the key type is unsupported, so retrying with a token object is pointless. */
-const NOT_MADE: ReadonlySet<string> = new Set([
+const UNSUPPORTED_CODES: ReadonlySet<string> = new Set([
   'CKR_MECHANISM_INVALID',
   'CKR_FUNCTION_NOT_SUPPORTED',
   'CKR_CURVE_NOT_SUPPORTED',
@@ -75,25 +75,25 @@ export class TrialKeys {
     const name = `${JSON.stringify(spec)} ${purpose}`;
     const known = this.#known.get(name);
     if (known !== undefined) return known;
-    const made = this.#make({ ckaId: crypto.randomBytes(16).toString('hex'), label: LABEL, spec, purpose });
+    const made = this.#create({ ckaId: crypto.randomBytes(16).toString('hex'), label: LABEL, spec, purpose });
     this.#known.set(name, made);
     return made;
   }
 
-  #make(object: NewObject): TrialKey | string {
+  #create(object: NewObject): TrialKey | string {
     try {
-      return this.#temporary(object);
+      return this.#sessionKey(object);
     } catch (error) {
-      if (!(error instanceof CkrError) || NOT_MADE.has(error.name)) return text(error);
+      if (!(error instanceof CkrError) || UNSUPPORTED_CODES.has(error.name)) return text(error);
     }
     try {
-      return this.#lastingKey(object);
+      return this.#tokenKey(object);
     } catch (error) {
       return text(error);
     }
   }
 
-  #temporary(object: NewObject): TrialKey {
+  #sessionKey(object: NewObject): TrialKey {
     const { spec } = object;
     const how = generationMechanism(spec);
     // Claim more usages than the key has, and let the token enforce the real ones.
@@ -113,7 +113,7 @@ export class TrialKeys {
     return { publicKey, object: { handle: pair.privateKey, spec, usages, permitted: undefined } };
   }
 
-  #lastingKey(object: NewObject): TrialKey {
+  #tokenKey(object: NewObject): TrialKey {
     const { ckaId, spec } = object;
     const query = { ckaId, kind: isSecret(spec) ? 'secret' : 'private' } as const;
     this.#tell({ kind: 'trial-key', ckaId, is: 'made' });

@@ -80,7 +80,10 @@ export class Administration {
    */
   narrow(query: ObjectQuery, purpose: KeyPurpose): readonly string[] {
     if (this.#objects.profile.crossedUsages)
-      throw refusal('OPERATION_UNSUPPORTED', `${this.#objects.profile.name} does not keep usages apart`);
+      throw refusal(
+        'OPERATION_UNSUPPORTED',
+        `${this.#objects.profile.name} does not keep separate usage flags`,
+      );
     return this.#objects.inSession((session) => {
       const handle = findOne(this.#cryptoki, session, query);
       const ckaId = this.#cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
@@ -130,7 +133,9 @@ export class Administration {
       this.#cryptoki.destroyObject(session, handle);
       if (query.kind === 'private' && ckaId !== '') this.#destroyPublic(session, ckaId);
       if (findObjects(this.#cryptoki, session, query).length > 0) {
-        throw new AdapterError('INVARIANT_BROKEN', 'the object is still there', { performed: 'unknown' });
+        throw new AdapterError('INVARIANT_BROKEN', 'the object still exists after C_DestroyObject', {
+          performed: 'unknown',
+        });
       }
     });
   }
@@ -144,7 +149,9 @@ export class Administration {
     publicKey: Uint8Array,
   ): void {
     if (bound === undefined)
-      throw new AdapterError('KEY_MISSING_ON_TOKEN', 'nothing is bound there', { performed: 'no' });
+      throw new AdapterError('KEY_MISSING_ON_TOKEN', 'no object is bound to this reference', {
+        performed: 'no',
+      });
     const { handle, spec } = bound;
     this.#objects.inSession((session) => {
       const ckaId = this.#cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);

@@ -79,5 +79,9 @@ export type TypedHmac = Extract<Algorithm, 'HS256' | 'HS384' | 'HS512'>;
 export function readNumber(value: Buffer): number {
   if (value.length === 8) return Number(value.readBigUInt64LE());
   if (value.length === 4) return value.readUInt32LE();
-  throw new AdapterError('KEY_UNUSABLE', `a number of ${value.length} bytes`, { performed: 'no' });
+  throw new AdapterError(
+    'KEY_UNUSABLE',
+    `a numeric attribute has an invalid length of ${value.length} bytes`,
+    { performed: 'no' },
+  );
 }

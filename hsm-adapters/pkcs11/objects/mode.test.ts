@@ -10,7 +10,7 @@ const COMMON_CRITERIA = 2;
 
 type Found = Readonly<Record<number, number>>;
 
-/** What a module finds that is asked for validation objects; undefined: it refuses to look. */
+/** Fakes the result of a search for validation objects. Undefined makes the search fail. */
 function modeWith(found: readonly Found[] | undefined): { readonly mode: string; readonly open: number } {
   let open = 0;
   const cryptoki = {

@@ -80,7 +80,7 @@ export function narrow(
       );
     } catch (error) {
       if (!(error instanceof CkrError)) throw error;
-      throw refused(`the token does not let ${what} be changed (${error.name})`, error);
+      throw refused(`the token refused to modify ${what} (${error.name})`, error);
     }
   }
   return [...new Set(changes.flatMap((one) => one.changes.map(({ name }) => name)))];

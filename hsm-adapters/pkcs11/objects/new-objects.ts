@@ -20,7 +20,10 @@ export function ownObjects(ckaId: string): { type: number; value: Buffer | boole
  */
 export function checkWrappedLength({ spec }: NewObject, wrappedBytes: number): void {
   if ((spec.type !== 'aes' && spec.type !== 'hmac') || wrappedBytes === spec.bytes + 8) return;
-  throw refusal('REQUEST_INVALID', `a wrapped key of ${wrappedBytes} bytes is none of ${spec.bytes}`);
+  throw refusal(
+    'REQUEST_INVALID',
+    `a wrapped key of ${wrappedBytes} bytes does not match a key size of ${spec.bytes} bytes`,
+  );
 }
 
 /**
@@ -33,13 +36,16 @@ export function checkPublicKey(
 ): void {
   if (material === undefined) {
     if (spec.type !== 'ec' && spec.type !== 'ed25519') return;
-    throw refusal('REQUEST_INVALID', `a wrapped key of type ${spec.type} comes with its public key`);
+    throw refusal('REQUEST_INVALID', `importing a wrapped key of type ${spec.type} requires its public key`);
   }
   const fits =
     material.type === spec.type &&
     (material.type !== 'ec' || spec.type !== 'ec' || material.curve === spec.curve);
   if (!fits)
-    throw refusal('REQUEST_INVALID', `a public key of type ${material.type} for a key of type ${spec.type}`);
+    throw refusal(
+      'REQUEST_INVALID',
+      `a public key of type ${material.type} does not match a key of type ${spec.type}`,
+    );
 }
 
 export function refusal(
@@ -106,6 +112,6 @@ export function packReplica(publicKey: Uint8Array, wrapped: Buffer): Uint8Array 
 export function unpackReplica(packed: Uint8Array): { publicKey: Uint8Array; wrapped: Buffer } {
   const bytes = Buffer.from(packed);
   const length = bytes.length >= 2 ? bytes.readUInt16BE() : 0;
-  if (bytes.length < 2 + length + 16) throw refusal('REQUEST_INVALID', 'a wrapped replica is cut short');
+  if (bytes.length < 2 + length + 16) throw refusal('REQUEST_INVALID', 'the wrapped replica is truncated');
   return { publicKey: bytes.subarray(2, 2 + length), wrapped: bytes.subarray(2 + length) };
 }

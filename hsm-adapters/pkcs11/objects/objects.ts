@@ -23,13 +23,13 @@ function queryTemplate(query: ObjectQuery): Attribute[] {
     { type: CKA.TOKEN, value: true },
   ];
   if (query.ckaId !== undefined && query.label === undefined) {
-    if (!/^(?:[0-9a-f]{2}){1,64}$/i.test(query.ckaId)) throw invalid('CKA_ID is not 1 to 64 bytes of hex');
+    if (!/^(?:[0-9a-f]{2}){1,64}$/i.test(query.ckaId)) throw invalid('CKA_ID must be 1 to 64 bytes of hex');
     template.push({ type: CKA.ID, value: Buffer.from(query.ckaId, 'hex') });
   } else if (query.label !== undefined && query.ckaId === undefined) {
     const bytes = Buffer.byteLength(query.label);
-    if (bytes === 0 || bytes > MAX_LABEL_BYTES) throw invalid('a label has 1 to 255 bytes');
+    if (bytes === 0 || bytes > MAX_LABEL_BYTES) throw invalid('a label must have 1 to 255 bytes');
     template.push({ type: CKA.LABEL, value: query.label });
-  } else throw invalid('an object is asked for by CKA_ID or by label, one of the two');
+  } else throw invalid('select an object by either CKA_ID or label');
   return template;
 }
 
@@ -105,7 +105,7 @@ function readUsages(
   }).map(([name]) => name);
 }
 
-interface Reading {
+interface ReadOptions {
   readonly kind: 'private' | 'secret';
   readonly hiddenLength: HiddenLength | undefined;
   readonly profile: Profile;
@@ -121,7 +121,7 @@ export function readAttributes(
   cryptoki: Cryptoki,
   session: SessionHandle,
   handle: ObjectHandle,
-  reading: Reading,
+  reading: ReadOptions,
 ): ObjectAttributes {
   const { kind, profile, listed } = reading;
   const ckaId = cryptoki.attribute(session, handle, CKA.ID) ?? Buffer.alloc(0);
@@ -175,7 +175,7 @@ function readExisting(
   return value;
 }
 
-interface Readable {
+interface KeyObjects {
   readonly handle: ObjectHandle;
   readonly keyType: number;
   readonly ckaId: Buffer;
@@ -185,8 +185,8 @@ interface Readable {
 function readSpec(
   cryptoki: Cryptoki,
   session: SessionHandle,
-  { handle, keyType, ckaId, publicHandles }: Readable,
-  { hiddenLength, givenPublicKey }: Reading,
+  { handle, keyType, ckaId, publicHandles }: KeyObjects,
+  { hiddenLength, givenPublicKey }: ReadOptions,
 ): PublicHalf & { readonly spec: KeySpec } {
   const read = (type: number, name: string): Buffer => readExisting(cryptoki, session, handle, type, name);
   const half = (type: 'ec' | 'ed25519' | 'ml-dsa'): PublicHalf =>
@@ -219,7 +219,7 @@ function readSpec(
         const bytes =
           readNumber(read(CKA.VALUE_LEN, 'CKA_VALUE_LEN')) || (hiddenLength === undefined ? 0 : 32);
         if (bytes !== 32) throw unusable(`an AES key of ${bytes} bytes, not 32`);
-        return { spec: { type: 'aes', bytes }, ...NO_HALF };
+        return { spec: { type: 'aes', bytes }, ...NO_PUBLIC_KEY };
       }
       case CKK.GENERIC_SECRET:
       case CKK.SHA256_HMAC:
@@ -230,11 +230,11 @@ function readSpec(
           hiddenLength?.macKeyBytes(handle, typedHmac(keyType));
         if (bytes !== 32 && bytes !== 48 && bytes !== 64)
           throw unusable(`a MAC key of ${bytes ?? 'unknown'} bytes, not 32, 48 or 64`);
-        return { spec: { type: 'hmac', bytes }, ...NO_HALF };
+        return { spec: { type: 'hmac', bytes }, ...NO_PUBLIC_KEY };
       }
       default:
         throw unusable(
-          `a ${keyTypeName(keyType)}: RSA, EC, EC_EDWARDS, ML_DSA, AES, GENERIC_SECRET and SHA256_HMAC, SHA384_HMAC, SHA512_HMAC are used`,
+          `unsupported ${keyTypeName(keyType)}: the supported types are RSA, EC, EC_EDWARDS, ML_DSA, AES, GENERIC_SECRET, SHA256_HMAC, SHA384_HMAC and SHA512_HMAC`,
         );
     }
   } catch (error) {
@@ -243,7 +243,7 @@ function readSpec(
   }
 }
 
-const NO_HALF: PublicHalf = { spki: new Uint8Array(0), from: 'none' };
+const NO_PUBLIC_KEY: PublicHalf = { spki: new Uint8Array(0), from: 'none' };
 
 /** Reads CKA_PUBLIC_EXPONENT, which some tokens expose only on the public key object. */
 function exponentOf(

@@ -19,9 +19,9 @@ export interface PublicHalf {
   readonly from: ObjectAttributes['publicKeyFrom'];
 }
 
-const MAX_BESIDE = 8;
+const MAX_RELATED_OBJECTS = 8;
 
-interface Beside extends PublicHalf {
+interface Candidate extends PublicHalf {
   readonly from: 'object' | 'certificate';
 }
 
@@ -31,7 +31,7 @@ export function publicObjects(
   session: SessionHandle,
   ckaId: Buffer,
   keyType: number,
-  ofSameId = beside(cryptoki, session, ckaId, CKO.PUBLIC_KEY),
+  ofSameId = findWithSameId(cryptoki, session, ckaId, CKO.PUBLIC_KEY),
 ): readonly ObjectHandle[] {
   return ofSameId.filter((handle) => {
     const type = cryptoki.attribute(session, handle, CKA.KEY_TYPE);
@@ -39,7 +39,7 @@ export function publicObjects(
   });
 }
 
-function beside(
+function findWithSameId(
   cryptoki: Cryptoki,
   session: SessionHandle,
   ckaId: Buffer,
@@ -51,7 +51,7 @@ function beside(
     { type: CKA.TOKEN, value: true },
     { type: CKA.ID, value: ckaId },
   ];
-  return cryptoki.findObjects(session, template, MAX_BESIDE);
+  return cryptoki.findObjects(session, template, MAX_RELATED_OBJECTS);
 }
 
 /**
@@ -69,7 +69,7 @@ export function publicHalfOf(
   given: Uint8Array | undefined,
 ): PublicHalf {
   const unreadable: string[] = [];
-  const read = (from: Beside['from'], run: () => Uint8Array): Beside[] => {
+  const read = (from: Candidate['from'], run: () => Uint8Array): Candidate[] => {
     try {
       return [{ from, spki: run() }];
     } catch (error) {
@@ -83,7 +83,7 @@ export function publicHalfOf(
   );
   const isSettled = distinct(found).length === 1 && (given === undefined || includes(found, given));
   if (!isSettled) {
-    for (const handle of beside(cryptoki, session, ckaId, CKO.CERTIFICATE)) {
+    for (const handle of findWithSameId(cryptoki, session, ckaId, CKO.CERTIFICATE)) {
       const value = cryptoki.attribute(session, handle, CKA.VALUE) ?? Buffer.alloc(0);
       found.push(...read('certificate', () => spkiOfCertificate(value, type)));
     }
@@ -94,7 +94,7 @@ export function publicHalfOf(
   if (choices.length === 1) return choices[0]!;
   if (choices.length > 1)
     throw unusable(
-      `${choices.length} different public keys have the CKA_ID ${ckaId.toString('hex')}, in ${choices.map(({ from }) => (from === 'object' ? 'a public key object' : 'a certificate')).join(' and ')}: say which is the key's`,
+      `${choices.length} different public keys have the CKA_ID ${ckaId.toString('hex')}, in ${choices.map(({ from }) => (from === 'object' ? 'a public key object' : 'a certificate')).join(' and ')}: specify the correct public key`,
     );
   if (given !== undefined) return { spki: given, from: 'given' };
   throw unusable(
@@ -149,7 +149,7 @@ function spkiOfCertificate(der: Buffer, type: KeySpec['type']): Uint8Array {
   const { publicKey } = new crypto.X509Certificate(der);
   // `ec`, `ed25519`, `ml-dsa-65`.
   if (publicKey.asymmetricKeyType?.startsWith(type) !== true)
-    throw new RangeError(`of a key of the kind ${publicKey.asymmetricKeyType ?? 'unknown'}`);
+    throw new RangeError(`its key is of type ${publicKey.asymmetricKeyType ?? 'unknown'}`);
   return new Uint8Array(publicKey.export({ type: 'spki', format: 'der' }));
 }
 
@@ -164,11 +164,11 @@ export function isEncodingError(error: unknown): error is Error {
   return 'opensslErrorStack' in error || (typeof code === 'string' && /^ERR_(OSSL|CRYPTO)_/.test(code));
 }
 
-function distinct(found: readonly Beside[]): readonly Beside[] {
+function distinct(found: readonly Candidate[]): readonly Candidate[] {
   return found.filter((one, at) => found.findIndex(({ spki }) => isSame(spki, one.spki)) === at);
 }
 
-function includes(found: readonly Beside[], spki: Uint8Array): boolean {
+function includes(found: readonly Candidate[], spki: Uint8Array): boolean {
   return found.some((one) => isSame(one.spki, spki));
 }
 

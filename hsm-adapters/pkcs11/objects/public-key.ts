@@ -62,7 +62,8 @@ function spki(jwk: Record<string, string>): Uint8Array {
 export function ecSpki(curve: Curve, pointAttribute: Buffer): Uint8Array {
   const bytes = COORDINATE_BYTES[curve];
   const point = unwrappedPoint(pointAttribute, 1 + 2 * bytes);
-  if (point === undefined || point[0] !== 4) throw new RangeError('CKA_EC_POINT is no uncompressed point');
+  if (point === undefined || point[0] !== 4)
+    throw new RangeError('CKA_EC_POINT is not an uncompressed point');
   const x = point.subarray(1, 1 + bytes).toString('base64url');
   const y = point.subarray(1 + bytes).toString('base64url');
   return spki({ kty: 'EC', crv: curve, x, y });
@@ -70,7 +71,7 @@ export function ecSpki(curve: Curve, pointAttribute: Buffer): Uint8Array {
 
 export function ed25519Spki(pointAttribute: Buffer): Uint8Array {
   const point = unwrappedPoint(pointAttribute, 32);
-  if (point === undefined) throw new RangeError('CKA_EC_POINT is no Ed25519 point');
+  if (point === undefined) throw new RangeError('CKA_EC_POINT is not an Ed25519 point');
   return spki({ kty: 'OKP', crv: 'Ed25519', x: point.toString('base64url') });
 }
 
@@ -121,5 +122,5 @@ export function publicMaterial(der: Uint8Array): PublicMaterial {
   }
   if (jwk.kty === 'OKP' && jwk.crv === 'Ed25519')
     return { type: 'ed25519', point: wrappedPoint(bytes(jwk.x)) };
-  throw new RangeError(`a public key of a kind that is not used here: ${jwk.kty} ${jwk.crv ?? ''}`);
+  throw new RangeError(`unsupported public key type: ${jwk.kty} ${jwk.crv ?? ''}`);
 }

@@ -83,10 +83,10 @@ export class Replicas {
     this.#objects.check(object, 'made');
     const kwp = this.#keyWrap(object.spec);
     return this.#objects.inSession((session) => {
-      const { key, publicKey } = this.#makeTravelling(session, object);
+      const { key, publicKey } = this.#generateExtractable(session, object);
       const replicas = destinations.map((destination) => {
         const transport = this.#importTransport(session, destination);
-        const carrier = this.#makeCarrier(session, 'wrapping');
+        const carrier = this.#generateKek(session, 'wrapping');
         const wrappedKek = this.#cryptoki.wrapKey(
           session,
           TRANSPORT_MECHANISM,
@@ -100,10 +100,10 @@ export class Replicas {
         return { wrappedKek: new Uint8Array(wrappedKek), wrappedKey: packReplica(publicKey, wrapped) };
       });
       // The source also stores its copy by unwrapping, so that this copy is non-extractable too.
-      const carrier = this.#makeCarrier(session, 'local');
+      const carrier = this.#generateKek(session, 'local');
       const wrapped = this.#cryptoki.wrapKey(session, kwp, carrier, key, MAX_WRAPPED_BYTES);
       this.#cryptoki.destroyObject(session, key);
-      const attributes = this.#place(session, object, kwp, carrier, wrapped, publicKey);
+      const attributes = this.#unwrapToToken(session, object, kwp, carrier, wrapped, publicKey);
       this.#cryptoki.destroyObject(session, carrier);
       return { attributes, replicas };
     });
@@ -129,7 +129,7 @@ export class Replicas {
           Buffer.from(replica.wrappedKek),
           carrierTemplate('unwrapping'),
         );
-        const attributes = this.#place(open.session, object, kwp, carrier, wrapped, publicKey);
+        const attributes = this.#unwrapToToken(open.session, object, kwp, carrier, wrapped, publicKey);
         this.#cryptoki.destroyObject(open.session, carrier);
         return attributes;
       });
@@ -152,7 +152,10 @@ export class Replicas {
     return mechanism(aesKwp);
   }
 
-  #makeTravelling(session: SessionHandle, object: NewObject): { key: ObjectHandle; publicKey: Uint8Array } {
+  #generateExtractable(
+    session: SessionHandle,
+    object: NewObject,
+  ): { key: ObjectHandle; publicKey: Uint8Array } {
     const how = generationMechanism(object.spec);
     if (isSecret(object.spec)) {
       const template = secretTemplate(object, 'travelling', this.#objects.profile, 'generated');
@@ -172,7 +175,7 @@ export class Replicas {
     return { key: pair.privateKey, publicKey };
   }
 
-  #makeCarrier(session: SessionHandle, role: 'wrapping' | 'local'): ObjectHandle {
+  #generateKek(session: SessionHandle, role: 'wrapping' | 'local'): ObjectHandle {
     const how = generationMechanism({ type: 'aes', bytes: 32 });
     return this.#cryptoki.generateKey(session, how, carrierTemplate(role));
   }
@@ -182,14 +185,14 @@ export class Replicas {
     if (material.type !== 'rsa' || material.modulusBits < TRANSPORT_BITS) {
       throw refusal(
         'REQUEST_INVALID',
-        `a replica transport has an RSA key of ${TRANSPORT_BITS} bits or more`,
+        `a replica transport key must be RSA with at least ${TRANSPORT_BITS} bits`,
       );
     }
     return this.#cryptoki.createObject(session, transportPublicTemplate(material.modulus, material.exponent));
   }
 
   /** Unwraps a key into a non-extractable token object, and creates its public key object. */
-  #place(
+  #unwrapToToken(
     session: SessionHandle,
     object: NewObject,
     how: Mechanism,
@@ -201,7 +204,7 @@ export class Replicas {
     if (material !== undefined && material.type !== object.spec.type) {
       throw refusal(
         'REQUEST_INVALID',
-        `a public key of type ${material.type} for a key of type ${object.spec.type}`,
+        `a public key of type ${material.type} does not match a key of type ${object.spec.type}`,
       );
     }
     if (material === undefined) checkWrappedLength(object, wrapped.length);

@@ -59,7 +59,7 @@ function identity(object: Pick<NewObject, 'ckaId' | 'label'>): Attribute[] {
  * Returns the attributes that make an object immutable. They must end the template, in this order: SoftHSM rejects
  * every attribute that follows CKA_MODIFIABLE=false in an unwrap template.
  */
-function fixed(profile: Profile): Attribute[] {
+function immutableFlags(profile: Profile): Attribute[] {
   return [
     { type: CKA.COPYABLE, value: false },
     { type: CKA.MODIFIABLE, value: false },
@@ -133,7 +133,7 @@ export function privateTemplate(object: NewObject, lifetime: Lifetime, profile: 
       },
       profile,
     ),
-    ...fixed(profile),
+    ...immutableFlags(profile),
   ];
 }
 
@@ -176,7 +176,7 @@ export function publicTemplate(object: NewObject, lifetime: Lifetime, profile: P
   } else if (spec.type === 'ml-dsa') {
     template.push({ type: CKA.PARAMETER_SET, value: CKP_ML_DSA[spec.set] });
   }
-  return [...template, ...fixed(profile)];
+  return [...template, ...immutableFlags(profile)];
 }
 
 /**
@@ -201,7 +201,7 @@ export function publicObjectTemplate(
       { type: CKA.EC_POINT, value: material.point },
     );
   }
-  return [...template, ...fixed(profile)];
+  return [...template, ...immutableFlags(profile)];
 }
 
 export function secretTemplate(
@@ -241,7 +241,7 @@ export function secretTemplate(
   ) {
     template.push({ type: CKA.VALUE_LEN, value: object.spec.bytes });
   }
-  return [...template, ...fixed(profile)];
+  return [...template, ...immutableFlags(profile)];
 }
 
 const KEY_GENERATION = {

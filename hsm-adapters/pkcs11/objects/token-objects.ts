@@ -62,24 +62,28 @@ export class TokenObjects {
   /** Rejects an invalid or unsupported key before anything is created. */
   check(object: NewObject, origin: 'made' | 'imported'): void {
     if (!/^[0-9a-f]{32}$/.test(object.ckaId))
-      throw refusal('REQUEST_INVALID', 'CKA_ID is not 16 bytes of hex');
+      throw refusal('REQUEST_INVALID', 'CKA_ID must be 16 bytes of hex');
     const labelBytes = Buffer.byteLength(object.label);
-    if (labelBytes === 0 || labelBytes > 255) throw refusal('REQUEST_INVALID', 'a label has 1 to 255 bytes');
+    if (labelBytes === 0 || labelBytes > 255)
+      throw refusal('REQUEST_INVALID', 'a label must have 1 to 255 bytes');
     const { spec, purpose } = object;
     if (!fitsPurpose(spec, purpose))
       throw refusal('REQUEST_INVALID', `a key of type ${spec.type} does not ${purpose}`);
     if (spec.type === 'rsa' && ![2048, 3072, 4096].includes(spec.modulusBits)) {
-      throw refusal('REQUEST_INVALID', 'RSA keys have 2048, 3072 or 4096 bits');
+      throw refusal('REQUEST_INVALID', 'RSA keys must have 2048, 3072 or 4096 bits');
     }
     const algorithms = algorithmsOf(spec, purpose);
     if (algorithms.every((algorithm) => this.profile.lacks.includes(algorithm))) {
       throw refusal('OPERATION_UNSUPPORTED', `${algorithms.join(', ')} on ${this.profile.name}`);
     }
     if (origin === 'made' && !this.profile.makes.includes(spec.type)) {
-      throw refusal('OPERATION_UNSUPPORTED', `${this.profile.name} makes no keys of type ${spec.type}`);
+      throw refusal(
+        'OPERATION_UNSUPPORTED',
+        `${this.profile.name} cannot generate keys of type ${spec.type}`,
+      );
     }
     if (origin === 'made' && !this.mechanisms.has(generationMechanism(spec).mechanism)) {
-      throw refusal('OPERATION_UNSUPPORTED', `the token makes no keys of type ${spec.type}`);
+      throw refusal('OPERATION_UNSUPPORTED', `the token cannot generate keys of type ${spec.type}`);
     }
   }
 
@@ -100,7 +104,7 @@ export class TokenObjects {
       const attributes = this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
       const difference = differs(object, origin, attributes);
       if (difference !== undefined) {
-        throw new AdapterError('KEY_UNUSABLE', `made, but not as asked: ${difference}`, {
+        throw new AdapterError('KEY_UNUSABLE', `the created key differs from the template: ${difference}`, {
           performed: 'unknown',
         });
       }
@@ -117,7 +121,7 @@ export class TokenObjects {
         this.cryptoki.destroyObject(session, handle);
       }
     } catch (cause) {
-      const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; first: ${text(reason)}`;
+      const message = `objects with CKA_ID ${ckaId} may be left on the token: ${text(cause)}; original error: ${text(reason)}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'unknown', cause });
     }
   }

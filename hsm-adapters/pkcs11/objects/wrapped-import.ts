@@ -34,7 +34,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
   else if (object.spec.type === 'aes' && objects.profile.keyWrap.hidesUnwrappedLength) {
     throw refusal(
       'OPERATION_UNSUPPORTED',
-      `${objects.profile.name} does not show how long an unwrapped AES key is`,
+      `${objects.profile.name} does not report the length of an unwrapped AES key`,
     );
   }
   const given = request.publicKey === undefined ? undefined : readMaterial(request.publicKey);
@@ -45,7 +45,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
       const template = isSecret(object.spec)
         ? secretTemplate(object, 'permanent', objects.profile, 'unwrapped')
         : privateTemplate(object, 'permanent', objects.profile);
-      const key = unwrapForeign(objects, session, how, unwrapping, Buffer.from(request.blob), template);
+      const key = unwrapUntrusted(objects, session, how, unwrapping, Buffer.from(request.blob), template);
       if (!isSecret(object.spec)) {
         // An RSA private key object exposes its modulus, which is authoritative.
         const own =
@@ -55,7 +55,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
           request.publicKey !== undefined &&
           Buffer.compare(own, request.publicKey) !== 0
         )
-          throw refusal('REQUEST_INVALID', 'the public key is not the one of the key that was unwrapped');
+          throw refusal('REQUEST_INVALID', 'the public key does not match the unwrapped key');
         const material = own === undefined ? given : publicMaterial(own);
         if (material === undefined) throw refusal('REQUEST_INVALID', 'the public key is missing');
         objects.cryptoki.createObject(session, publicObjectTemplate(object, material, objects.profile));
@@ -69,7 +69,7 @@ export function importWrapped(objects: TokenObjects, request: WrappedImport): Ob
  * Unwraps an untrusted blob. Modules return the same code for a bad blob and a failing token. If the token still
  * responds afterwards, the blob was bad and the error does not count against the token.
  */
-function unwrapForeign(
+function unwrapUntrusted(
   objects: TokenObjects,
   session: SessionHandle,
   how: Mechanism,

@@ -20,7 +20,7 @@ function custody(profile: string, slot: number | 'silent', ...mechanisms: readon
 
 describe('C3: an unknown is never the better of two answers', () => {
   test.each([
-    // kryoptic and others that say themselves that they are software
+    // kryoptic and others that report being software
     ['generic', 0x1, [SIGN], 'software'],
     ['generic', 0x1 | HW_SLOT, [SIGN], 'unknown'],
     ['generic', 0x1, [SIGN, SIGN | HW], 'unknown'],

@@ -40,7 +40,7 @@ export class Pin {
         length += read;
         if (length === buffer.length) throw new PinError(`the PIN has more than ${MAX_PIN_BYTES} bytes`);
       }
-      return new Pin(pinIn(buffer.subarray(0, length)));
+      return new Pin(decodePin(buffer.subarray(0, length)));
     } catch (error) {
       if (error instanceof PinError) throw error;
       throw new PinError(`the PIN cannot be read: ${errorCode(error)}`, { cause: error });
@@ -80,7 +80,7 @@ export class Pin {
  * Returns a copy of the PIN in UTF-8, keeping spaces and all inner bytes. `decodeText` is unsuitable: it would change a
  * CR inside a PIN, and keep UTF-8 input in a string that cannot be zeroed. To store a PIN that ends in LF, append a CR.
  */
-function pinIn(content: Buffer): Buffer {
+function decodePin(content: Buffer): Buffer {
   const mark = content.length < 2 ? 0 : content.readUInt16BE();
   const isUtf16 = mark === 0xfffe || mark === 0xfeff;
   if (isUtf16 && content.length % 2 !== 0)

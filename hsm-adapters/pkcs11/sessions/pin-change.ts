@@ -36,7 +36,7 @@ export type PinChange = (cryptoki: Cryptoki, slot: SlotHandle) => void;
  */
 export function preparePinChange(current: Pin, order: NonNullable<WorkerStart['change']>): PinChange {
   const [old, next] = [current.copy(), Pin.read(order.next)];
-  if (old.equals(next)) throw new PinError('the next PIN is the same as the present one');
+  if (old.equals(next)) throw new PinError('the next PIN is the same as the current one');
   // Use O_SYNC, because Node's permission model forbids fsync. Writing in place needs no free disk space.
   const receipt = fs.openSync(order.receipt, fs.constants.O_WRONLY | fs.constants.O_SYNC);
   const note = (what: PinReceipt): void =>

@@ -67,7 +67,7 @@ export class SessionPool<H> {
 
   constructor(source: SessionSource<H>, options: PoolOptions) {
     if (!Number.isSafeInteger(options.sessions) || options.sessions < 1)
-      throw new RangeError('a pool needs a session');
+      throw new RangeError('a pool needs at least one session');
     this.#source = source;
     this.#options = options;
     this.#limit = options.sessions;

@@ -37,7 +37,7 @@ const RESERVED_SESSIONS = 2;
 export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
   const asked = choice.serial === undefined ? `label "${choice.label}"` : `serial "${choice.serial}"`;
   if ((choice.serial === undefined) === (choice.label === undefined)) {
-    throw unreachable('a token is chosen by serial or by label, one of the two');
+    throw unreachable('select a token by either serial or label');
   }
   const present: PresentToken[] = [];
   const silent: string[] = [];
@@ -55,16 +55,16 @@ export function findToken(cryptoki: Cryptoki, choice: TokenChoice): FoundToken {
     choice.serial === undefined ? raw.label === choice.label : raw.serial === choice.serial,
   );
   if (matches.length === 0) {
-    const failing = silent.length === 0 ? '' : `; slots that do not answer: ${silent.join(', ')}`;
+    const failing = silent.length === 0 ? '' : `; slots that failed: ${silent.join(', ')}`;
     const isRelabelled = present.some(({ raw }) => raw.serial === choice.known);
     const relabelled = isRelabelled
-      ? `; the one that had it, serial "${choice.known}", has another label now: say in lastmile.yaml which is meant`
+      ? `; the token with serial "${choice.known}" had this label and has been relabelled: select the correct token in lastmile.yaml`
       : '';
     throw unreachable(`no token with ${asked}; present: ${list(present) || 'none'}${relabelled}${failing}`);
   }
   const match = matches.length === 1 ? matches[0] : matches.find(({ raw }) => raw.serial === choice.known);
   if (match === undefined) {
-    const way = choice.serial === undefined ? '; say in lastmile.yaml by `serial` which is meant' : '';
+    const way = choice.serial === undefined ? '; select one by `serial` in lastmile.yaml' : '';
     throw unreachable(`${matches.length} tokens with ${asked}: ${list(matches)}${way}`);
   }
   const namesakes = matches.filter((other) => other !== match).map(({ raw }) => raw.serial);

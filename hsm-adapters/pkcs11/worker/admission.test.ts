@@ -18,9 +18,9 @@ let failures: WorkerFailure[];
 let suspicions: WorkerFailure[];
 let opened: Buffer[];
 let decryptions: number;
-/** What the module says to anything but `GOOD`. */
+/** The return code for any ciphertext except `GOOD`. */
 let answer: string;
-/** The token has died: it says the same to everything. */
+/** Simulates a failed token, which returns that code for every ciphertext. */
 let isDead: boolean;
 let admission: Admission;
 

@@ -75,7 +75,7 @@ interface Replies {
   failed(id: number, failure: WorkerFailure): void;
 }
 
-interface Trouble {
+interface HealthListener {
   /** The token has failed, and this process cannot recover. */
   gone(failure: WorkerFailure): void;
   /** An operation failed in a way that may mean that the token is lost. The owner probes it and calls `gone` if so. */
@@ -91,7 +91,7 @@ export class Admission {
   readonly pool: Pool;
   readonly profile: Profile;
   readonly replies: Replies;
-  readonly trouble: Trouble;
+  readonly trouble: HealthListener;
   readonly random: TokenRandom;
   readonly counters = new CallCounters();
   readonly #objects = new Map<number, BoundObject>();
@@ -103,7 +103,7 @@ export class Admission {
     readonly pool: Pool;
     readonly profile: Profile;
     readonly replies: Replies;
-    readonly trouble: Trouble;
+    readonly trouble: HealthListener;
     readonly random: TokenRandom;
   }) {
     this.cryptoki = parts.cryptoki;
@@ -189,11 +189,11 @@ export class Admission {
       return;
     }
     if (associatedData.length === 0) {
-      this.#refuse(id, 'REQUEST_INVALID', 'no associated data');
+      this.#refuse(id, 'REQUEST_INVALID', 'the associated data is empty');
       return;
     }
     if (data.length === 0) {
-      this.#refuse(id, 'REQUEST_INVALID', 'an empty plaintext');
+      this.#refuse(id, 'REQUEST_INVALID', 'the plaintext is empty');
       return;
     }
     if (object.permitted !== undefined && object.permitted.A256GCM === undefined) {
@@ -245,7 +245,7 @@ export class Admission {
           object.spec.type === 'rsa' &&
           message.sealed.length === object.spec.modulusBits / 8;
     if (!plausible) {
-      this.#refuse(id, 'CIPHERTEXT_REJECTED', 'no ciphertext of this algorithm');
+      this.#refuse(id, 'CIPHERTEXT_REJECTED', 'the ciphertext is malformed for this algorithm');
       return;
     }
     this.#start(new DecryptRequest(this, id, deadline, object, name, notSession, message));
@@ -253,7 +253,7 @@ export class Admission {
 
   generateRandom(id: number, deadline: number, bytes: number): void {
     if (bytes < 1 || bytes > MAX_RANDOM_BYTES) {
-      this.#refuse(id, 'REQUEST_INVALID', `random bytes: 1 to ${MAX_RANDOM_BYTES} at once`);
+      this.#refuse(id, 'REQUEST_INVALID', `request 1 to ${MAX_RANDOM_BYTES} random bytes at a time`);
       return;
     }
     this.#start(new RandomRequest(this, id, deadline, bytes));
@@ -311,7 +311,7 @@ export class Admission {
 
 function notPermitted(algorithm: Algorithm, permitted: PermittedAlgorithms | undefined): string {
   const left = Object.keys(permitted ?? {});
-  return `the object does not permit ${algorithm} (CKA_ALLOWED_MECHANISMS, or its key type): it permits ${left.length === 0 ? 'nothing that is used here' : left.join(', ')}`;
+  return `the object does not permit ${algorithm} (CKA_ALLOWED_MECHANISMS, or its key type): it permits ${left.length === 0 ? 'no supported algorithm' : left.join(', ')}`;
 }
 
 function describeSpec(spec: KeySpec): string {

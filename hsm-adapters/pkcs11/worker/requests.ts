@@ -10,20 +10,20 @@ import type { Admission } from './admission.ts';
  * still checks their lengths. `protocol/worker-frames.ts` has the layouts.
  */
 
-function need(payload: Buffer, bytes: number): void {
-  if (payload.length < bytes) throw new FrameError(`a frame of ${payload.length} bytes, cut short`);
+function requireLength(payload: Buffer, bytes: number): void {
+  if (payload.length < bytes) throw new FrameError(`truncated frame of ${payload.length} bytes`);
 }
 
 export function decodeSign(admission: Admission, id: number, payload: Buffer, now: number): void {
-  need(payload, 9);
+  requireLength(payload, 9);
   const deadline = now + payload.readUInt32BE(5);
   admission.sign(id, payload.readUInt32BE(0), payload[4]!, deadline, payload.subarray(9));
 }
 
 export function decodeEncrypt(admission: Admission, id: number, payload: Buffer, now: number): void {
-  need(payload, 12);
+  requireLength(payload, 12);
   const dataAt = 12 + payload.readUInt32BE(8);
-  need(payload, dataAt);
+  requireLength(payload, dataAt);
   const deadline = now + payload.readUInt32BE(4);
   admission.encrypt(
     id,
@@ -37,12 +37,12 @@ export function decodeEncrypt(admission: Admission, id: number, payload: Buffer,
 const ANY_SESSION = 0xffff;
 
 export function decodeDecrypt(admission: Admission, id: number, payload: Buffer, now: number): void {
-  need(payload, 12);
+  requireLength(payload, 12);
   const notSession = payload.readUInt16BE(9);
   const ivEnd = 12 + payload[11]!;
-  need(payload, ivEnd + 4);
+  requireLength(payload, ivEnd + 4);
   const sealedAt = ivEnd + 4 + payload.readUInt32BE(ivEnd);
-  need(payload, sealedAt);
+  requireLength(payload, sealedAt);
   admission.decrypt(
     id,
     payload.readUInt32BE(0),
@@ -58,7 +58,7 @@ export function decodeDecrypt(admission: Admission, id: number, payload: Buffer,
 }
 
 export function decodeRandom(admission: Admission, id: number, payload: Buffer, now: number): void {
-  need(payload, 8);
+  requireLength(payload, 8);
   admission.generateRandom(id, now + payload.readUInt32BE(0), payload.readUInt32BE(4));
 }
 
@@ -67,10 +67,9 @@ function decodeJson(payload: Buffer): Readonly<Record<string, unknown>> {
   try {
     value = JSON.parse(payload.toString('utf8'));
   } catch (cause) {
-    throw new FrameError('a frame that should be JSON is none', { cause });
+    throw new FrameError('the frame is not valid JSON', { cause });
   }
-  if (typeof value !== 'object' || value === null)
-    throw new FrameError('a frame that should be a JSON object is none');
+  if (typeof value !== 'object' || value === null) throw new FrameError('the frame is not a JSON object');
   return value as Readonly<Record<string, unknown>>;
 }
 
@@ -93,12 +92,12 @@ export function decodeStart(payload: Buffer): WorkerStart {
     throw new FrameError('Start lacks the token, the module or the profile');
   }
   if (!Number.isSafeInteger(sessions) || (sessions as number) < 1 || (sessions as number) >= ANY_SESSION) {
-    throw new FrameError('Start has no number of sessions');
+    throw new FrameError('Start has no valid session count');
   }
   const source = (value: unknown, own: 5 | 6): WorkerStart['pin'] => {
     const { file, descriptor } = (value ?? {}) as Readonly<Record<string, unknown>>;
     if (text(file)) return { file };
-    if (descriptor !== own) throw new FrameError('Start says nothing about the PIN');
+    if (descriptor !== own) throw new FrameError('Start has no PIN source');
     return { descriptor: own };
   };
   const start = {
@@ -181,7 +180,7 @@ export function administer(
       return parts.inspect();
     default:
       request satisfies never;
-      throw new FrameError('Administer asks for something unknown');
+      throw new FrameError('Administer has an unknown operation');
   }
 }
 

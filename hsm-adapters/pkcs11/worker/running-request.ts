@@ -155,7 +155,7 @@ export class EncryptRequest extends RunningRequest {
         const sealed = room.subarray(0, length);
         const ordinal = Buffer.from([session.ordinal >> 8, session.ordinal & 0xff]);
         replies.done(this.id, ordinal, iv, sealed);
-        remember(this.#object, { iv, associatedData: this.#associatedData, sealed });
+        rememberKnownGood(this.#object, { iv, associatedData: this.#associatedData, sealed });
         this.end(session);
       }
     };
@@ -188,7 +188,7 @@ export class DecryptRequest extends RunningRequest {
   protected override begin(session: Session): void {
     const { replies } = this.admission;
     const isGcm = this.#algorithm === 'A256GCM';
-    this.#open(session, this.#message, (error, plaintext) => {
+    this.#decrypt(session, this.#message, (error, plaintext) => {
       if (error !== undefined) this.#rejected(session, error);
       else if (isGcm && plaintext.length !== this.#message.sealed.length - GCM_TAG_BYTES) {
         plaintext.fill(0);
@@ -196,13 +196,13 @@ export class DecryptRequest extends RunningRequest {
       } else {
         replies.done(this.id, plaintext);
         plaintext.fill(0);
-        remember(this.#object, this.#message);
+        rememberKnownGood(this.#object, this.#message);
         this.end(session);
       }
     });
   }
 
-  #open(
+  #decrypt(
     session: Session,
     message: Sealed,
     done: (error: Error | undefined, plaintext: Buffer) => void,
@@ -260,7 +260,7 @@ export class DecryptRequest extends RunningRequest {
       return;
     }
     try {
-      this.#open(fresh, knownGood, (stillBad, plaintext) => {
+      this.#decrypt(fresh, knownGood, (stillBad, plaintext) => {
         plaintext.fill(0);
         if (stillBad !== undefined) {
           this.failed(fresh, error);
@@ -279,7 +279,7 @@ export class DecryptRequest extends RunningRequest {
     this.admission.replies.failed(this.id, {
       reason: 'CIPHERTEXT_REJECTED',
       performed: 'unknown',
-      message: 'the ciphertext does not open',
+      message: 'the ciphertext cannot be decrypted',
       ckr,
     });
   }
@@ -304,7 +304,7 @@ export class RandomRequest extends RunningRequest {
   }
 }
 
-function remember(object: BoundObject, message: Sealed): void {
+function rememberKnownGood(object: BoundObject, message: Sealed): void {
   if (object.knownGood !== undefined || message.sealed.length > MAX_KNOWN_GOOD_BYTES) return;
   if (message.associatedData.length > MAX_KNOWN_GOOD_BYTES) return;
   object.knownGood = {

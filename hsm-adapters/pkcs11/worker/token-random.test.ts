@@ -4,7 +4,7 @@ import { RandomBroken, TokenRandom } from './token-random.ts';
 
 const session = Buffer.alloc(8) as unknown as SessionHandle;
 
-/** A token whose generator gives what the test says. */
+/** A fake token whose RNG returns scripted bytes. */
 function randomOf(fill: (output: Buffer) => void): TokenRandom {
   return new TokenRandom({
     random: (_: SessionHandle, output: Buffer) => fill(output),

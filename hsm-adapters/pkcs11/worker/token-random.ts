@@ -32,7 +32,7 @@ export class TokenRandom {
     this.#cryptoki.random(session, drawn);
     const head = drawn.subarray(0, DRAW_BYTES);
     if (head.equals(this.#last) || head.equals(ZEROS)) {
-      throw new RandomBroken('random numbers of the token: the same bytes twice, or zeros');
+      throw new RandomBroken('the token’s random number generator returned zeros or the same bytes twice');
     }
     head.copy(this.#last);
     const mixed = crypto.randomBytes(bytes);

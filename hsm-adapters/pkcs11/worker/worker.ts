@@ -54,7 +54,7 @@ const RESULT_MS = 1;
 /**
  * After this many consecutive TOKEN_UNREACHABLE failures, the token is considered lost. A single one may be transient.
  */
-const MAX_TROUBLES = 3;
+const MAX_CONSECUTIVE_FAILURES = 3;
 
 interface Loaded {
   readonly kind: 'found';
@@ -83,7 +83,7 @@ type State = { readonly kind: 'new' } | Loaded | Serving | { readonly kind: 'ove
 const child = readChildArguments();
 await startLifeline();
 let state: State = { kind: 'new' };
-let troubles = 0;
+let consecutiveFailures = 0;
 const stopwatch = new Stopwatch();
 let expiryCheck: NodeJS.Timeout | undefined;
 
@@ -101,7 +101,7 @@ function receive(type: number, id: number, payload: Buffer): void {
   else if (state.kind === 'over') return;
   else if (type === WorkerFrame.Start && state.kind === 'new') begin(decodeStart(payload));
   else if (type === WorkerFrame.Login && state.kind === 'found') logIn(state);
-  else if (type === WorkerFrame.Stop) leave();
+  else if (type === WorkerFrame.Stop) exitWorker();
   else throw new FrameError(`frame of type ${type} in state ${state.kind}`);
 }
 
@@ -149,7 +149,7 @@ function begin(start: WorkerStart): void {
   try {
     const profile = findProfile(start.profile);
     if (profile === undefined) {
-      const message = `no profile \`${start.profile}\`; there are: ${PROFILE_NAMES.join(', ')}`;
+      const message = `unknown profile \`${start.profile}\`; available profiles: ${PROFILE_NAMES.join(', ')}`;
       throw new AdapterError('INVARIANT_BROKEN', message, { performed: 'no' });
     }
     // Read the PIN before dropping privileges, so that the worker's user needs no access to the PIN file.
@@ -174,7 +174,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
     const result = login(cryptoki, anchor, pin);
     channel.send(WorkerFrame.LoggedIn, 0, encodeJson(result));
     if (result.outcome !== 'accepted') {
-      leave();
+      exitWorker();
       return;
     }
     const pool = openPool(cryptoki, token.slot, profile, {
@@ -209,7 +209,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
         gone,
         suspect: (failure) => suspect(cryptoki, token, failure),
         fine: () => {
-          troubles = 0;
+          consecutiveFailures = 0;
         },
       },
       random: new TokenRandom(cryptoki),
@@ -244,7 +244,7 @@ function answerCount({ admission, cryptoki, anchor }: Serving, payload: Buffer):
 
 /** Probes the token after a suspicious failure. The token is lost if it does not respond or keeps failing. */
 function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure): void {
-  if (failure.reason === 'TOKEN_UNREACHABLE') troubles += 1;
+  if (failure.reason === 'TOKEN_UNREACHABLE') consecutiveFailures += 1;
   try {
     cryptoki.tokenInfo(token.slot);
   } catch (error) {
@@ -252,14 +252,14 @@ function suspect(cryptoki: Cryptoki, token: FoundToken, failure: WorkerFailure):
     gone({ ...failureOf(error), reason: 'TOKEN_UNREACHABLE' });
     return;
   }
-  if (troubles >= MAX_TROUBLES)
-    gone({ ...failure, message: `${troubles} failures in a row, the last: ${failure.message}` });
+  if (consecutiveFailures >= MAX_CONSECUTIVE_FAILURES)
+    gone({ ...failure, message: `${consecutiveFailures} failures in a row, the last: ${failure.message}` });
 }
 
 function gone(failure: WorkerFailure): void {
   if (state.kind === 'over') return;
   channel.send(WorkerFrame.Gone, 0, encodeJson(failure));
-  leave();
+  exitWorker();
 }
 
 /** Refuses queued requests, waits for running ones, then finalises the module and exits. */
@@ -270,12 +270,12 @@ function stop(serving: Serving): void {
   const drained = setInterval(() => {
     if (serving.cryptoki.callsInFlight > 0) return;
     clearInterval(drained);
-    leave();
+    exitWorker();
   }, DRAIN_CHECK_MS);
 }
 
 /** Flushes pending frames and exits. The broker kills a worker that fails to exit. */
-function leave(): void {
+function exitWorker(): void {
   const cryptoki = 'cryptoki' in state ? state.cryptoki : undefined;
   if (state.kind === 'found') state.pin.forget();
   state = { kind: 'over' };
