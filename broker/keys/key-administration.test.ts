@@ -43,7 +43,7 @@ describe('importing', () => {
     );
     expect(failure).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: `that object is ${owner.id} already`,
+      message: `that object already belongs to ${owner.id}`,
     });
     expect(fixture.catalog.versions('app/stolen')).toEqual([]);
   });
@@ -53,7 +53,7 @@ describe('importing', () => {
     place({ type: 'ec', curve: 'P-256' }, 'sign', { publicKey: owner.objects[0]!.publicKey });
     expect(await failureOf(fixture.administration.importKey(bound()))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: 'that object is app/mine#1 already',
+      message: 'that object already belongs to app/mine#1',
     });
   });
 
@@ -70,7 +70,7 @@ describe('importing', () => {
       reason: 'REQUEST_INVALID',
     });
     expect(await failureOf(fixture.administration.importKey(bound({ isNext: true })))).toMatchObject({
-      message: 'there is no such key of workloads',
+      message: 'there is no such workload key',
     });
     expect(await fixture.administration.importKey(next)).toMatchObject({ version: 2, provenance: 'bound' });
     expect(fixture.catalog.versions('app/sign').map(({ state }) => state)).toEqual([
@@ -84,7 +84,7 @@ describe('importing', () => {
     await fixture.create('app/box', 'A256GCM');
     place({ type: 'aes', bytes: 32 }, 'encrypt');
     const next = bound({ key: 'app/box', algorithms: ['A256GCM'], isNext: true });
-    expect((await failureOf(fixture.administration.importKey(next))).message).toContain('encrypt nothing');
+    expect((await failureOf(fixture.administration.importKey(next))).message).toContain('could only decrypt');
   });
 
   it('refuses an object that could not be found again', async () => {
@@ -262,7 +262,7 @@ describe('F10: an object that may do too much', () => {
       const refused = await failureOf(fixture.administration.importKey(bound({ algorithms: [algorithm] })));
       expect(refused).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
       expect(refused.message).toBe(
-        'one: it may also decrypt, wrap: a key has one purpose; `--narrow` takes that away for good',
+        'one: it may also decrypt, wrap: a key has one purpose; `--narrow` removes that permanently',
       );
       expect(fixture.token.count('sign')).toBe(0);
     },
@@ -281,7 +281,7 @@ describe('F10: an object that may do too much', () => {
   });
 
   it.each([
-    ['is a key already', 'app/mine', 'that object is app/mine#1 already'],
+    ['is a key already', 'app/mine', 'that object already belongs to app/mine#1'],
     ['is for something else', 'app/bound', 'does not sign'],
   ])('that %s is not narrowed for another purpose', async (_which, owner, why) => {
     place({ type: 'rsa', modulusBits: 2048 }, 'encrypt', { ...WIDE, usages: ['encrypt', 'decrypt', 'wrap'] });

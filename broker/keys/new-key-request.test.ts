@@ -10,7 +10,7 @@ const check = (options: Partial<KeyOptions>) =>
 
 describe('A17: the broker’s own names', () => {
   it.each(['lastmile', 'lastmile/x', 'lastmile/log/2', 'lastmile/logs'])('A17: %s is refused', (key) => {
-    expect(() => check({ key })).toThrow('only lastmile/log, the key of the log, is made');
+    expect(() => check({ key })).toThrow('only lastmile/log, the log key, can be created');
   });
 
   it('A17: but for the log’s own, which is an Ed25519 key', () => {

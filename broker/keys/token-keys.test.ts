@@ -167,7 +167,9 @@ describe('a proof', () => {
     await fixture.create('app/k', 'ES256');
     fixture.log.rejection = () => new AuditError('AUDIT_UNAVAILABLE', 'disk full');
     await loginAgain();
-    expect(fixture.lines.map(({ message }) => message)).toContain('a proof of a key is not on record');
+    expect(fixture.lines.map(({ message }) => message)).toContain(
+      'cannot write a key self-test to the audit log',
+    );
   });
 
   it('is of a fresh challenge each time, and callers cannot have one made', async () => {

@@ -157,7 +157,7 @@ describe('a version that is to be destroyed', () => {
     await destructions.begin(asked);
     doubtMs = Number.POSITIVE_INFINITY;
     await pass(HOUR);
-    expect([stateOf(), problem()]).toEqual(['destroy-scheduled', 'the clock is in doubt']);
+    expect([stateOf(), problem()]).toEqual(['destroy-scheduled', 'the clock is uncertain']);
     doubtMs = 0;
     await pass(0);
     expect(stateOf()).toBe('destroyed');
@@ -324,7 +324,7 @@ describe('on a token', () => {
     fixture.token.replaceKey(ckaId);
     await pass(WEEK);
     expect([stateOf(), held()]).toEqual(['destroying', [true, false]]);
-    expect(problem()).toContain('another object has its place on token one, and is left there');
+    expect(problem()).toContain('a different object has its CKA_ID on token one and was not destroyed');
     const { size } = fixture.log;
     await pass(HOUR);
     expect(fixture.log.size).toBe(size);

@@ -59,7 +59,7 @@ it('is refused while a JWT of another broker lives, and while that broker is dow
   b.ownLog.uses.push({ ...use, key: 'k', version: 1, expiresAt });
   await expect(a.destructions.check(asked, signal)).rejects.toThrow('is valid until');
   await all.stop(b);
-  await expect(a.destructions.check(asked, signal)).rejects.toThrow('take it out of cluster.members');
+  await expect(a.destructions.check(asked, signal)).rejects.toThrow('remove it from cluster.members');
 });
 
 it('is begun at any broker and done by the steward, also by one that comes back', async () => {

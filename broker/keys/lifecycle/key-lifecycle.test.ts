@@ -139,7 +139,7 @@ describe('the next version', () => {
     });
     await fixture.create('app/mac', 'HS256');
     expect(await failureOf(fixture.administration.prepareNext('app/mac', [], 'HS512'))).toMatchObject({
-      message: 'only a key that signs goes over to another algorithm',
+      message: 'only a signing key can switch to another algorithm',
     });
   });
 

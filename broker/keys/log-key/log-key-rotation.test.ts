@@ -99,7 +99,7 @@ it('has both keys sign during the overlap, and statements go over after their ke
   expect(next!.tokenSerial).toBe(fixture.keys.tokens[1]!.info.serial);
   await expectKeys([1, 2]);
   expect(signers.statements()).toMatchObject({ publicKey: old!.publicKey, otherKeys: [next!.publicKey] });
-  await expect(rotate()).rejects.toThrow('rotates already');
+  await expect(rotate()).rejects.toThrow('is already rotating');
   await fixture.pass(HOUR);
   await expectKeys([2]);
   expect(signers.statements()).toMatchObject({ publicKey: next!.publicKey, otherKeys: [old!.publicKey] });
@@ -144,7 +144,7 @@ it('keeps the old key while the token of the new one is away', async () => {
   fixture.keys.tokens[1]!.setState('down');
   await fixture.pass(HOUR);
   await expectKeys([1]);
-  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves');
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token can verify');
   expect(logKeyWarnings(key, fixture.keys).join()).toContain('#1 signs alone');
   await rollBack();
   await expectKeys([1]);
@@ -179,7 +179,7 @@ it('waits for an old key that is away, short of the point of no return', async (
   fixture.keys.token.setState('down');
   await fixture.pass(HOUR);
   expect(fixture.states(key)).toEqual(['active', 'pre-activation']);
-  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token proves lastmile/log#1');
+  expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token can verify lastmile/log#1');
 });
 
 it('goes the way of any lost key when the old one is lost during the overlap', async () => {

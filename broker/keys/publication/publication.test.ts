@@ -276,7 +276,7 @@ describe('what is served', () => {
     clock.advance(60_000);
     await settled();
     expect([vouched, served]).toEqual([2, before]);
-    expect(publication.warnings[0]).toContain('what is served runs out');
+    expect(publication.warnings[0]).toContain('the served documents will expire');
     await changeTo(key('pay/jwt#1'));
     clock.advance(2_000);
     expect([vouched, publication.warnings]).toEqual([3, []]);

@@ -68,7 +68,9 @@ describe('a rotation', () => {
     await pass(1);
     expect([current(), problem()]).toEqual([
       1,
-      expect.stringContaining(`${VERIFIER} does not know version 2, and may until 2030-01-02T01:00:00.000Z`),
+      expect.stringContaining(
+        `${VERIFIER} has not fetched version 2; waiting until 2030-01-02T01:00:00.000Z`,
+      ),
     ]);
     consumers.looked(VERIFIER, slow, KEY, 2);
     await pass(1);
@@ -76,7 +78,7 @@ describe('a rotation', () => {
   });
 
   it('says from its start whom it awaits, until when, and which command proceeds', async () => {
-    const awaited = /verifier does not know version 2.*until 2030-01-02T01:00.*keys activate app\/sign@2/;
+    const awaited = /verifier has not fetched version 2.*until 2030-01-02T01:00.*keys activate app\/sign@2/;
     consumers.looked(VERIFIER, {}, KEY, 1);
     expect(rotations.consumersAwaitedBy(await rotations.begin(asked))).toMatch(awaited);
     expect(rotationWarnings(rotations)).toEqual([expect.stringMatching(awaited)]);
@@ -98,7 +100,9 @@ describe('a rotation', () => {
     expect(stopped).toEqual([]);
     await pass(2 * DAY);
     expect(current()).toBe(1);
-    expect(problem()).toContain(`${OTHER}, ${VERIFIER} do not know version 2, and the time for it is over`);
+    expect(problem()).toContain(
+      `${OTHER}, ${VERIFIER} have not fetched version 2, and the wait limit has passed`,
+    );
     expect(problem()).toContain('keys rotation resume app/sign');
     await pass(HOUR);
     consumers.looked(VERIFIER, {}, KEY, 2);
@@ -148,6 +152,6 @@ describe('a rotation', () => {
     for (let i = 0; i < 5; i++) consumers.looked(`spiffe://example.org/${i}`, {}, KEY, 2);
     await rotations.begin({ ...asked, overlapMs: 0 });
     expect(current()).toBe(1);
-    expect(problem()).toMatch(/^others than are remembered do not know version 2/);
+    expect(problem()).toMatch(/^untracked workloads have not fetched version 2/);
   });
 });

@@ -208,7 +208,7 @@ describe('a rotation', () => {
     await rotations.begin(asked);
     doubtMs = Number.POSITIVE_INFINITY;
     await pass(2 * HOUR);
-    expect([current(), rotations.list()]).toMatchObject([1, [{ problem: 'the clock is in doubt' }]]);
+    expect([current(), rotations.list()]).toMatchObject([1, [{ problem: 'the clock is uncertain' }]]);
     doubtMs = 0;
     await pass(60_000);
     expect(current()).toBe(2);

@@ -59,7 +59,7 @@ it.each(['generate', 'sign'] as const)(
     await all.stop(a);
     expect(all.token.objects).toHaveLength(2);
     // What the old version has made there, nobody else knows.
-    await waits(b, 'broker a has not said what the key has made there: it does not run');
+    await waits(b, 'broker a has not reported its uses of the key: it is not running');
     a = await all.start('a', { store: a.store });
     await reached(b, 'deactivated', 'active');
     await once(b, () => b.rotations.of('k') === undefined);
@@ -87,7 +87,7 @@ it('waits for a workload of another broker, says so there, and goes on when that
   const connection = {};
   b.consumers.looked('api', connection, 'k', 1);
   await b.rotations.begin({ ...asked, overlapMs: 0 });
-  await waits(b, 'api does not know version 2');
+  await waits(b, 'api has not fetched version 2');
   b.consumers.looked('api', connection, 'k', 2);
   all.clock.advance(5000);
   await reached(b, 'active', 'active');

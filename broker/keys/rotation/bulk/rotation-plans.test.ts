@@ -87,11 +87,11 @@ describe('selectors', () => {
     });
   });
 
-  it('name what nobody can tell of, take it when told, and once', async () => {
+  it('leave out keys of unknown status, and rotate them once with --with-unknown', async () => {
     const near = 'app/a born-on:firmware<7.7.4';
     expect(await foresee(near)).toMatchObject({
       order: [],
-      groups: [saying('left-out', 'nobody can tell', 'app/a@1')],
+      groups: [saying('left-out', 'cannot tell whether it is affected', 'app/a@1')],
     });
     await start(near, { withUnknown: true });
     expect([inUse(), (await foresee(near, { withUnknown: true })).order]).toEqual([[2, 1, 1], []]);

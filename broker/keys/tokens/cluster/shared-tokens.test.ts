@@ -120,7 +120,7 @@ describe.each([true, false])('logins, where the token shows wrong PINs: %s', (sh
     await until(() => expect(b.token.advice).toBe('its login waits for the login of a'));
     a.crashWorker();
     await allAre('blocked', a, b);
-    expect([device.wrongPins, b.token.advice]).toEqual([1, expect.stringContaining('begun at a')]);
+    expect([device.wrongPins, b.token.advice]).toEqual([1, expect.stringContaining('started at a')]);
   });
 
   test('without the database a worker logs in only where the token shows that nobody has been refused', async () => {
@@ -251,12 +251,12 @@ describe('a change of the PIN', () => {
   test('names a silent broker, which takes the new PIN when it is back', async () => {
     await startAll(NEXT);
     await device.stop(c);
-    await expect(change(a)).rejects.toThrow(/c is silent.*--others-hold/);
+    await expect(change(a)).rejects.toThrow(/c is not responding.*--others-hold/);
     await areFree(a, b);
     await change(a, true);
     await areDone(a, b);
     await until(() =>
-      expect(plans(a).behind(SERIAL).lines).toEqual([expect.stringMatching(/^c: it is silent/)]),
+      expect(plans(a).behind(SERIAL).lines).toEqual([expect.stringMatching(/^c: not responding/)]),
     );
     [c] = (await device.start({ c: NEXT })) as [DeviceBroker];
     await areDone(c);
@@ -294,7 +294,7 @@ describe('a change of the PIN', () => {
     await change(a);
     await hanging;
     const killed = device.kill(a);
-    await until(() => expect(warnings(b)).toContain('a is changing its PIN, and is silent'));
+    await until(() => expect(warnings(b)).toContain('a is changing its PIN, and is not responding'));
     a.crashWorker();
     await killed;
     b.crashWorker();
@@ -319,9 +319,9 @@ describe('a change of the PIN', () => {
     const hanging = hangs('a', 'change');
     await change(a);
     await hanging;
-    await expect(plans(b).release(b.token, 'next_pin')).rejects.toThrow('say it there');
+    await expect(plans(b).release(b.token, 'next_pin')).rejects.toThrow('run the command there');
     const killed = device.kill(a);
-    await until(() => expect(warnings(b)).toContain('is silent'));
+    await until(() => expect(warnings(b)).toContain('is not responding'));
     a.crashWorker();
     await killed;
     await plans(b).release(b.token, 'next_pin');
