@@ -1,4 +1,4 @@
-/** Everything that a log goes on from when it is opened: its recovered files, its index and the heads of its subjects. */
+/** Loads the state needed to open a log: the recovered files, the index and the per-subject chain heads. */
 
 import { whyNotOpened } from '../common/fs/private-database.ts';
 import { AuditError } from './entry/entry.ts';
@@ -21,13 +21,13 @@ export interface FoundLog {
   readonly recovered: Recovered;
   readonly heads: SubjectHeads;
   readonly history: HeadsHistory;
-  /** `detail` of the entry `log.open`. */
+  /** The `detail` for the `log.open` entry. */
   readonly opening?: ReturnType<typeof openingOf>;
-  /** Why it cannot be gone on with; it then looks empty. */
+  /** Set if the log is inconsistent and cannot be extended. The log then appears empty. */
   readonly inconsistency?: AuditError;
 }
 
-/** @throws AuditError when the directory cannot be read, or another broker has the index open */
+/** @throws AuditError if the directory cannot be read, or another broker has the index open */
 export async function findLog(options: AuditLogOptions): Promise<FoundLog> {
   let index: LogIndex;
   try {

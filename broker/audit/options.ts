@@ -1,4 +1,4 @@
-/** What opens the log, the bounds it keeps, and what it says of its own state. */
+/** Defines the audit log's options, limits and status. */
 
 import type { CheckpointSigner } from './publish/signers.ts';
 import type { TreeHead } from './tlog/checkpoint.ts';
@@ -10,46 +10,52 @@ export type SignedTree = Pick<TreeHead, 'treeSize' | 'rootHash'>;
 
 export interface AuditLogOptions {
   readonly storage: Storage;
-  /** First line of checkpoints and name of the log's key; has no space and no plus sign. */
+  /** The first line of checkpoints and the name of the log key. Must not contain a space or a plus sign. */
   readonly origin: string;
-  /** File of the index; `:memory:` rebuilds it at each start.  */
+  /** Path of the index database. With `:memory:`, the index is rebuilt at each start. */
   readonly indexPath: string;
-  /** May come later: see `setSigner`. */
+  /** Can also be set later, with `setSigner`. */
   readonly signer?: CheckpointSigner | undefined;
   /**
-   * Every key that may have signed the checkpoint that is found, earlier ones of the log too; the signer's when left
-   * out. A checkpoint that none of them signed is not this log's: without any, none is believed.
+   * All keys that may have signed the stored checkpoint, including the log's earlier keys. Defaults to the signer's
+   * key. The log rejects a checkpoint that none of them signed, so an empty list rejects every checkpoint.
    */
   readonly verifierKeys?: readonly string[] | undefined;
-  /** A tree that is known to have been signed, from elsewhere than the log: the log must go on from it. */
+  /** A previously signed tree, recorded outside the log. The log must be consistent with it. */
   readonly signedTree?: SignedTree | undefined;
-  /** Entries that the broker before this one says it has made durable: the log must not have fewer. */
+  /** Number of entries that the previous broker process reported as durable. The log must have at least that many. */
   readonly handedOverSize?: number | undefined;
-  /** The log has halted. The entries that may be in memory alone are to be saved outside its directory. */
+  /**
+   * Called when the log halts. Must save `rescued`, the entries that may exist only in memory, outside the log
+   * directory.
+   */
   readonly onHalted?: ((failure: Error, rescued: Uint8Array) => Promise<void>) | undefined;
-  /** What `onHalted` was given: the log must have these entries, or end where it can take them. */
+  /** The bytes saved by `onHalted`. The log must contain these entries or end at a point where they can be appended. */
   readonly rescued?: Uint8Array | undefined;
-  /** A checkpoint of this tree is durable. */
+  /** Called when a checkpoint for this tree is durable. */
   readonly onSigned?: ((tree: SignedTree) => void) | undefined;
   readonly clock?: Clock | undefined;
-  /** What an operator should know; the log itself goes on. */
+  /** Reports a problem that operators should see but that does not stop the log. */
   readonly onWarning?: ((message: string, error: unknown) => void) | undefined;
   readonly limits?: Partial<AuditLimits> | undefined;
 }
 
 export interface AuditLimits extends RefusalLimits {
-  /** New entries are published and signed this often, in milliseconds. */
+  /** How often new entries are published and signed. */
   readonly publishIntervalMs: number;
-  /** Those who want a fresh checkpoint within so many milliseconds share one signature. */
+  /** Requests for a fresh checkpoint within this window share one signature. */
   readonly freshDelayMs: number;
-  /** So long without progress on disk, and those who wait are sent away. */
+  /** Pending appends are rejected after this long without progress on disk. */
   readonly giveUpMs: number;
-  /** Entries in memory that are not on disk yet, in bytes. */
+  /** Limit on buffered entries that are not yet on disk. */
   readonly maxPendingBytes: number;
-  /** Durable entries in memory that are not published yet, in bytes: beyond, new ones wait. */
+  /** Limit on durable, unpublished entries held in memory. Above it, new entries wait. */
   readonly maxUnpublishedBytes: number;
   readonly segmentBytes: number;
-  /** Bytes of disk kept for allowed operations: below, new kinds of refusals are not logged and not answered. */
+  /**
+   * Disk space reserved for allowed operations. With less free space, new kinds of denial are not logged and fail with
+   * AUDIT_UNAVAILABLE.
+   */
   readonly reservedBytes: number;
 }
 
@@ -69,11 +75,11 @@ export const DEFAULT_LIMITS: AuditLimits = {
 
 export interface AuditStatus {
   readonly origin: string;
-  /** Durable entries. */
+  /** Number of durable entries. */
   readonly size: number;
-  /** Entries in published tiles. */
+  /** Number of entries in published tiles. */
   readonly treeSize: number;
-  /** Entries that the newest checkpoint covers. */
+  /** Tree size of the latest checkpoint. */
   readonly checkpointSize: number;
   /** Why entries cannot be written. */
   readonly failure: string | undefined;

@@ -1,4 +1,4 @@
-/** Reads a log's files when it is opened, holds them against each other, and brings the index up to them. */
+/** Reads and cross-checks a log's files at startup, and brings the index up to date. */
 
 import { parseEntry } from './entry/entry-format.ts';
 import type { SignedTree } from './options.ts';
@@ -28,36 +28,36 @@ import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from './write/storage.ts';
 import { removeIncoming } from './write/whole-files.ts';
 
-/** What is found on disk when the log is opened. */
+/** The on-disk state of the log at startup. */
 export interface Recovered {
   readonly published: Published;
-  /** Entries that are in segments only, in order. */
+  /** Entries that exist only in write-ahead segments, in order. */
   readonly batches: readonly Batch[];
   readonly segments: readonly { readonly path: string; readonly endLeaf: number }[];
   readonly nextGeneration: number;
-  /** Bytes at the ends of segments that were never acknowledged. */
+  /** Bytes of torn writes at the ends of segments. They were never acknowledged. */
   readonly tornBytes: number;
-  /** The newest entry of all; undefined in an empty log. */
+  /** The most recent entry, or undefined if the log is empty. */
   readonly lastEntry: Uint8Array | undefined;
 }
 
 interface RecoveryOptions {
   readonly storage: Storage;
   readonly origin: string;
-  /** One of them, or a key that their key lists lead to, must have signed the last checkpoint. */
+  /** The last checkpoint must be signed by one of these keys, or by a successor named in the log's key lists. */
   readonly verifierKeys: readonly string[];
-  /** What the log must have as its beginning, whatever its files say of themselves. */
+  /** A tree that must be a prefix of the log, regardless of what the log's own files claim. */
   readonly signedTree: SignedTree | undefined;
   /** See `AuditLogOptions`. */
   readonly rescued?: Uint8Array | undefined;
-  /** Another process writes the log: what looks half written is left alone. */
+  /** Set if another process is writing the log. Recovery then leaves temporary files alone. */
   readonly isReadOnly?: boolean;
 }
 
 /**
- * Reads the state of the log and holds its parts against each other.
+ * Reads the log's files and checks that they are consistent with each other.
  *
- * @throws TlogError when entries that were acknowledged are missing or changed (`AUDIT_INCONSISTENT`)
+ * @throws TlogError if acknowledged entries are missing or modified (`AUDIT_INCONSISTENT`)
  */
 export async function recover({
   storage,
@@ -70,7 +70,7 @@ export async function recover({
   const pruned = await readPruned(filesIn(storage));
   const checkpoint = await readCheckpoint(storage, origin, verifierKeys, signedTree?.treeSize ?? 0, pruned);
   const headFile = await readIfPresent(storage, TREE_HEAD);
-  // A checkpoint is signed only once its tree head is on disk: when that is gone, the checkpoint says as much.
+  // A checkpoint is signed only after its tree head is durable, so it can stand in for a missing tree head.
   const head = headFile === undefined ? checkpoint?.head : parseTreeHead(Buffer.from(headFile).toString());
   if (head !== undefined && head.origin !== origin)
     throw new TlogError(`the log in this directory is ${head.origin}`);
@@ -90,7 +90,8 @@ export async function recover({
       pruned,
       pruned.recordedAt < treeSize ? await recordOf(pruned, filesIn(storage)) : undefined,
     );
-    // Anyone who can write the directory can append an unsigned record that excuses removed entries.
+    // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
+    // entries.
     if (pruned.recordedAt >= Math.max(checkpoint?.head.treeSize ?? 0, signedTree?.treeSize ?? 0))
       throw new TlogError(
         `no checkpoint covers entry ${pruned.recordedAt}, which the file ${PRUNED} rests on`,
@@ -103,7 +104,7 @@ export async function recover({
     throw new TlogError(
       'this directory holds the tiles of a log, but neither its tree head nor its checkpoint',
     );
-  // Only now is the directory known to be that of this log.
+  // Delete files only now that the directory is known to belong to this log.
   if (!isReadOnly) await removeIncoming(storage);
   const lastPublished =
     splitBundle(bundle).at(-1) ?? (treeSize > 0 ? await lastEntryOf(storage, treeSize) : undefined);
@@ -136,10 +137,10 @@ async function readCheckpoint(
   const note = parseNote(text);
   const head = parseTreeHead(note.text);
   if (head.origin !== origin) throw new TlogError(`the checkpoint in this directory is of ${head.origin}`);
-  // A stranger's signature is none: the history below would be signed again, by the log's own key.
+  // Reject a checkpoint from an unknown key. Otherwise the log would re-sign that history with its own key.
   try {
     const trusted = new TrustedKeys(verifierKeys.map(parseVerifierKey));
-    // A state from before a rotation does not know today's key: the key lists since then lead to it.
+    // State from before a key rotation does not know the current key. Follow the later key lists to reach it.
     const isKnown = (): boolean => verifierKeys.length === 0 || namesAny(text, trusted.current);
     for (let at = Math.floor(knownSize / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
       const entries =
@@ -157,7 +158,7 @@ async function readCheckpoint(
   return { note: text, head };
 }
 
-/** In a directory that was restored from a copy of a growing log, tiles may be wider than those of its tree head. */
+/** Accepts tiles that are wider than the tree head requires, which occur in a directory copied from a growing log. */
 async function readTileOf(
   storage: Storage,
   treeSize: number,
@@ -215,7 +216,7 @@ async function leftoverPartials(storage: Storage, ...treeSizes: number[]): Promi
   const found = new Set<string>();
   for (const path of treeSizes.flatMap((size) => [...partialsOf(size)])) {
     const directory = path.slice(0, path.lastIndexOf('/'));
-    // Its width: whatever else is there is nobody of ours to remove.
+    // Partial tiles are named by width. Other files are not ours to remove.
     for (const name of await storage.list(directory))
       if (/^\d{1,3}$/.test(name)) found.add(`${directory}/${name}`);
   }
@@ -243,7 +244,7 @@ async function readTail(storage: Storage, treeSize: number, rescued: Uint8Array 
         Math.max(0, firstLeaf - treeSize) + found.length,
       );
       const skip = Math.max(0, treeSize - firstLeaf);
-      // A batch that was written twice, after a failure, is the same both times.
+      // A batch that was rewritten after a failure must be identical in both segments.
       for (const [i, entry] of known.entries()) {
         const again = found[i + skip];
         if (again !== undefined && !equalHashes(again, entry))
@@ -265,7 +266,9 @@ async function readTail(storage: Storage, treeSize: number, rescued: Uint8Array 
   };
 }
 
-/** Another writer may have published other entries at their places. */
+/**
+ * Checks that the rescued entries are in the log. Another writer may have published different entries at those indexes.
+ */
 async function requireRescued(rescued: Uint8Array, log: Parameters<typeof leafHashAt>[1]): Promise<void> {
   const [batch] = readSegment(rescued).batches;
   if (batch === undefined) throw new TlogError(`${RESCUED} is damaged`);
@@ -288,9 +291,9 @@ function rowAt(leaf: number, bytes: Uint8Array): EntryRow {
 }
 
 /**
- * Brings the index up to what is published.
+ * Updates the index to cover the published tree.
  *
- * @throws TlogError when the index knows of entries that the log has not, or has otherwise: they were acknowledged
+ * @throws TlogError if the index has entries that are missing or different in the log, since those were acknowledged
  */
 export async function catchUp(
   index: LogIndex,
@@ -301,7 +304,7 @@ export async function catchUp(
   const end = batches.reduce((sum, { rows }) => sum + rows.length, edge.size);
   if (index.size > end) throw new TlogError(`the log has ${end} entries, its index ${index.size}`);
   const logged = index.size === 0 ? undefined : await leafHashAt(index.size - 1, { edge, batches, storage });
-  // An index that was deleted is built again. One that knows another entry has seen what was logged there before.
+  // A deleted index is simply rebuilt. An index with a different hash shows that the log was rewritten.
   if (logged !== undefined && logged !== index.lastHash)
     throw new TlogError(`entry ${index.size - 1} is not the one that its index knows`);
   if (index.size > edge.size) index.clear();
@@ -323,8 +326,9 @@ export async function catchUp(
 }
 
 /**
- * Applies the log's key lists to the checkpoint, as `audit verify` does: `verifierKeys` includes retired keys, which vouch for no
- * tree after their retirement. Call it after `catchUp`, because the index finds the lists.
+ * Checks the checkpoint against the log's key lists, as `audit verify` does. `verifierKeys` includes retired keys,
+ * which are not valid for trees after their retirement. Call this after `catchUp`, because it uses the index to find
+ * the lists.
  *
  * @param verifierKeys oldest first
  * @throws TlogError
@@ -354,7 +358,7 @@ export async function requireUnretiredSigner(
       range = page.rest;
     }
   } catch (error) {
-    // A damaged old bundle does not stop the broker, unless it may hide the retirement of the key that signed.
+    // A damaged old bundle stops the broker only if it could hide the retirement of the signing key.
     if (!namesAny(checkpoint.note, keys.slice(-1))) throw error;
   }
   try {
@@ -365,7 +369,7 @@ export async function requireUnretiredSigner(
   }
 }
 
-/** Leaf hash of an entry, base64url, wherever it is by now: in a tile, or in a segment only. */
+/** Returns an entry's leaf hash (base64url), from a tile or from an unpublished batch. */
 async function leafHashAt(
   leaf: number,
   {

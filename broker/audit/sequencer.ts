@@ -1,4 +1,4 @@
-// The log's writing side: gives entries their order, makes them durable, and has them published.
+// Implements the write side of the log, which sequences entries, makes them durable and schedules their publication.
 
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
 import type { EntryView } from './entry/entry-format.ts';
@@ -17,16 +17,16 @@ import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
 
-/** Who speaks in the entries that the log writes about itself. */
+/** The subject of entries that the log writes about itself. */
 export const LOG_SUBJECT = 'lastmile';
 
 /**
- * Opens the log, or makes a new one in an empty directory.
+ * Opens the log, or creates one in an empty directory.
  *
- * Resolves also when the log is inconsistent or cannot be written: `failure` says so, `append` rejects, and what can be
- * read can be read.
+ * Also resolves if the log is inconsistent or unwritable. In that case `failure` is set and `append` rejects, but reads
+ * work where possible.
  *
- * @throws AuditError when the directory cannot be read, or another broker has the log open
+ * @throws AuditError if the directory cannot be read, or another broker has the log open
  */
 export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer> {
   const found = await findLog(options);
@@ -36,21 +36,18 @@ export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer>
 }
 
 /**
- * The log: gives entries their order, makes them durable, has them published.
- *
- * Invariants, proven by test/fault/audit:
- *   - append resolves only after the entry survives a loss of power
- *   - an acknowledged entry is in the log after every crash, at the index that was told
- *   - a place in the log is given once
+ * The audit log. test/fault/audit checks these invariants:
+ * - `append` resolves only after the entry would survive a power loss.
+ * - After any crash, an acknowledged entry is in the log at the index that `append` returned.
+ * - Each leaf index is assigned only once.
  */
 export class Sequencer implements AuditLog {
   readonly origin: string;
-  /** What is in it, and what proves that. */
   readonly reader: LogReader;
   readonly heads: LogHeads;
-  /** Hears of each entry when it has got its place, before it is durable. */
+  /** Called for each entry once it has a leaf index, before it is durable. */
   onPlaced: ((draft: EntryDraft) => void) | undefined;
-  /** In a cluster: asked for each entry. */
+  /** In a cluster, supplies the replica state that each entry records. */
   view: (() => EntryView) | undefined;
   readonly retention: Retention;
   readonly #clock: Clock;
@@ -66,7 +63,7 @@ export class Sequencer implements AuditLog {
   readonly #onHalted: AuditLogOptions['onHalted'];
   #halting: Promise<unknown> | undefined;
   #inconsistency: AuditError | undefined;
-  /** Leaf indexes of the entries that begin a change, until its end is told. */
+  /** Leaf indexes of the start entries of changes that have no outcome entry yet. */
   readonly #begun = new Set<unknown>();
   #failure: AuditError | undefined;
   #hasGivenUp = false;
@@ -74,7 +71,7 @@ export class Sequencer implements AuditLog {
   #isIndexing = true;
   #hasSigner: boolean;
 
-  /** Use openAuditLog. */
+  /** Use `openAuditLog` instead. */
   constructor(options: AuditLogOptions, { index, recovered, heads, history, inconsistency }: FoundLog) {
     this.origin = options.origin;
     this.#clock = options.clock ?? systemClock;
@@ -149,7 +146,7 @@ export class Sequencer implements AuditLog {
       clock: this.#clock,
       append: (draft) => this.#append(draft),
       isSpaceLow: () => {
-        // Publishing measures it again: without new entries nothing else would.
+        // Publishing measures free space again. Without new entries, nothing else would trigger it.
         if (this.#schedule.isSpaceLow) this.#schedule.later();
         return this.#schedule.isSpaceLow;
       },
@@ -157,9 +154,9 @@ export class Sequencer implements AuditLog {
     });
   }
 
-  /** A window of refusals that is open ends when it would have. */
+  /** Updates the limits. Open denial windows keep their original end time. */
   setLimits(limits: Pick<AuditLimits, 'publishIntervalMs' | 'windowMs' | 'quotaBytesPerHour'>): void {
-    // In place: the schedule and the refusals read this object.
+    // Update in place, because the schedule and the denial counter share this object.
     Object.assign(this.#limits, limits);
     this.#schedule.now();
   }
@@ -168,7 +165,7 @@ export class Sequencer implements AuditLog {
     return this.#publisher.durableSize;
   }
 
-  /** The same; undefined while a change that one of them begins is under way: nobody can say yet what came of it. */
+  /** Equals `size`, but is undefined while an audited change is in progress, because its outcome is not yet known. */
   get settledSize(): number | undefined {
     return this.#begun.size === 0 ? this.size : undefined;
   }
@@ -195,8 +192,8 @@ export class Sequencer implements AuditLog {
   }
 
   /**
-   * See AuditLog. While writing fails, appends wait for it to work again, `giveUpMs` at most: an entry whose append was
-   * rejected may still come into the log, and the operation it tells of has then had its result withheld.
+   * See `AuditLog.append`. While writes fail, appends wait up to `giveUpMs` for recovery. A rejected entry may still
+   * reach the log later; the result of its operation was then withheld.
    */
   append(draft: EntryDraft, mayWaitMs = 0): Promise<Appended> {
     return this.#append(draft, mayWaitMs).appended;
@@ -212,24 +209,33 @@ export class Sequencer implements AuditLog {
     return this.#refusals.isOverQuota(subject);
   }
 
-  /** The key may come, go and come back with its token; `others` sign beside it. @throws TlogError when it is not this log's key */
+  /**
+   * Sets or clears the signer as its token comes and goes. `others` add their signatures.
+   * @throws TlogError if a key does not belong to this log
+   */
   setSigner(signer: CheckpointSigner | undefined, ...others: readonly CheckpointSigner[]): void {
     this.#publisher.setSigners(signer === undefined ? [] : [signer, ...others]);
     this.#hasSigner = signer !== undefined;
     if (this.#inconsistency === undefined && this.#publisher.hasWork) this.#schedule.later();
   }
 
-  /** Publishes, and signs if there is a key, everything that is durable. @throws AuditError */
+  /** Publishes all durable entries, and signs them if there is a signer. @throws AuditError */
   async publish(): Promise<void> {
     await this.#schedule.publish();
   }
 
-  /** The next entry begins a segment, so that publishing removes this one: whoever opens the log reads every segment whole. */
+  /**
+   * Starts a new segment with the next entry, so that publishing deletes the current one. Opening the log reads every
+   * segment in full.
+   */
   endSegment(): void {
     this.#writer.endSegment();
   }
 
-  /** The running log is `AUDIT_INCONSISTENT` from now on: those who wait are sent away, and nothing more is written or signed. */
+  /**
+   * Puts the running log permanently into `AUDIT_INCONSISTENT`. Rejects pending appends and stops all writing and
+   * signing.
+   */
   halt(finding: string): void {
     if (this.#inconsistency !== undefined || this.#isClosed) return;
     const failure = new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${finding}`);
@@ -251,7 +257,7 @@ export class Sequencer implements AuditLog {
     await Promise.all([this.#writer.stop(), published]);
   }
 
-  /** Counts become entries, everything is published, and the last entry says that the log was closed in order. */
+  /** Flushes the denial counts, appends `log.close` to mark a clean shutdown, and publishes everything. */
   async close(): Promise<void> {
     if (this.#isClosed) return;
     this.retention.stop();
@@ -272,7 +278,7 @@ export class Sequencer implements AuditLog {
     this.#index.close();
   }
 
-  /** The log's first entry about itself; also what makes recovered entries durable again. */
+  /** Appends `log.open`. This write also makes the recovered entries durable again. */
   async announce(detail: FoundLog['opening']): Promise<void> {
     this.#watch.start();
     await this.#schedule.measureSpace();
@@ -312,7 +318,10 @@ export class Sequencer implements AuditLog {
     return { bytes, appended };
   }
 
-  /** Why nothing is accepted now; a failure that may pass is waited for, within bounds. */
+  /**
+   * Returns the error to reject an append with, if any. Appends wait out a transient write failure, within time and
+   * size limits.
+   */
   #refusal(): AuditError | undefined {
     const failure = this.failure;
     if (failure !== undefined && (failure !== this.#failure || this.#hasGivenUp)) return failure;
@@ -357,7 +366,7 @@ export class Sequencer implements AuditLog {
     try {
       if (this.#isIndexing) this.#index.save();
     } catch (error) {
-      // The next start reads what is missing from the log; until then the sums are in memory.
+      // The next start rebuilds the missing part from the log. Until then the totals stay in memory.
       this.#isIndexing = false;
       this.#warn('the index of the audit log cannot be written', error);
     }

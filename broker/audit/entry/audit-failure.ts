@@ -1,4 +1,4 @@
-/** What a caller is told when the audit log cannot be written: its entry comes first, so nothing is released. */
+/** Converts an audit log write error to the caller's failure. The broker never releases a result without its entry. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Performed } from '../../proto/reasons.ts';

@@ -1,8 +1,8 @@
 /**
- * Canonical JSON (RFC 8785). Entries are written in this form by entry-format.ts, their free-form fields by this,
- * and tests hold the one against the other.
- *
- * @throws TypeError for what JSON or RFC 8785 cannot express: undefined in a list, a non-finite number, a lone surrogate
+ * Serializes a value as canonical JSON (RFC 8785). entry-format.ts has a faster writer for entries, and tests check
+ * that the two agree.
+ * @throws TypeError for a value that JSON or RFC 8785 cannot represent: undefined in an array, a non-finite number, a
+ * lone surrogate
  */
 export function canonicalize(value: unknown): string {
   switch (typeof value) {
@@ -17,7 +17,7 @@ export function canonicalize(value: unknown): string {
     case 'object': {
       if (value === null) return 'null';
       if (Array.isArray(value)) return `[${value.map(canonicalize).join(',')}]`;
-      // The default order of sort() is that of UTF-16 code units, as section 3.2.3 asks.
+      // sort() compares UTF-16 code units by default, as section 3.2.3 requires.
       let members = '';
       for (const name of Object.keys(value).sort()) {
         const member = (value as Readonly<Record<string, unknown>>)[name];

@@ -1,8 +1,13 @@
-/** By which digests an entry is found. Whoever has stolen an X.509-SVID must not vanish from a search for it by attesting. */
+/**
+ * Lists the digests that identify an entry's caller. A search for a stolen X.509-SVID must also find credentials issued
+ * for it.
+ */
 
 import type { EntryDraft } from './entry.ts';
 
-/** `credential`, then the `digest` of each piece of evidence that it rests on, a subject's token included. */
+/**
+ * Returns `credential`, then the digest of each piece of evidence behind it, including a delegating subject's token.
+ */
 export function digestsOf({ credential, attested }: Pick<EntryDraft, 'credential' | 'attested'>): string[] {
   const { evidence = [], onBehalfOf } = (attested ?? {}) as {
     readonly evidence?: readonly { readonly digest?: string }[];

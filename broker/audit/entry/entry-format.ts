@@ -1,4 +1,4 @@
-/** The bytes of an entry, version 1: canonical JSON with a bound for each field, written and read back. */
+/** Encodes and parses version 1 audit entries, which are canonical JSON with a size limit on each field. */
 
 import { isCount, TlogError } from '../tlog/hash.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
@@ -12,29 +12,29 @@ import {
 } from './entry.ts';
 import type { JsonBytes } from './json-bytes.ts';
 
-/** What the sequencer adds to a draft. */
+/** The fields that the sequencer adds to a draft. */
 export interface EntryPlace {
   readonly leaf: number;
   /** RFC 3339, UTC, milliseconds. */
   readonly time: string;
   /** 128 random bits, base64url. */
   readonly salt: string;
-  /** Of this subject, from 0. */
+  /** Sequence number among this subject's entries, starting at 0. */
   readonly seq: number;
   /** Leaf hash of the subject's previous entry, base64url; empty for its first. */
   readonly prev: string;
   readonly view?: EntryView | undefined;
 }
 
-/** What a broker of a cluster knew of what is shared, when it wrote the entry. */
+/** The state of a clustered broker's local replica when it wrote the entry. */
 export interface EntryView {
-  /** Of the last record of the journal that it had. */
+  /** Version of the last journal record in the replica. */
   readonly version: number;
-  /** Milliseconds since it was known to lack none; left out where that is not known. */
+  /** Milliseconds since the replica was last known to be up to date. Omitted if unknown. */
   readonly ageMs?: number | undefined;
 }
 
-/** An entry as it is read back. Fields of a later minor form are kept under their names and ignored. */
+/** A parsed entry. Fields added by a later minor revision are preserved and ignored. */
 export interface Entry extends EntryDraft {
   readonly v: typeof ENTRY_VERSION;
   readonly leaf: number;
@@ -47,8 +47,9 @@ export interface Entry extends EntryDraft {
 }
 
 /**
- * Bounds in bytes of UTF-8 before JSON escapes; longer strings are cut and marked. README.md lists them. All of them
- * used up, with every byte escaped, still make an entry below 65,535 bytes (entry-format.test.ts writes that one).
+ * Field limits in UTF-8 bytes, before JSON escaping (see docs/reference/audit-formats.md). Longer strings are truncated
+ * and marked. An entry stays below 65,535 bytes even with every field full and every byte escaped; entry-format.test.ts
+ * checks that.
  */
 export const BOUNDS = {
   subject: 2048,
@@ -60,18 +61,23 @@ export const BOUNDS = {
   /** 64 bytes as base64url. */
   request: 86,
   inputs: 4096,
-  /** As JSON; more than a credential can hold. Its room is that which a SPIFFE ID as `subject` needs for no escapes. */
+  /**
+   * Measured as JSON, and larger than any credential. It fits because an attested `subject` is a SPIFFE ID, which needs
+   * no escapes.
+   */
   attested: 10_240,
-  /** As JSON: five digests, for the longest chain that is accepted. */
+  /** Measured as JSON. Fits five digests, for the longest accepted chain. */
   authorities: 336,
   detail: 24_576,
   attempts: 8,
 } as const;
 
-// The longest mark is an ellipsis, a plus sign and the digits of a count.
+// Space for the truncation marker: an ellipsis, a plus sign and the byte count.
 const MARK_BYTES = 16;
 
-/** At most `max` bytes: a longer one ends in `…+N`, N being the bytes that were cut. */
+/**
+ * Truncates `text` to at most `max` bytes. A truncated string ends in `…+N`, where N is the number of bytes removed.
+ */
 export function boundString(text: string, max: number): string {
   if (text.length * 3 <= max) return text;
   const bytes = Buffer.byteLength(text);
@@ -83,7 +89,7 @@ export function boundString(text: string, max: number): string {
   return `${cut}…+${bytes - Buffer.byteLength(cut)}`;
 }
 
-/** Each of these writes one member. `name` has its comma, quotes and colon. */
+/** This and the following helpers each write one JSON member. `name` includes its leading comma, quotes and colon. */
 function text(out: JsonBytes, name: string, value: string, max: number): void {
   out.ascii(name);
   if (value.length > max || !out.plain(value))
@@ -96,7 +102,7 @@ function count(out: JsonBytes, name: string, value: number): void {
   out.ascii(name).integer(value);
 }
 
-/** Durations come from clocks that have fractions; entries have none. */
+/** Rounds the duration, because entries hold only integers. */
 function micros(out: JsonBytes, name: string, value: number): void {
   count(out, name, Math.round(value));
 }
@@ -134,7 +140,7 @@ function attempts(out: JsonBytes, name: string, all: readonly Attempt[]): void {
   out.ascii(']');
 }
 
-/** Free-form fields: canonical, and replaced as a whole by their size where they exceed their bound. */
+/** Writes a free-form field as canonical JSON. A value over `max` bytes is replaced by `{"omittedBytes":N}`. */
 function freeForm(out: JsonBytes, name: string, value: unknown, max: number): void {
   const start = out.ascii(name).length;
   const bytes = out.value(value).length - start;
@@ -143,14 +149,17 @@ function freeForm(out: JsonBytes, name: string, value: unknown, max: number): vo
   out.ascii(`{"omittedBytes":${bytes}}`);
 }
 
-/** Makes an object of the members from `start` on: the comma of the first becomes the brace. */
+/** Wraps the members written since `start` in braces. The opening brace overwrites the first member's comma. */
 function enclose(out: JsonBytes, start: number): void {
   out.ascii('}').buffer[start] = 0x7b;
 }
 
 const callerTexts = new WeakMap<object, string>();
 
-/** Made once for all requests of a credential. Never cut: limits are counted again, and uses are found, by what is in it. */
+/**
+ * Serializes a caller field, cached per credential. It is never truncated, because limit recovery and queries depend on
+ * its content.
+ */
 function callerText(value: object, field: 'attested' | 'authorities'): string {
   let text = callerTexts.get(value);
   if (text === undefined) {
@@ -162,12 +171,12 @@ function callerText(value: object, field: 'attested' | 'authorities'): string {
 }
 
 /**
- * Appends the entry in canonical JSON (RFC 8785): names in order, no white space.
+ * Appends the entry to `out` as canonical JSON (RFC 8785).
  *
- * Written field by field, in order, because it stands in the path of every key use: sorting and walking a generic
- * value costs several times as much.
+ * The fields are written explicitly in sorted order. This runs for every key use, and sorting and walking a generic
+ * object is several times slower.
  *
- * @throws TypeError for a number that is not whole; the caller's operation then fails closed. A part of the entry is in `out` then.
+ * @throws TypeError for a non-integer number, so that the operation fails closed. `out` then holds a partial entry.
  */
 export function writeEntry(out: JsonBytes, draft: EntryDraft, place: EntryPlace): void {
   const start = out.length;
@@ -224,10 +233,10 @@ export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([
 ]);
 
 /**
- * Reads an entry back. Strict about the version and the fields that place it in the log; what a later minor form
- * added is kept and ignored.
+ * Parses an entry. Validates the version and the fields that position the entry in the log. Unknown fields are
+ * preserved.
  *
- * @throws TlogError for anything else
+ * @throws TlogError if the bytes are not a version 1 entry
  */
 export function parseEntry(bytes: Uint8Array): Entry {
   if (bytes.length > MAX_ENTRY_BYTES) throw new TlogError('entry is larger than 65,535 bytes');

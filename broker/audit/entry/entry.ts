@@ -1,36 +1,41 @@
 /**
- * What one entry of the log tells. `README.md` in this folder has every field, its bounds and an example.
+ * Defines audit entries and the interface for appending them. docs/reference/audit-formats.md describes every field.
  *
- * A caller of the log hands over a draft; the sequencer adds `v`, `leaf`, `time`, `salt`, `seq` and `prev` and
- * makes the canonical bytes (RFC 8785).
+ * A caller submits a draft. The sequencer adds `v`, `leaf`, `time`, `salt`, `seq` and `prev`, and encodes it as
+ * canonical JSON (RFC 8785).
  */
 export const ENTRY_VERSION = 1;
 
 export type EntryKind =
-  /** a decision on a key use, allowed or refused, and what came of it */
+  /** A key use decision, allow or deny, and its outcome. */
   | 'key-use'
-  /** repeats of a refusal whose first has its own entry: how many, from when to when */
+  /** The count and time range of repeated denials. The first denial has its own entry. */
   | 'refusals'
-  /** a call to Admin that changed or tried to change something, and calls to Audit */
+  /** An Admin call that changed or tried to change something, or an Audit call. */
   | 'method'
-  /** digests of build, lockfile, Node, modules, configuration, policy; each token's serial, firmware, mode */
+  /**
+   * The runtime manifest: digests of the build, lockfile, Node, modules, configuration and policy, and each token's
+   * serial, firmware and mode.
+   */
   | 'software-generation'
-  /** a key on a token was proven by use, or failed to be */
+  /** A key passed or failed its self-test on a token. */
   | 'key-proof'
-  /** a policy was activated, or a changed file refused */
+  /** A policy was activated, or a changed policy file was rejected. */
   | 'policy'
-  /** a token changed state, was quarantined or unblocked; a login was attempted */
+  /** A token changed state, was quarantined or was unblocked, or the broker attempted a login. */
   | 'token'
-  /** an approval was asked for, given, refused or withdrawn; uses of one are entries of what was done */
+  /**
+   * An approval was requested, granted, denied or withdrawn. Its uses appear in the entries of the approved operations.
+   */
   | 'approval'
-  /** a credential was issued or refused; the bytes of evidence were kept */
+  /** A credential was issued or denied, or raw evidence was stored. */
   | 'attestation'
   | 'freeze'
   | 'unfreeze'
-  /** the log about itself: opened, recovered, counts lost in a crash */
+  /** An event of the log itself, such as opening, recovery or the loss of counts in a crash. */
   | 'log';
 
-/** A digest as it stands in an entry: `bytes` always; `sha256` (base64url) only for what may be digested. */
+/** Describes an input or output. `sha256` (base64url) is present only for content that is safe to hash. */
 export interface DigestedContent {
   readonly kind:
     | 'message'
@@ -48,7 +53,7 @@ export interface DigestedContent {
 export interface Attempt {
   /** Token serial. */
   readonly token: string;
-  /** Of that token, where lastmile.yaml says it. */
+  /** The token's region, if lastmile.yaml sets one. */
   readonly region?: string | undefined;
   readonly outcome: 'ok' | 'failed' | 'mismatch';
   /** CKR name, or hex. */
@@ -58,7 +63,7 @@ export interface Attempt {
   readonly micros: number;
 }
 
-/** JSON that goes into an entry: no undefined, no non-finite number, no fraction. */
+/** A JSON value allowed in an entry. Numbers must be finite integers. */
 export type EntryValue =
   | string
   | number
@@ -68,21 +73,29 @@ export type EntryValue =
 
 export interface EntryDraft {
   readonly kind: EntryKind;
-  /** SPIFFE ID of who acted; `lastmile` for the broker itself. Each has its own `seq` and `prev`. */
+  /**
+   * The caller's SPIFFE ID, or `lastmile` for the broker itself. Each subject has its own hash chain (`seq` and
+   * `prev`).
+   */
   readonly subject: string;
-  /** SHA-256 of the leaf certificate, hex; of `refusals`, where all that are counted had the same. */
+  /**
+   * Hex SHA-256 of the leaf certificate. A `refusals` entry has it only if all counted denials shared the certificate.
+   */
   readonly credential?: string | undefined;
-  /** SHA-256, hex, of the SubjectPublicKeyInfo of each CA above the caller's X.509-SVID, its issuer first. */
+  /** Hex SHA-256 of the SubjectPublicKeyInfo of each CA in the caller's X.509-SVID chain, starting with the issuer. */
   readonly authorities?: readonly string[] | undefined;
-  /** The attestation result of the caller's credential, as rules saw it: `Attested` of policy/names/attested.ts. */
+  /**
+   * The attestation result in the caller's credential, as policy rules saw it. See `Attested` in
+   * policy/names/attested.ts.
+   */
   readonly attested?:
     | { readonly evidence: readonly object[]; readonly onBehalfOf?: { readonly subject: string } | undefined }
     | undefined;
-  /** The request was signed with the workload's own key, and the broker has verified that. */
+  /** Set if the broker verified the workload's proof of possession for this request. */
   readonly proof?: true | undefined;
   /** Address and port of the peer. */
   readonly peer?: string | undefined;
-  /** `sign`, or `Admin.CreateKey`. */
+  /** For example `sign` or `Admin.CreateKey`. */
   readonly operation: string;
   readonly key?: string | undefined;
   readonly version?: number | undefined;
@@ -91,26 +104,26 @@ export interface EntryDraft {
   readonly rule?: string | undefined;
   /** Policy hash. */
   readonly policy?: string | undefined;
-  /** A `Reason` when something was refused or failed. */
+  /** The `Reason` for a denial or failure. */
   readonly reason?: string | undefined;
   readonly performed?: 'no' | 'unknown' | 'yes' | undefined;
   readonly input?: DigestedContent | undefined;
   readonly output?: DigestedContent | undefined;
   readonly attempts?: readonly Attempt[] | undefined;
-  /** Leaf index of the software generation in force. */
+  /** Leaf index of the current runtime manifest (a `software-generation` entry). */
   readonly generation?: number | undefined;
   readonly latencyMicros?: number | undefined;
-  /** The caller's own id of the request, base64url: all entries with it and this subject tell of one use. */
+  /** The caller's idempotency key, base64url. All entries with the same key and subject describe one use. */
   readonly request?: string | undefined;
   /**
-   * Leaf index of the entry that told of this use first: what it took is counted there. With attempts, the key was used
-   * once more for it; without, its result was handed out once more.
+   * On a retry, the leaf index of the original entry, which carries the charge against limits. If `attempts` is
+   * present, the key was used again. Otherwise the broker returned the cached result.
    */
   readonly repeats?: number | undefined;
   readonly traceId?: string | undefined;
-  /** Everything the decision saw that is not above, so that it can be replayed. At most 4 KiB as JSON. */
+  /** The remaining inputs to the policy decision, so that it can be replayed. At most 4 KiB as JSON. */
   readonly inputs?: { readonly [name: string]: EntryValue } | undefined;
-  /** What a kind has beside the common fields; bounded by the kind. */
+  /** Fields specific to the entry's kind. Each kind limits their size. */
   readonly detail?: { readonly [name: string]: EntryValue | undefined } | undefined;
 }
 
@@ -121,11 +134,11 @@ export interface Appended {
 type AuditReason =
   | 'AUDIT_UNAVAILABLE'
   | 'AUDIT_INCONSISTENT'
-  /** Nothing is wrong: retention has taken away the entries that were asked for. */
+  /** The requested entries were pruned by retention. This is not a fault. */
   | 'CONFLICT'
-  /** Entries are written, key use goes on, and nothing signs them: the log has no key, or none that signs. */
+  /** The log has no working key, so checkpoints are not signed. Entries are still written and key use continues. */
   | 'KEY_UNUSABLE'
-  /** The same, because the token with its key cannot be reached now. */
+  /** Like KEY_UNUSABLE, but the cause is that the log key's token is unreachable. */
   | 'TOKEN_UNREACHABLE';
 
 export class AuditError extends Error {
@@ -137,26 +150,26 @@ export class AuditError extends Error {
   }
 }
 
-/** What key use and administration need of the log. */
+/** The part of the audit log that key use and administration depend on. */
 export interface AuditLog {
-  /** First line of checkpoints. */
+  /** The log's name, which is the first line of its checkpoints. */
   readonly origin: string;
-  /** Durable entries. */
+  /** Number of durable entries. */
   readonly size: number;
-  /** Undefined while entries can be written; otherwise why not. Key use stops meanwhile. */
+  /** Why entries cannot be written, or undefined if they can. Key use stops while this is set. */
   readonly failure: AuditError | undefined;
   /**
-   * Makes the entry durable. Resolves to its leaf index once it is on disk: only then may a result be released.
-   * Rejects with AuditError; then the result is withheld.
+   * Appends an entry and resolves to its leaf index once it is durable. Only then may the caller release a result. On
+   * AuditError the caller must withhold the result.
    *
-   * @param mayWaitMs so long it may wait for other entries, to share their write
+   * @param mayWaitMs how long the entry may wait to share a write with other entries
    */
   append(draft: EntryDraft, mayWaitMs?: number): Promise<Appended>;
   /**
-   * A refusal: the first of its kind (subject, key, operation, reason) is appended like any entry; repeats within
-   * the window are counted, resolve at once, and become one `refusals` entry when the window closes.
+   * Appends a denial, coalescing repeats. The first for each subject, key, operation and reason gets a normal entry.
+   * Repeats within the window resolve immediately and are summarized in one `refusals` entry when the window closes.
    */
   appendRefusal(draft: EntryDraft): Promise<Appended | undefined>;
-  /** True while this subject has used up its quota of log bytes: its connections are to be closed. */
+  /** True while the subject is over its quota of log bytes. The caller should then close the subject's connections. */
   isOverQuota(subject: string): boolean;
 }

@@ -1,4 +1,4 @@
-/** Canonical JSON (RFC 8785) written straight into a buffer: no text is made, joined and encoded on the way. */
+/** Writes canonical JSON (RFC 8785) directly into a buffer, without intermediate strings. */
 
 import { canonicalize } from './canonical.ts';
 
@@ -6,25 +6,25 @@ const QUOTE = 0x22;
 const ZERO = 0x30;
 const BACKSLASH = 0x5c;
 
-/** UTF-8 in a buffer that grows. Its owner takes the bytes, or goes back to an earlier length. */
+/** A growable UTF-8 buffer. The owner reads `buffer`, and may lower `length` to discard output. */
 export class JsonBytes {
-  /** Another one after it has grown. */
+  /** Replaced when the buffer grows. */
   buffer: Buffer;
-  /** Where the next byte goes. */
+  /** Offset of the next write. */
   length = 0;
 
   constructor(capacity: number) {
     this.buffer = Buffer.allocUnsafeSlow(capacity);
   }
 
-  /** Leaves so many bytes for the owner to fill in. */
+  /** Reserves `bytes` bytes for the owner to fill in. */
   skip(bytes: number): this {
     this.#reserve(bytes);
     this.length += bytes;
     return this;
   }
 
-  /** Punctuation, names and digits as they stand: ASCII that needs no escapes, and never a caller's. */
+  /** Writes ASCII punctuation, names or digits without escaping. Never pass untrusted input. */
   ascii(text: string): this {
     const buffer = this.#reserve(text.length);
     let at = this.length;
@@ -33,7 +33,9 @@ export class JsonBytes {
     return this;
   }
 
-  /** A safe integer. Not by `String`: V8 makes the texts of numbers in its old generation, for its cache of them. */
+  /**
+   * Writes a safe integer. Avoids `String`, because V8 caches number strings and allocates them in its old generation.
+   */
   integer(value: number): this {
     if (value < 0) return this.ascii('-').integer(-value);
     let digits = 1;
@@ -48,13 +50,15 @@ export class JsonBytes {
     return this;
   }
 
-  /** What is JSON already. */
+  /** Writes text that is already JSON. */
   json(text: string): this {
     this.length += this.#reserve(3 * text.length).write(text, this.length);
     return this;
   }
 
-  /** Writes a string, unless that takes more than printable ASCII without escapes. @returns whether it did */
+  /**
+   * Writes a quoted string if it is printable ASCII that needs no escapes. Otherwise writes nothing and returns false.
+   */
   plain(text: string): boolean {
     const buffer = this.#reserve(text.length + 2);
     let at = this.length;
@@ -69,7 +73,10 @@ export class JsonBytes {
     return true;
   }
 
-  /** The bytes of `canonicalize(value)`. @throws TypeError as that does; some of them may have been written then */
+  /**
+   * Writes the same bytes as `canonicalize(value)`. @throws TypeError like `canonicalize`, possibly after a partial
+   * write
+   */
   value(value: unknown): this {
     if (typeof value === 'string' && this.plain(value)) return this;
     if (typeof value === 'number' && Number.isSafeInteger(value)) return this.integer(value);
@@ -99,7 +106,10 @@ export class JsonBytes {
   }
 }
 
-/** By UTF-16 code units (section 3.2.3). What stands in every entry is made in that order, and needs no sorting. */
+/**
+ * Returns the keys in UTF-16 code unit order (section 3.2.3). Objects on the hot path are built in that order, which
+ * skips the sort.
+ */
 function sortedNames(value: object): string[] {
   const names = Object.keys(value);
   for (let i = 1; i < names.length; i++) if (names[i - 1]! > names[i]!) return names.sort();

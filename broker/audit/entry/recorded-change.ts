@@ -1,17 +1,19 @@
-/** Changes between two entries of the log: that one is begun, and how it ended. */
+/** Audits a change with two entries: one for its start and one for its outcome. */
 
 import { namingFullDisk } from '../../common/errors/disk-full.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from './entry.ts';
 
-/** Adds to the detail of the entry that says how a change ended. */
+/** Adds fields to the `detail` of the outcome entry. */
 export type Note = (more: { readonly [name: string]: EntryValue }) => void;
 
 /**
- * The first entry is there before anything is done, the second before anybody hears of it. The second names the first (`begun`),
- * and has what `run` noted. A freeze has the second alone: it comes before everything, a log that cannot be written included.
+ * Runs a change between two audit entries. The start entry is durable before `run` is called, and the outcome entry
+ * before this returns. The outcome entry refers to the start entry in `begun` and includes the fields that `run` noted.
  *
- * @throws AuditError when it cannot be put on record that it is begun; otherwise Failure
+ * A freeze has no start entry, because it must take effect even if the log cannot be written.
+ *
+ * @throws AuditError if the start entry cannot be written; Failure for any later error
  */
 export async function recordedChange<T>(
   audit: Pick<AuditLog, 'append'>,
@@ -65,7 +67,7 @@ export async function recordedChange<T>(
   }
 }
 
-/** The same for what the broker does by itself, for whoever wanted it. @throws as `recordedChange` does */
+/** Like `recordedChange`, for a change that the broker performs itself on behalf of `by`. Throws the same errors. */
 export async function recordedOwnChange<T>(
   audit: Pick<AuditLog, 'append'>,
   operation: string,

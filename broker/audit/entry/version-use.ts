@@ -1,25 +1,28 @@
-/** What the entries of a log say in sum about the uses of each key version. */
+/** Defines the usage totals that the audit log provides for each key version. */
 
-/** The uses of one version for one operation, on one token, under one software generation. Several may be about the same. */
+/**
+ * Usage totals for one key version, operation, token and runtime manifest. Several records may cover the same
+ * combination.
+ */
 export interface VersionUse {
   readonly key: string;
   readonly version: number;
   readonly operation: string;
-  /** Leaf index of the software generation that the entries cite. */
+  /** Leaf index of the runtime manifest that the entries cite. */
   readonly generation: number;
   /** Token serial. */
   readonly token: string;
-  /** Attempts that used the key, or may have. */
+  /** Attempts that used the key or may have used it. */
   readonly uses: number;
-  /** Those of them whose result has no known expiry: everything but JWTs and certificates. */
+  /** Uses whose result has no known expiry, which means everything except JWTs and certificates. */
   readonly unexpiring: number;
-  /** Milliseconds of the Unix epoch at which the last of the others expires; 0: there is none. */
+  /** When the last expiring result expires, in Unix milliseconds. 0 if there is none. */
   readonly expiresAt: number;
-  /** RFC 3339: when a caller last named this version; empty: never. */
+  /** When a caller last requested this version explicitly (RFC 3339). Empty if no caller has. */
   readonly pinnedAt: string;
 }
 
 export interface VersionUses {
-  /** Of every durable entry, whatever the length of the log. @throws AuditError */
+  /** Returns totals over all durable entries, however long the log is. @throws AuditError */
   versionUses(key: string): Promise<readonly VersionUse[]>;
 }

@@ -1,4 +1,4 @@
-/** Exports one log's section of an audit bundle (../tlog/bundle/README.md), a bounded page at a time. */
+/** Exports one log's section of an audit bundle in bounded pages (see docs/reference/bundle-format.md). */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogHeads } from '../heads/log-heads.ts';
@@ -18,7 +18,7 @@ export interface ExportedLog {
 /** Times are RFC 3339, UTC, with milliseconds. */
 interface Period {
   readonly since: string;
-  /** Exclusive; undefined: now. */
+  /** Exclusive. Defaults to now. */
   readonly until?: string | undefined;
 }
 
@@ -29,16 +29,16 @@ interface ExportedPage {
   readonly content: Uint8Array;
   /** Empty on the last page. */
   readonly nextPageToken: string;
-  /** On the first page: the end of the period as it was asked for, or the broker's present if that is earlier. */
+  /** Set on the first page: the requested end of the period, or the broker's current time if that is earlier. */
   readonly until: string;
 }
 
-/** Finding entries and writing them each end after so long, and leave the rest to the next page. */
+/** Time limit for each of the two steps, searching and writing. Remaining entries go on the next page. */
 const STEP_MS = 1000;
-/** Of work before the event loop gets a turn. */
+/** How long to work before yielding to the event loop. */
 const TURN_MS = 2;
 
-/** @throws ExportError, AuditError, and the signal's reason */
+/** @throws ExportError, AuditError, or the signal's reason */
 export async function exportPage(
   log: ExportedLog,
   question: ExportQuestion,
@@ -59,13 +59,16 @@ async function resume({ reader }: ExportedLog, pageToken: string) {
   return { page: new PageWriter(position, reader.nodes()), until: '' };
 }
 
-/** Writes the checkpoint, the key lists, and the subject's head at both ends. */
+/**
+ * Starts the first page with the checkpoint, the key lists, and the subject's chain head at both ends of the period.
+ */
 async function begin(
   { reader, heads }: ExportedLog,
   { subject, since, until: asked }: Period & { subject: string },
   signal: AbortSignal | undefined,
 ) {
-  // After the clock went back, entries of the period may lie beyond the commitments that their times alone would choose.
+  // If the clock was set back, entries in the period may lie outside the commitments that a search by time would
+  // select.
   const outermost = async (oldestFirst: boolean) => {
     const filter = { workload: subject, since, until: asked };
     const { entries } = await firstEntries(reader.questions({ signal }), filter, { limit: 1, oldestFirst });
@@ -86,7 +89,7 @@ async function begin(
     entry: textOf((await reader.getEntry(commitment.leaf))!),
   });
   const bounds = { from: first && (await boundOf(first)), to: await boundOf(last) };
-  // Not an older checkpoint that would do: its key may have been retired since.
+  // Use a current checkpoint. An older one may be large enough, but its key may have been retired since.
   const { note, treeSize } = await reader.witnessedCheckpoint();
   const range = { from: first?.leaf ?? 0, before: (bounds.to.proof.head?.leaf ?? -1) + 1 };
   const recent = { policy: [], evidence: [], cited: [] };
@@ -139,7 +142,7 @@ async function fill(
   page.position.from = rest?.from ?? before;
 }
 
-/** @param oldest that the log still has */
+/** @param oldest the oldest commitment that has not been pruned */
 function pruned(prunedBefore: number, oldest?: Commitment): ExportError {
   const when =
     oldest === undefined ? 'later' : `at ${new Date(Date.parse(oldest.time) + 1).toISOString()} or later`;

@@ -1,4 +1,4 @@
-/** Writes the lines of one page of an export: entries with their proofs, each behind what it refers to. */
+/** Writes one page of a bundle export: entries with their inclusion proofs, each preceded by its attachments. */
 
 import type { Entry } from '../entry/entry-format.ts';
 import type { LoggedEntry } from '../query/questions.ts';
@@ -9,18 +9,21 @@ import { encodeBase64, leafHash } from '../tlog/hash.ts';
 import type { ReadNode } from '../tlog/tile.ts';
 import type { Position } from './position.ts';
 
-/** What the asker may have. */
+/** Decides which content the caller may see. */
 export interface Disclosure {
-  /** Of the subject's other entries the leaf hash is given. */
+  /** If false, the bundle contains only the entry's leaf hash. */
   isShown(entry: Entry): boolean;
-  /** Undefined: it is not for the asker, or no longer kept. A verifier then says what the bundle lacks. */
+  /**
+   * Returns undefined if the caller may not see the attachment or it is no longer stored. The verifier then reports it
+   * as missing.
+   */
   attachment(reference: Reference, signal: AbortSignal | undefined): Promise<Uint8Array | undefined>;
 }
 
-/** One entry may come on top of it; a frame to the gateway takes 2 MiB. */
+/** A page may exceed this by one entry and still fit in a 2 MiB gateway frame. */
 const PAGE_BYTES = 1 << 20;
 
-/** Moves `position` on as it writes. */
+/** Advances `position` as it writes. */
 export class PageWriter {
   readonly position: Position;
   readonly #nodes: ReadNode;
@@ -42,14 +45,17 @@ export class PageWriter {
     this.#bytes += Buffer.byteLength(line);
   }
 
-  /** The fields `LEAF PROOF`. They must be written before the next call: each proof builds on the last. */
+  /**
+   * Returns the `LEAF PROOF` fields. Write them before the next call, because each proof is relative to the previous
+   * one.
+   */
   async placeOf(leafIndex: number): Promise<string> {
     const proof = await shortProof(leafIndex, this.#provenLast, this.position.treeSize, this.#nodes);
     this.#provenLast = leafIndex;
     return `${leafIndex} ${formatHashes(proof)}`;
   }
 
-  /** @returns false when the page is full; the next one goes on with this entry */
+  /** @returns false if the page is full; the next page then starts with this entry */
   async add(
     { leafIndex, bytes, entry }: LoggedEntry,
     disclosure: Disclosure,
@@ -76,7 +82,7 @@ export class PageWriter {
     return true;
   }
 
-  /** @returns false when only a part of the line had room */
+  /** @returns false if only part of the line fitted on the page */
   async #attach({ type, name }: Reference, content: Uint8Array): Promise<boolean> {
     if (type === 'cited') {
       this.write(formatRecord(type, await this.placeOf(Number(name)), textOf(content)));

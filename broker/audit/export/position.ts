@@ -1,4 +1,4 @@
-/** Where an export goes on. The caller carries it as a page token, so the broker keeps nothing between pages. */
+/** Encodes an export's cursor as a page token, so that the broker keeps no state between pages. */
 
 import { type AttachmentType, membersOf, RECENT } from '../tlog/bundle/references.ts';
 import { isCount } from '../tlog/hash.ts';
@@ -13,16 +13,19 @@ export class ExportError extends Error {
   }
 }
 
-/** It grants nothing and needs no signature: the subject, and what may be seen, are decided anew for each page. */
+/**
+ * The cursor needs no signature because it grants no access. The broker authorizes the subject and its entries again
+ * for each page.
+ */
 export interface Position {
-  /** Of the checkpoint that the proofs lead to. */
+  /** Tree size of the checkpoint that the proofs are for. */
   readonly treeSize: number;
-  /** The subject's entries from this leaf index on are still to come, up to `before`. */
+  /** The subject's entries in the leaf range [`from`, `before`) remain to be exported. */
   from: number;
   readonly before: number;
-  /** Bytes that were sent already of a line that is longer than a page. */
+  /** Bytes already sent of a line that spans pages. */
   offset: number;
-  /** Names of the attachments that were dealt with last, oldest first. */
+  /** Names of the most recently handled attachments, oldest first. */
   readonly recent: Readonly<Record<AttachmentType, string[]>>;
 }
 
@@ -32,7 +35,10 @@ export function formatPosition(position: Position): string {
   return Buffer.from(JSON.stringify(position)).toString('base64url');
 }
 
-/** @param signedSize of the newest checkpoint @throws ExportError */
+/**
+ * @param signedSize tree size of the latest checkpoint
+ * @throws ExportError
+ */
 export function parsePosition(token: string, signedSize: number): Position {
   let parsed: unknown;
   try {

@@ -1,4 +1,4 @@
-/** Checks every file of a log's directory against its entries, and writes again the tiles of hashes that are wrong. */
+/** Checks every file in a log directory against the entries, and rebuilds damaged hash tiles. */
 
 import type { Archive } from '../retention/archive.ts';
 import { type Finding, Findings } from '../tlog/findings.ts';
@@ -9,20 +9,23 @@ import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
 import { OtherFiles } from './other-files.ts';
 
 export interface FsckReport extends Pick<LogReport, 'origin' | 'entries' | 'prunedBefore' | 'findings'> {
-  /** Tiles of hashes that were derived again and compared. */
+  /** Number of hash tiles recomputed and compared. */
   readonly tiles: number;
-  /** Entries that are in write-ahead segments alone. */
+  /** Number of entries that exist only in write-ahead segments. */
   readonly unpublished: number;
-  /** Pruned entries that the archive has, as they were logged. */
+  /** Number of pruned entries that are intact in the archive. */
   readonly archived: number;
-  /** Tiles of hashes are wrong or missing, and the entries make the root that was signed. */
+  /** True if only hash tiles are damaged or missing, and the entries still hash to the signed root. */
   readonly isRepairable: boolean;
   readonly verdict: Verdict;
-  /** Findings beyond those that are shown. */
+  /** Number of findings omitted from `findings`. */
   readonly leftOut: number;
 }
 
-/** Needs no key, and so says nothing of who signed. The log may grow meanwhile. @throws StorageError */
+/**
+ * Checks integrity only: it takes no key and does not verify signatures. Safe to run while the log grows. @throws
+ * StorageError
+ */
 export async function fsck(storage: Storage, archive?: Archive): Promise<FsckReport> {
   const findings = new Findings();
   const others = new OtherFiles(storage, findings);
@@ -40,7 +43,7 @@ export async function fsck(storage: Storage, archive?: Archive): Promise<FsckRep
   await others.checkSnapshots(tree.prunedBefore);
   const unpublished = await others.checkSegments();
   const archived = archive === undefined ? 0 : await others.checkArchive(archive, tree);
-  // Of each kind that was found, some are shown.
+  // Every kind that occurred has at least one finding in the list.
   const ofTree = tree.findings.filter(({ severity }) => severity !== 'notice');
   const all = [...ofTree, ...findings.shown];
   const has = (weight: Finding['severity']) => all.some(({ severity }) => severity === weight);
@@ -62,8 +65,8 @@ export async function fsck(storage: Storage, archive?: Archive): Promise<FsckRep
 }
 
 /**
- * Likewise, after writing the tiles anew if that is all that the tree lacks: tiles are never made to fit changed entries. The
- * caller holds the directory's lock.
+ * Like `fsck`, but first rebuilds the hash tiles if they are the tree's only problem. It never rewrites tiles to match
+ * modified entries. The caller must hold the directory lock.
  */
 export async function fsckAndRepair(
   storage: Storage,

@@ -1,4 +1,7 @@
-/** Checks the files that a walk through the newest tree does not read: older partial tiles, segments, snapshots, evidence, archive. */
+/**
+ * Checks the files that a walk of the latest tree skips: older partial tiles, segments, snapshots, evidence and the
+ * archive.
+ */
 
 import { hash } from 'node:crypto';
 import { parseEntry } from '../entry/entry-format.ts';
@@ -19,7 +22,7 @@ import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
 const EVIDENCE_MARK = Buffer.from(`"operation":"${KEPT.operation}"`);
 const TILE_DIRECTORY = /^tile\/(entries|\d{1,2})(\/x\d{3})*(\/\d{3}\.p)?$/;
 
-/** A file that is gone between listing and reading is passed over: a running broker has removed it. */
+/** Ignores a file that disappears between listing and reading, because a running broker may remove it. */
 export class OtherFiles {
   readonly #storage: Storage;
   readonly #log: PublishedLog;
@@ -38,7 +41,7 @@ export class OtherFiles {
       this.#evidenceEntries.push(bytes);
   }
 
-  /** That the evidence is there of which the entries noted since the last call tell. */
+  /** Checks that the evidence files contain the evidence named by the entries noted since the last call. */
   async checkEvidence(): Promise<void> {
     for (const bytes of this.#evidenceEntries.splice(0))
       await this.#about('evidence', async () => {
@@ -62,7 +65,10 @@ export class OtherFiles {
       });
   }
 
-  /** That narrower tiles are the beginning of the tree's. Wider ones are of a publication that is not through. */
+  /**
+   * Checks that each older partial tile is a prefix of the current tile. Skips wider tiles, which belong to an
+   * unfinished publication.
+   */
   async checkPartials(directory: string, treeSize: number): Promise<void> {
     for (const name of await this.#storage.list(directory)) {
       const path = `${directory}/${name}`;
@@ -87,7 +93,7 @@ export class OtherFiles {
   async checkSnapshots(prunedBefore: number): Promise<void> {
     for (const name of await this.#storage.list(SNAPSHOTS)) {
       const size = parseSnapshotPath(`${SNAPSHOTS}/${name}`);
-      // The walk has read the one at which the entries begin.
+      // The tree walk has already checked the snapshot at the first retained entry.
       if (size === undefined || size === prunedBefore) continue;
       const bytes = await this.#log.read(snapshotPath(size));
       if (bytes !== undefined)
@@ -97,7 +103,7 @@ export class OtherFiles {
     }
   }
 
-  /** @returns how many entries they have beyond the tree head */
+  /** @returns the number of entries in the segments beyond the tree head */
   async checkSegments(): Promise<number> {
     const runs: { readonly first: number; readonly end: number }[] = [];
     for (const name of (await this.#storage.list(SEGMENTS)).sort()) {
@@ -105,7 +111,7 @@ export class OtherFiles {
       if (segmentGeneration(name) === undefined) continue;
       const read = async () => readSegment((await this.#log.read(path)) ?? new Uint8Array());
       await this.#about(path, async () => {
-        // Twice: a broker may fill the zeros that were just read, and then write behind them.
+        // Retry once. A running broker may overwrite preallocated zeros after we read them, then write further batches.
         const { batches, tornBytes } = await read().catch(read);
         for (const { firstLeaf, entries } of batches)
           runs.push({ first: firstLeaf, end: firstLeaf + entries.length });
@@ -116,7 +122,7 @@ export class OtherFiles {
           );
       });
     }
-    // After the segments: those that were removed meanwhile are below it.
+    // Read the tree head after the segments, so that it covers any segment removed in the meantime.
     const head = await this.#log.read(TREE_HEAD);
     const treeSize =
       head && (await this.#about(TREE_HEAD, () => parseTreeHead(Buffer.from(head).toString()).treeSize));
@@ -130,12 +136,15 @@ export class OtherFiles {
     return size - treeSize;
   }
 
-  /** Its oldest segments may have been deleted; a gap after that is something missing. @returns the entries that it has */
+  /**
+   * Checks the archive. Its oldest segments may have been deleted, but any later gap is a finding.
+   * @returns the number of intact archived entries
+   */
   async checkArchive(archive: Archive, { prunedBefore }: { readonly prunedBefore: number }): Promise<number> {
     const segments = (await archive.segments()).filter((first) => first < prunedBefore);
     const begin = segments[0] ?? prunedBefore;
     if (begin > 0) this.#findings.add('file-notice', `the archive no longer has the entries before ${begin}`);
-    // The entry that records a segment's beginning may be archived itself.
+    // The `log.prune` entry for a segment's start may itself be archived.
     const read = async (path: string) => {
       const tile = parseTilePath(path);
       const isArchived =
@@ -166,7 +175,7 @@ export class OtherFiles {
     return entries;
   }
 
-  /** A TlogError of `check` becomes a finding about `name`. */
+  /** Runs `check` and records a TlogError as a finding about `name`. */
   async #about<T>(name: string, check: () => T | Promise<T>): Promise<T | undefined> {
     try {
       return await check();

@@ -1,4 +1,7 @@
-/** The heads at any size of the published log: the nearest snapshot before it, and the entries since. */
+/**
+ * Reconstructs the per-subject chain heads at any published tree size, from the nearest earlier snapshot and the
+ * entries after it.
+ */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
@@ -18,14 +21,14 @@ import { readIfPresent, type Storage } from '../write/storage.ts';
 
 const UNFINISHED = `${SNAPSHOTS}/new`;
 const MIN_ENTRIES_APART = 16_384;
-// A head takes a fifth of an entry's bytes: snapshots add at most a twentieth to the log.
+// A head is about a fifth of the size of an entry, so snapshots add at most 5% to the log.
 const ENTRIES_APART_PER_SUBJECT = 4;
 
 export function isSnapshotDue(entriesSinceLast: number, subjects: number): boolean {
   return entriesSinceLast >= Math.max(MIN_ENTRIES_APART, ENTRIES_APART_PER_SUBJECT * subjects);
 }
 
-/** A snapshot that is missing, damaged or of another history is passed over for the one before it. */
+/** Falls back to the previous snapshot if one is missing, damaged or from a different history of the log. */
 export class HeadsHistory {
   readonly #storage: Storage;
   readonly #warn: (message: string, error: unknown) => void;
@@ -38,15 +41,16 @@ export class HeadsHistory {
     this.#warn = onWarning ?? (() => undefined);
   }
 
-  /** Of the snapshots that were read, or that it has tried to write. */
+  /** The largest tree size for which a snapshot was read or a write was attempted. */
   get newestSize(): number {
     return this.#newestSize;
   }
 
   /**
-   * Writes the snapshots that it finds lacking on the way, as in a log of an earlier build.
-   * @param size at most that of the published tree
-   * @throws TlogError when entries that it needs are missing or changed
+   * Returns the chain heads at `size`. Also writes any snapshots that are missing, for example in a log from an older
+   * release.
+   * @param size at most the published tree size
+   * @throws TlogError if required entries are missing or modified
    */
   async headsAt(size: number, signal?: AbortSignal): Promise<SubjectHeads> {
     const { heads, size: from } = await this.#nearest(size);
@@ -68,30 +72,30 @@ export class HeadsHistory {
     return heads;
   }
 
-  /** Never rejects: a snapshot of entries that are still there only saves time. */
+  /** Writes a snapshot. Never rejects, because the snapshot is only a cache while its entries still exist. */
   async save(size: number, heads: readonly SubjectHead[]): Promise<void> {
     await this.#write(size, heads).catch((error) =>
       this.#warn(`${snapshotPath(size)} cannot be written`, error),
     );
   }
 
-  /** Resolves when the entries before `size` are no longer needed for the heads from there on. @throws TlogError, StorageError */
+  /** Writes a snapshot at `size`, so that earlier entries can be pruned. @throws TlogError, StorageError */
   async keepFrom(size: number): Promise<void> {
     await this.#write(size, (await this.headsAt(size)).all());
   }
 
-  /** For after the entries before `size` were pruned. @throws StorageError */
+  /** Deletes the snapshots before `size`. Call it after pruning the entries before `size`. @throws StorageError */
   async removeBefore(size: number): Promise<void> {
     for (const found of await this.#sizes())
       if (found < size) await this.#storage.remove(snapshotPath(found));
   }
 
-  /** The file as it is; undefined when there is none. */
+  /** Returns the raw snapshot file, or undefined if there is none. */
   readSnapshot(size: number): Promise<Uint8Array | undefined> {
     return readIfPresent(this.#storage, snapshotPath(size));
   }
 
-  /** No snapshot is begun or replaced from now on: the next broker may have the log. */
+  /** Prevents further snapshot writes, because another broker process may now own the log. */
   stop(): void {
     this.#isStopped = true;
   }
@@ -150,7 +154,7 @@ export class HeadsHistory {
       for (const head of line) heads.set(head);
       lastHash ??= line.find(({ leaf }) => leaf === size - 1)?.head;
     }
-    // Entries are salted: a log that was put back and has grown again has another hash there.
+    // Entries are salted, so a log that was rolled back and has grown again has a different hash at this index.
     const hashes = await this.#tile(0, Math.floor((size - 1) / TILE_WIDTH), size);
     if (base64url(hashes.subarray(-HASH_BYTES)) !== lastHash) throw new TlogError('it is of another history');
     return heads;

@@ -1,4 +1,4 @@
-/** Writes the entries `log.heads`, finds them by their time, and proves a subject's head against any of them. */
+/** Writes `log.heads` commitments, looks them up by time, and proves a subject's chain head against them. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
@@ -19,9 +19,9 @@ import type { BatchBuilder } from '../write/batch.ts';
 import type { Clock } from '../write/clock.ts';
 import { type HeadsHistory, isSnapshotDue } from './heads-history.ts';
 
-// Heads hashed before the event loop gets a turn: two or three milliseconds.
+// Heads to hash before yielding to the event loop. Takes two or three milliseconds.
 const HEADS_PER_TURN = 128;
-// Both ends of two bundles.
+// Enough for both ends of two audit bundles.
 const MAPS_IN_MEMORY = 4;
 const ENTRY = { kind: 'log', operation: HEADS_OPERATION } as const;
 
@@ -30,7 +30,7 @@ interface LogHeadsOptions {
   readonly history: HeadsHistory;
   readonly reader: Pick<LogReader, 'query' | 'getEntry'>;
   readonly publisher: Pick<Publisher, 'treeSize' | 'publish'>;
-  /** Gives the entry its place before it returns. */
+  /** Must assign the entry's leaf index synchronously. */
   readonly append: (draft: EntryDraft) => Promise<Appended>;
   readonly clock: Clock;
   readonly onWarning: (message: string, error: unknown) => void;
@@ -40,9 +40,11 @@ interface LogHeadsOptions {
 export class LogHeads {
   readonly history: HeadsHistory;
   readonly #options: LogHeadsOptions;
-  /** By root; the one that was used last is last. */
+  /** LRU cache keyed by root hash, most recently used last. */
   readonly #maps = new Map<string, HeadsMap>();
-  /** Until its entry has a place: whoever asks by then is covered by it. */
+  /**
+   * The pending commitment. Callers share it until its entry gets a leaf index, since it covers all entries up to then.
+   */
   #next: Promise<Commitment> | undefined;
   #newest: Commitment | undefined;
   #rebuilding: Promise<unknown> = Promise.resolve();
@@ -54,7 +56,7 @@ export class LogHeads {
     this.history = options.history;
   }
 
-  /** `newest`: since the log was opened. */
+  /** `newest` is the latest commitment written since the log was opened. */
   get status(): { subjects: number; newest: Commitment | undefined } {
     return {
       subjects: this.#options.builder.heads.subjects,
@@ -62,17 +64,20 @@ export class LogHeads {
     };
   }
 
-  /** SPIFFE IDs of all that entries are about, refused ones included. */
+  /** Returns the SPIFFE ID of every subject in the log, including callers that were denied. */
   workloads(): string[] {
     return this.#options.builder.heads
       .all()
       .flatMap(({ subject }) => (subject.startsWith('spiffe://') ? subject : []));
   }
 
-  /** Also in an idle log: that is how a monitor tells it from a silent one. @param intervalMs undefined: on demand only */
+  /**
+   * Commits periodically, even when the log is idle, so that a monitor can distinguish an idle log from a stalled one.
+   * @param intervalMs undefined to commit only on demand
+   */
   commitEvery(intervalMs: number | undefined): void {
     if (intervalMs === this.#intervalMs) return;
-    // Monitors go by the interval that was promised last: they learn of another at once.
+    // Monitors enforce the last announced interval, so announce a change immediately.
     const withinMs = this.#intervalMs === undefined ? FIRST_COMMITMENT_WITHIN_MS : 0;
     this.#intervalMs = intervalMs;
     this.#callOff?.();
@@ -85,18 +90,18 @@ export class LogHeads {
     this.#callOff = clock.after(Math.min(intervalMs, withinMs), tick);
   }
 
-  /** A durable commitment that covers every entry appended before the call. @throws AuditError */
+  /** Returns a durable commitment that covers every entry appended before the call. @throws AuditError */
   commit(): Promise<Commitment> {
     this.#next ??= this.#commit();
     return this.#next;
   }
 
-  /** The last commitment whose time is before this one, of those before the leaf index if one is given. */
+  /** Returns the last commitment dated before `time` and, if `leafIndex` is given, located before that index. */
   before(time: string, leafIndex?: number): Promise<Commitment | undefined> {
     return this.#last({ until: time, before: leafIndex });
   }
 
-  /** The commitment that follows both `before(time)` and the leaf index; undefined when there is none yet. */
+  /** Returns the first commitment after both `before(time)` and `leafIndex`, or undefined if there is none yet. */
   async atOrAfter(time: string, leafIndex = -1): Promise<Commitment | undefined> {
     let found = await this.#last({});
     let low = Math.max((await this.before(time))?.leaf ?? -1, leafIndex) + 1;
@@ -110,11 +115,11 @@ export class LogHeads {
     return found;
   }
 
-  /** @throws AuditError when the entries before the commitment are missing, or do not make its map */
+  /** @throws AuditError if the entries before the commitment are missing or do not produce its map root */
   async prove(commitment: Commitment, subject: string, signal?: AbortSignal): Promise<HeadProof> {
     const known = this.#maps.get(commitment.root);
     if (known !== undefined) return this.#remember(known).prove(subject);
-    // One at a time, however many ask: each holds all subjects in memory.
+    // Rebuild one map at a time, because each rebuild holds all subjects in memory.
     const rebuilt = this.#rebuilding.then(async () =>
       this.#remember(this.#maps.get(commitment.root) ?? (await this.#rebuild(commitment, signal))),
     );
@@ -122,7 +127,10 @@ export class LogHeads {
     return (await rebuilt).prove(subject);
   }
 
-  /** Never rejects. Should a crash lose the last of its entries, the snapshot is passed over as one of another history. */
+  /**
+   * Never rejects. If a crash loses the last entry in the snapshot, the snapshot no longer matches the log and is
+   * ignored.
+   */
   saveSnapshot(): Promise<void> {
     const { nextLeaf, heads } = this.#options.builder;
     return this.history.save(nextLeaf, heads.all());
@@ -136,7 +144,7 @@ export class LogHeads {
   async #commit(): Promise<Commitment> {
     const { builder, append, reader } = this.#options;
     await hashInTurns(builder.heads);
-    // Nothing is awaited from here until the entry has its place: the map is of all entries before it.
+    // Do not await between here and the sequencing of the entry: the map must cover exactly the entries before it.
     this.#next = undefined;
     const { root, subjects } = this.#remember(builder.heads.hash());
     const detail = { root, subjects, intervalMs: this.#intervalMs };
@@ -174,7 +182,10 @@ export class LogHeads {
   }
 }
 
-/** Leaves one turn's work. Each turn also takes as many heads as have changed since the last, so it ends under any load. */
+/**
+ * Hashes heads in slices, yielding in between, until one slice remains. Each slice also includes as many heads as
+ * changed since the previous one, so the loop ends under any load.
+ */
 async function hashInTurns(heads: SubjectHeads, signal?: AbortSignal): Promise<void> {
   for (let left = heads.unhashed - HEADS_PER_TURN; left > 0; left -= HEADS_PER_TURN) {
     signal?.throwIfAborted();

@@ -1,18 +1,19 @@
-/** Entries that are durable and not yet published, with their leaf hashes. */
+/** Buffers durable entries and their leaf hashes until they are published. */
 
 import { HASH_BYTES } from '../tlog/hash.ts';
 import type { Batch } from '../write/batch.ts';
 
-/** Of each entry: its leaf hash, and u32be where it ends. */
+/** Each entry's record is its leaf hash followed by its end offset (u32be). */
 const RECORD_BYTES = HASH_BYTES + 4;
 const LEAST_BYTES = 64 * 1024;
 
 /**
- * Entries are counted from 0, the oldest. They wait for a second, which is long enough for the collector to take a buffer
- * for one that stays: it would be freed by the next full collection, megabytes later. So all of them are copied into memory
- * that is used again.
+ * Entries are indexed from 0, oldest first. They stay here for about a second, long enough for V8 to promote their
+ * buffers to the old generation, where megabytes would accumulate until a full collection. The backlog therefore copies
+ * them into reusable buffers.
  *
- * That is why `bundled` and `hash` are only lent, until the next `drop`. What `entries` gives is the caller's.
+ * As a result, `bundled` and `hash` return borrowed views that are valid only until the next `drop`. `entries` returns
+ * a copy.
  */
 export class Backlog {
   #body: Buffer = Buffer.allocUnsafeSlow(LEAST_BYTES);
@@ -41,17 +42,19 @@ export class Backlog {
     }
   }
 
-  /** Lent. */
+  /** Returns a borrowed view. */
   hash(index: number): Uint8Array {
     return this.#records.subarray(index * RECORD_BYTES, index * RECORD_BYTES + HASH_BYTES);
   }
 
-  /** Lent: entries `from` up to `to`, as in an entry bundle. What is not there is left out. */
+  /**
+   * Returns a borrowed view of entries [`from`, `to`) in entry bundle encoding. The range is clamped to the backlog.
+   */
   bundled(from = 0, to = this.#size): Buffer {
     return this.#body.subarray(this.#startOf(from), this.#startOf(to));
   }
 
-  /** The same entry by entry, as views of one copy. */
+  /** Returns entries [`from`, `to`) individually, as views of one new copy. */
   entries(from: number, to: number): Uint8Array[] {
     const copy = Buffer.from(this.bundled(from, to));
     const entries: Uint8Array[] = [];
@@ -63,7 +66,7 @@ export class Backlog {
     return entries;
   }
 
-  /** Forgets so many of the oldest. */
+  /** Removes the `count` oldest entries. */
   drop(count: number): void {
     const dropped = this.#startOf(count);
     this.#body = without(this.#body, dropped, this.bytes);
@@ -79,7 +82,7 @@ export class Backlog {
   }
 }
 
-/** The same buffer or a larger one; what was lent of it stays as it is. */
+/** Returns `buffer`, or a larger copy if `more` bytes do not fit. Borrowed views stay valid. */
 function withRoom(buffer: Buffer, used: number, more: number): Buffer {
   if (used + more <= buffer.length) return buffer;
   const larger = Buffer.allocUnsafeSlow(2 * (used + more));
@@ -87,7 +90,7 @@ function withRoom(buffer: Buffer, used: number, more: number): Buffer {
   return larger;
 }
 
-/** Without its first bytes; a smaller one where a burst has left it far larger than it was needed. */
+/** Removes the first `dropped` bytes. Moves to a smaller buffer if a burst left this one far too large. */
 function without(buffer: Buffer, dropped: number, used: number): Buffer {
   const enough = Math.max(LEAST_BYTES, 2 * used);
   const rest = buffer.length > 4 * enough ? Buffer.allocUnsafeSlow(enough) : buffer;

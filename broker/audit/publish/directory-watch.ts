@@ -1,6 +1,6 @@
 /**
- * Notices that the log's directory is no longer what this broker has made of it: deleted, replaced by a copy, or written by
- * somebody else. No write fails then: a file that is open takes bytes long after its name is gone.
+ * Detects that the log directory was deleted, replaced by a copy, or written to by another process. Writes do not fail
+ * in those cases, because an open file stays writable after it is unlinked.
  */
 
 import { parseTreeHead } from '../tlog/checkpoint.ts';
@@ -20,7 +20,10 @@ interface DirectoryWatchOptions {
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
-/** Also where checkpoints are rarer: what is acknowledged until the next look is in memory alone. */
+/**
+ * Applies even if the publish interval is longer: after a deletion, entries acknowledged before the next check exist
+ * only in memory.
+ */
 const LONGEST_INTERVAL_MS = 1000;
 
 export class DirectoryWatch {
@@ -33,7 +36,7 @@ export class DirectoryWatch {
     this.#options = options;
   }
 
-  /** Looks at intervals from now on, also while the log is idle. */
+  /** Starts periodic checks, which also run while the log is idle. */
   start(): void {
     if (this.#isStopped) return;
     const { clock, limits, onWarning } = this.#options;
@@ -55,7 +58,9 @@ export class DirectoryWatch {
     this.#callOff?.();
   }
 
-  /** @throws TlogError, after `onDisturbed`; StorageError when nothing can be said */
+  /**
+   * @throws TlogError, after calling `onDisturbed`, if the directory was modified; StorageError if it cannot be checked
+   */
   async check(): Promise<void> {
     try {
       await this.#options.writer.requireOwnSegments();
@@ -68,12 +73,12 @@ export class DirectoryWatch {
 
   async #requirePublished(): Promise<void> {
     const { storage, publisher } = this.#options;
-    // Before the file is read: publishing goes on meanwhile, and only makes the tree head newer.
+    // Get the size before reading the file. Concurrent publishing can only make the tree head newer.
     const { treeSize } = publisher;
     if (treeSize === 0) return;
     if ((await storage.identify('tile/entries')) === undefined)
       throw new TlogError('its entries were deleted');
-    // Without a tree head the log is whole, and the next publication writes one.
+    // A missing tree head loses no data. The next publication writes a new one.
     const bytes = await readIfPresent(storage, TREE_HEAD);
     const found = bytes === undefined ? treeSize : parseTreeHead(Buffer.from(bytes).toString()).treeSize;
     if (found < treeSize)

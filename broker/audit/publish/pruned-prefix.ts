@@ -1,4 +1,4 @@
-/** The beginning of a log that retention has taken away, and the way to its entries while an archive has them. */
+/** Tracks the pruned prefix of a log and reads its entries from the archive. */
 
 import { equalHashes, leafHash, TlogError } from '../tlog/hash.ts';
 import type { Pruned } from '../tlog/pruned.ts';
@@ -6,9 +6,9 @@ import { PrunedError } from '../tlog/published.ts';
 import { splitBundle, TILE_WIDTH, tilePath } from '../tlog/tile.ts';
 
 export class PrunedPrefix {
-  /** Undefined: nothing is pruned. */
+  /** Undefined if nothing is pruned. */
   current: Pruned | undefined;
-  /** An entry bundle by its index; undefined when the archive does not have it. */
+  /** Reads an entry bundle by index. Returns undefined if the archive does not have it. */
   readArchived: (index: number) => Promise<Uint8Array | undefined> = async () => undefined;
 
   constructor(current: Pruned | undefined) {
@@ -20,7 +20,11 @@ export class PrunedPrefix {
     return this.current?.size ?? 0;
   }
 
-  /** @param leaves its tile of leaf hashes: an archive is not trusted @throws PrunedError, TlogError */
+  /**
+   * Reads an archived entry bundle and verifies it, because the archive is untrusted.
+   * @param leaves the bundle's level 0 tile
+   * @throws PrunedError, TlogError
+   */
   async bundle(index: number, leaves: Uint8Array): Promise<Uint8Array> {
     const bytes = await this.readArchived(index);
     if (bytes === undefined) throw new PrunedError(this.size);
@@ -33,7 +37,7 @@ export function bundlePath(index: number): string {
   return tilePath({ level: 'entries', index, width: TILE_WIDTH });
 }
 
-/** @throws TlogError about `name` unless these are the entries of that tile of leaf hashes */
+/** @throws TlogError, naming `name`, unless the bundle's entries hash to `leaves` */
 export function requireBundleOf(leaves: Uint8Array, bundle: Uint8Array, name: string): void {
   if (!equalHashes(Buffer.concat(splitBundle(bundle).map(leafHash)), leaves))
     throw new TlogError(`${name} does not hold the entries that were logged`);

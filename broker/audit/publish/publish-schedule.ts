@@ -1,5 +1,5 @@
-// When the log is published and signed: a while after each entry, at once for whoever needs a checkpoint that covers
-// one, and again after a failure.
+// Schedules publishing and signing: at an interval after new entries, on demand when a caller needs a checkpoint, and
+// again after a failure.
 
 import { AuditError } from '../entry/entry.ts';
 import { type Clock, sleep } from '../write/clock.ts';
@@ -7,7 +7,7 @@ import type { Storage } from '../write/storage.ts';
 import type { Publisher, SignedCheckpoint } from './publisher.ts';
 import { UnsignedError } from './signers.ts';
 
-/** For callers: what its key's token said is in the operator's log. */
+/** Messages for callers. The token's own error goes only to the operational log. */
 const UNSIGNED: Readonly<Record<UnsignedError['reason'], string>> = {
   KEY_UNUSABLE: 'the log is written, and not signed: what its key signs does not verify',
   TOKEN_UNREACHABLE: 'the log is written, and not signed: the token with its key does not sign now',
@@ -22,7 +22,7 @@ interface PublishScheduleOptions {
     readonly freshDelayMs: number;
     readonly reservedBytes: number;
   };
-  /** Nothing is published after what cannot be gone on with. */
+  /** Returns an error if the log is inconsistent, which stops all publishing. */
   readonly inconsistency: () => AuditError | undefined;
   readonly onWarning: (message: string, error: unknown) => void;
 }
@@ -44,12 +44,12 @@ export class PublishSchedule {
     return this.#failure;
   }
 
-  /** As of the last attempt. */
+  /** As measured at the last publish attempt. */
   get isSpaceLow(): boolean {
     return this.#isSpaceLow;
   }
 
-  /** @throws AuditError when it could not be written or signed; another attempt is arranged for then */
+  /** @throws AuditError if writing or signing fails; a retry is then scheduled */
   async publish(): Promise<void> {
     const { publisher, onWarning } = this.#options;
     this.#requireConsistent();
@@ -73,7 +73,7 @@ export class PublishSchedule {
     }
   }
 
-  /** After the interval, unless it is published before. */
+  /** Schedules a publication after the interval, unless one happens sooner. */
   later(): void {
     if (this.#isStopped) return;
     const { clock, limits } = this.#options;
@@ -84,7 +84,7 @@ export class PublishSchedule {
   }
 
   now(): void {
-    // publish() has told of its failure, and has arranged for the next attempt.
+    // publish() has already reported the failure and scheduled a retry.
     this.publish().catch(() => undefined);
   }
 
@@ -93,7 +93,7 @@ export class PublishSchedule {
     this.#callOff?.();
   }
 
-  /** The newest checkpoint if it covers so many entries; otherwise one that is made now. @throws AuditError */
+  /** Returns the latest checkpoint if it covers `size` entries. Otherwise signs a new one. @throws AuditError */
   async checkpointCovering(size: number): Promise<SignedCheckpoint> {
     const { publisher } = this.#options;
     const known = publisher.checkpoint;

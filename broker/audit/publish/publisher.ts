@@ -1,4 +1,4 @@
-/** Makes tiles, entry bundles, tree head and checkpoint out of durable entries, and reads them back. */
+/** Publishes durable entries as tiles, entry bundles, a tree head and a checkpoint, and reads those files back. */
 
 import { formatTreeHead, type TreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -29,13 +29,13 @@ export interface SignedCheckpoint {
   readonly treeSize: number;
 }
 
-/** What an earlier run published. */
+/** The published state left by a previous run. */
 export interface Published {
   readonly edge: TreeEdge;
-  /** The unfinished entry bundle. */
+  /** The partial entry bundle. */
   readonly bundle: Uint8Array;
   readonly checkpoint: SignedCheckpoint | undefined;
-  /** Partial tiles that may lie about. */
+  /** Paths of partial tiles that may still be on disk. */
   readonly partials: readonly string[];
   readonly pruned?: Pruned | undefined;
 }
@@ -43,42 +43,44 @@ export interface Published {
 interface PublisherOptions {
   readonly storage: Storage;
   readonly origin: string;
-  /** What was added so far is being published; the next `onPublished` tells of that, unless this comes again first. */
+  /**
+   * Called when publication of the entries added so far starts. The next `onPublished` refers to the most recent call.
+   */
   readonly onPublishing: () => void;
-  /** Entries up to `treeSize` are in published tiles. */
+  /** Called when the first `treeSize` entries are in published tiles. */
   readonly onPublished: (treeSize: number) => Promise<void>;
-  /** Rejects when nothing may be published into the directory as it is. */
+  /** Rejects if the directory is no longer safe to publish to. */
   readonly checkDirectory?: () => Promise<void>;
-  /** A checkpoint of this tree is durable. */
+  /** Called when a checkpoint for this tree is durable. */
   readonly onSigned: (tree: Pick<TreeHead, 'treeSize' | 'rootHash'>) => void;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
 export const TREE_HEAD = 'treehead';
 export const CHECKPOINT = 'checkpoint';
-// Entries hashed into tiles before the event loop gets a turn: about a millisecond.
+// Entries to hash into tiles before yielding to the event loop. Takes about a millisecond.
 const ENTRIES_PER_TURN = 1024;
 
 /**
- * Turns durable entries into what C2SP tlog-tiles publishes: entry bundles, tiles of hashes, a signed checkpoint.
+ * Publishes durable entries in the C2SP tlog-tiles format: entry bundles, hash tiles and a signed checkpoint.
  *
- * Order: tiles, their directories, then the tree head, and only then is that tree head signed, so that the log never
- * signs what it could forget (c2sp.org/tlog-checkpoint: "persist before signing"). Each file is written under another
- * name, synced and renamed: a crash leaves the old one or the new one. If anything fails, nothing is taken over and
- * the next attempt begins again from the same tree.
+ * It syncs the tiles, then their directories, then the tree head, and only then signs. The log therefore never signs a
+ * tree that it could lose (see c2sp.org/tlog-checkpoint). Each file is written under a temporary name, synced and
+ * renamed, so a crash leaves either the old or the new version. If a write fails, the in-memory state is unchanged and
+ * the next attempt starts from the same tree.
  */
 export class Publisher {
   readonly pruned: PrunedPrefix;
-  /** Writes into the log's directory, until `stop`. */
+  /** Writes files in the log directory. Fails after `stop`. */
   readonly files: WholeFiles;
   readonly #options: PublisherOptions;
   #edge: TreeEdge;
   #bundle: Uint8Array;
   #checkpoint: SignedCheckpoint | undefined;
   #signers: readonly CheckpointSigner[] = [];
-  /** From leaf index `treeSize` on. */
+  /** Entries from leaf index `treeSize` onwards. */
   readonly #backlog = new Backlog();
-  /** Leaf index of an entry that was added at another place than its own: nothing is published any more. */
+  /** Leaf index of an entry that was added out of order. Once set, publishing stops permanently. */
   #misplaced: number | undefined;
   #taken = Promise.withResolvers<void>();
   #partials: Set<string>;
@@ -102,12 +104,12 @@ export class Publisher {
     return this.#options.origin;
   }
 
-  /** Entries in published tiles. */
+  /** Number of entries in published tiles. */
   get treeSize(): number {
     return this.#edge.size;
   }
 
-  /** Entries before this leaf index were taken out of the log by retention; 0: none. */
+  /** Entries before this leaf index are pruned. 0 if none are. */
   get prunedBefore(): number {
     return this.pruned.size;
   }
@@ -116,17 +118,17 @@ export class Publisher {
     return this.#checkpoint;
   }
 
-  /** Bytes of entries that are durable and not published. They are kept in memory. */
+  /** Size of the durable, unpublished entries, which are held in memory. */
   get waitingBytes(): number {
     return this.#backlog.bytes;
   }
 
-  /** Resolves when some of them have been published. */
+  /** Resolves the next time that waiting entries are published. */
   whenTaken(): Promise<void> {
     return this.#taken.promise;
   }
 
-  /** Entries that are durable, published or not. */
+  /** Number of durable entries, published or not. */
   get durableSize(): number {
     return this.treeSize + this.#backlog.size;
   }
@@ -139,14 +141,14 @@ export class Publisher {
     return this.#signers.length > 0 && this.treeSize > 0 && this.#checkpoint?.treeSize !== this.treeSize;
   }
 
-  /** @throws TlogError when one is not this log's key */
+  /** @throws TlogError if a key's name is not this log's origin */
   setSigners(signers: readonly CheckpointSigner[]): void {
     if (signers.some(({ verifierKey }) => parseVerifierKey(verifierKey).name !== this.#options.origin))
       throw new TlogError('the name of the key of a log is its origin');
     this.#signers = signers;
   }
 
-  /** Root hash that the tree will have at a size between `treeSize` and `durableSize`. */
+  /** Returns the root hash that the tree will have at `size`, which must be between `treeSize` and `durableSize`. */
   rootAhead(size: number): Uint8Array {
     const edge = this.#edge.clone();
     for (let i = 0; i < this.#backlog.size && edge.size < size; i++)
@@ -154,19 +156,22 @@ export class Publisher {
     return edge.root();
   }
 
-  /** Durable entries, in order. */
+  /** Adds a batch of durable entries. Batches must arrive in order. */
   add(batch: Batch): void {
     if (batch.firstLeaf !== this.durableSize) this.#misplaced ??= batch.firstLeaf;
     this.#backlog.add(batch);
   }
 
-  /** Publishes and signs everything that was added before the call. Rejects when it could not be written or signed. */
+  /** Publishes and signs all entries added before the call. Rejects if writing or signing fails. */
   publish(): Promise<void> {
     this.#queued ??= this.#queue();
     return this.#queued;
   }
 
-  /** No file is made or replaced from now on: the next broker may have the log. Resolves when what was under way has ended. */
+  /**
+   * Prevents further writes, because another broker process may now own the log. Resolves when work in progress has
+   * finished.
+   */
   stop(): Promise<void> {
     this.#isStopped = true;
     return this.#tail;
@@ -228,14 +233,14 @@ export class Publisher {
     for (const tile of edge.partialTiles()) addTile(tile);
 
     await this.files.write(files);
-    // Once more: a new tree head would hide that an older copy was put back meanwhile.
+    // Check again: if an older copy replaced the directory in the meantime, a new tree head would hide that.
     await this.#options.checkDirectory?.();
     const head = formatTreeHead({ origin: this.#options.origin, treeSize: edge.size, rootHash: edge.root() });
     await this.files.write([{ path: TREE_HEAD, bytes: Buffer.from(head) }]);
 
     this.#edge = edge;
     this.#bundle = rest;
-    // Nothing that was lent is being written any more: `write` ends only when all its files have.
+    // The borrowed views are no longer in use, because `write` settles only after all its files do.
     backlog.drop(count);
     this.#taken.resolve();
     this.#taken = Promise.withResolvers();
@@ -257,7 +262,9 @@ export class Publisher {
     await this.#removeOldPartials();
   }
 
-  /** Partial tiles that neither the newest tree nor the newest checkpoint needs. Leftovers do no harm. */
+  /**
+   * Removes partial tiles that neither the latest tree nor the latest checkpoint needs. Leftover tiles are harmless.
+   */
   async #removeOldPartials(): Promise<void> {
     const needed = partialsOf(this.treeSize);
     for (const path of this.#partials) {
@@ -272,14 +279,14 @@ export class Publisher {
     for (const path of needed) this.#partials.add(path);
   }
 
-  /** Hashes of a tile of the published tree. @throws TlogError when the tree has no such tile */
+  /** Returns the hashes in a tile of the published tree. @throws TlogError if the tree has no such tile */
   async readTile(level: number, index: number): Promise<Uint8Array> {
     const width = tileWidth(this.treeSize, level, index);
     if (width === 0) throw new TlogError('the tree has no such tile');
     return this.#edge.unfinishedTile(level, index) ?? (await this.#published({ level, index, width }));
   }
 
-  /** Entries of a bundle of the published tree, as many as it has; none when the tree has no such bundle. */
+  /** Returns the entries in a published entry bundle, which may be partial. Empty if the tree has no such bundle. */
   async readEntries(bundleIndex: number): Promise<Uint8Array[]> {
     return splitBundle(await this.#readBundle(bundleIndex));
   }
@@ -297,25 +304,28 @@ export class Publisher {
     return await this.pruned.bundle(index, await this.readTile(0, index));
   }
 
-  /** @throws MissingError when somebody took it away; TlogError */
+  /** @throws MissingError if the file was deleted; TlogError */
   async #published(name: TileName): Promise<Uint8Array> {
     const { storage } = this.#options;
     return await requireTile({ read: (path) => readIfPresent(storage, path) }, name);
   }
 
-  /** Of the entries with leaf indexes `from` up to `to`, those that are durable and not published yet. */
+  /** Returns the durable, unpublished entries with leaf indexes in [`from`, `to`). */
   unpublishedEntries(from: number, to: number = this.durableSize): Uint8Array[] {
     return this.#backlog.entries(from - this.treeSize, to - this.treeSize);
   }
 
-  /** All of them as one segment (`write/rescued.ts`). Without any it still says how long the log has to be. */
+  /**
+   * Encodes all unpublished entries as one segment (see write/rescued.ts). Even an empty segment records the log's
+   * minimum size.
+   */
   unpublishedSegment(): Uint8Array {
     return encodeBatch(this.treeSize, this.#backlog.size, [this.#backlog.bundled()]);
   }
 
   /**
-   * A published file by its C2SP path. Partial tiles are cut from wider ones, so that all of them can be read.
-   * @throws MissingError when the tree has it and somebody took it away; TlogError
+   * Reads a published file by its C2SP path. Partial tiles are sliced from wider ones, so every width is available.
+   * @throws MissingError if the file belongs to the tree but was deleted; TlogError
    */
   async readPublished(path: string): Promise<Uint8Array | undefined> {
     if (path === CHECKPOINT)
@@ -335,7 +345,7 @@ export class Publisher {
   }
 }
 
-/** Paths of the partial tiles of a tree. */
+/** Returns the paths of the partial tiles of a tree of this size. */
 export function partialsOf(treeSize: number): Set<string> {
   const paths = new Set<string>();
   for (let level = 0; level < 7; level++) {

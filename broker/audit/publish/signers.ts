@@ -1,17 +1,17 @@
-/** Has the log's keys sign a note, and verifies each signature before anybody sees it. */
+/** Signs a note with the log's keys and verifies each signature before releasing it. */
 
 import { formatNote, parseVerifierKey, verifySignature } from '../tlog/note.ts';
 
-/** Signs checkpoints: an Ed25519 key, in the HSM where the token can do it. */
+/** An Ed25519 key that signs checkpoints. It is in the HSM if the token supports Ed25519. */
 export interface CheckpointSigner {
-  /** C2SP vkey; its name is the log's origin. */
+  /** The C2SP verifier key. Its name is the log's origin. */
   readonly verifierKey: string;
   sign(bytes: Uint8Array): Promise<Uint8Array>;
-  /** Asked when it has failed: whether the signatures of the others are enough. Default no. */
+  /** Called after this signer fails. True if the other signatures are sufficient. Defaults to false. */
   isOptional?(): boolean;
 }
 
-/** Everything is on disk and published; only the signature is missing. */
+/** The entries are durable and published, but the checkpoint could not be signed. */
 export class UnsignedError extends Error {
   override readonly name = 'UnsignedError';
   readonly reason: 'KEY_UNUSABLE' | 'TOKEN_UNREACHABLE';
@@ -22,7 +22,10 @@ export class UnsignedError extends Error {
   }
 }
 
-/** The signed note, with a line for each signer. @throws UnsignedError when one fails that is not optional, or all fail */
+/**
+ * Returns the signed note, with one signature line per signer. @throws UnsignedError if a required signer fails, or all
+ * signers fail
+ */
 export async function signNote(text: string, signers: readonly CheckpointSigner[]): Promise<string> {
   const results = await Promise.allSettled(signers.map((signer) => signatureOf(text, signer)));
   const signatures = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));

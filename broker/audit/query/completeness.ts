@@ -62,7 +62,7 @@ export function gapsIn(
   return gaps;
 }
 
-/** The gaps of each log of one answer. A log's predecessor counts as included when it is among `logs`. */
+/** Returns the gaps of each queried log. A log's predecessor counts as included if it is among `logs`. */
 export async function findGaps(
   logs: readonly NamedLog[],
   answers: readonly Coverage[],
@@ -88,7 +88,10 @@ async function predecessorCopy(
   return { endsAt, isFinal: isClosed && !isBackup && endsAt >= knownUntil };
 }
 
-/** Takes the start from a broker's answer, which no role's scope limits. Otherwise reads it from the log. */
+/**
+ * Returns where the log's history starts. Prefers the broker's response, which is not limited by the role's scope, to a
+ * query.
+ */
 export async function logStartOf(
   log: Questions,
   { start, prunedBefore }: Pick<Coverage, 'start' | 'prunedBefore'>,

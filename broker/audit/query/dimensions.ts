@@ -1,10 +1,10 @@
-/** The dimensions by which entries are filtered and counted, and where an entry has its values of each. */
+/** Defines the dimensions for filtering and grouping entries, and extracts their values from an entry. */
 
 import { hostOfPeer } from '../../../policy/names/peer-address.ts';
 import type { EntryDraft } from '../entry/entry.ts';
 import { BOUNDS } from '../entry/entry-format.ts';
 
-/** A piece of `attested`. A copy of a log may hold anything, so nothing is taken to be there. */
+/** One piece of evidence in `attested`. A copy of a log is untrusted, so no field is assumed to exist. */
 interface Evidence {
   readonly kind?: unknown;
   readonly issuer?: unknown;
@@ -14,9 +14,9 @@ interface Evidence {
 }
 
 interface Source {
-  /** A value or a list of values. Anything but a number or a non-empty string counts as no value. */
+  /** Returns a value or a list of values. Only numbers and non-empty strings count as values. */
   readonly of: (entry: EntryDraft, evidence: readonly Evidence[] | undefined) => unknown;
-  /** Where the log cuts the value, in bytes. */
+  /** The length in bytes at which the log truncates the value. */
   readonly bound?: number;
 }
 
@@ -47,12 +47,12 @@ export type Field =
   | 'vote'
   | 'artifact';
 
-/** README.md in this folder says what each means. */
+/** docs/reference/audit-formats.md describes each dimension. */
 export const FIELDS: Readonly<Record<Field, Source>> = {
   workload: source((entry) => entry.subject, BOUNDS.subject),
   onBehalfOf: source((entry) => entry.attested?.onBehalfOf?.subject),
   key: source((entry) => entry.key, BOUNDS.key),
-  // A re-encryption is of two versions: `version` encrypted, and `inputs.pinned` decrypted. A refusal has the second alone.
+  // Re-encryption involves two versions: `version` encrypts and `inputs.pinned` decrypts. A denial has only the latter.
   version: source(({ version, inputs }) => (inputs?.['pinned'] ? [version, inputs['pinned']] : version)),
   kind: source((entry) => entry.kind),
   operation: source((entry) => entry.operation, BOUNDS.short),
@@ -69,7 +69,7 @@ export const FIELDS: Readonly<Record<Field, Source>> = {
   issuer: source((_entry, evidence) => evidence?.map(({ issuer }) => issuer)),
   ca: source((entry) => entry.authorities),
   peer: source(({ peer }) => (typeof peer === 'string' ? hostOfPeer(peer) : undefined), BOUNDS.peer),
-  // Of votes. A use has only the leaf indexes of its votes: questions follow those.
+  // Only votes name an approver. A key use lists the leaf indexes of its votes, and queries follow them.
   approver: source(({ kind, detail }) => (kind === 'approval' ? detail?.['approver'] : undefined)),
   approval: source((entry) => approvalOf(entry)?.id ?? approvalOf(entry)),
   vote: source((entry) => approvalOf(entry)?.votes),
@@ -83,7 +83,7 @@ type ClaimDimension = `claim:${string}`;
 /** `day` is `2026-03-01` and `hour` is `2026-03-01T12`, in UTC. */
 export type Dimension = Field | DigestDimension | ClaimDimension | 'day' | 'hour';
 
-/** All but claims. */
+/** All dimensions except claims. */
 export const DIMENSIONS: readonly string[] = [...Object.keys(FIELDS), 'input', 'output', 'day', 'hour'];
 
 export function claimDimension(issuer: string, name: string): ClaimDimension {
@@ -94,7 +94,10 @@ export function isDimension(name: string): name is Dimension {
   return DIMENSIONS.includes(name) || /^claim:[^:]{1,255}:.{1,255}$/.test(name);
 }
 
-/** Each once. `approver` is that of a vote alone: the approvers of a use stand in other entries. */
+/**
+ * Returns the entry's distinct values for a field. `approver` is set only for votes, because a use's approvers are in
+ * other entries.
+ */
 export function valuesOf(entry: EntryDraft, field: Field): string[] {
   const values = [FIELDS[field].of(entry, evidenceOf(entry))].flat();
   return [...new Set(values.filter(isValue).map(String))];
@@ -104,21 +107,21 @@ export function isValue(value: unknown): value is string | number {
   return typeof value === 'number' || (typeof value === 'string' && value !== '');
 }
 
-/** The workload's own evidence, then the token of the subject that it acted for. */
+/** Returns the workload's own evidence, followed by the token of the subject that it acted for. */
 export function evidenceOf({ attested }: EntryDraft): readonly Evidence[] | undefined {
   if (!Array.isArray(attested?.evidence)) return undefined;
   const delegated = (attested.onBehalfOf as { readonly evidence?: Evidence } | undefined)?.evidence;
   return [...attested.evidence, delegated].filter(Boolean);
 }
 
-/** A use on somebody's behalf is under two rules. */
+/** A delegated use matches two rules: the actor's and the subject's. */
 function rulesOf({ rule, inputs }: EntryDraft): unknown {
   const rules = inputs?.['rules'] as { readonly actor?: unknown; readonly subject?: unknown } | undefined;
   return rules ? [rule, rules.actor, rules.subject] : rule;
 }
 
 function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
-  // In what operators did, `detail.token` is a name and no serial.
+  // In entries for operator actions, `detail.token` is a token name, not a serial.
   if (!Array.isArray(attempts))
     return kind === 'key-proof' || (kind === 'token' && subject === 'lastmile')
       ? detail?.['token']
@@ -127,7 +130,10 @@ function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
   return attempts.slice(-BOUNDS.attempts).map((attempt) => attempt?.token);
 }
 
-/** What is signed in a DSSE envelope is its encoding: the payload and the subjects of a statement are among the facts. */
+/**
+ * A DSSE signature covers the envelope's encoding, so the payload digest and the statement's subjects come from
+ * `facts`.
+ */
 function artifactsOf({ inputs }: EntryDraft): unknown {
   const typed = inputs?.['typed'] as
     | { type?: unknown; facts?: { sha256?: unknown; subjects?: unknown } }
@@ -137,7 +143,7 @@ function artifactsOf({ inputs }: EntryDraft): unknown {
   return [typed.facts?.sha256, ...subjects.flatMap((subject) => Object.values(subject?.digest ?? {}))];
 }
 
-/** Entries about an approval have its id here; those that used one have a record. */
+/** An entry about an approval holds its id here. An entry that used an approval holds an object. */
 function approvalOf({ inputs, detail }: EntryDraft) {
   return (inputs?.['approval'] ?? detail?.['approval']) as { id?: unknown; votes?: unknown } | undefined;
 }

@@ -1,13 +1,15 @@
-/** Which entries a question is about. */
+/** Defines the filter that selects entries in a query. */
 
 import { type Dimension, isDimension } from './dimensions.ts';
 
 type Values = string | number | readonly (string | number)[];
 
 /**
- * Everything that it names must hold. A dimension holds when the entry has one of the given values: `''` stands for having
- * none, and an empty list holds for no entry. `credential` also finds what rests on evidence of that digest, so that the
- * thief of an X.509-SVID does not vanish from the search by attesting with it.
+ * An entry matches if all conditions hold. A dimension matches if the entry has any of the given values. `''` matches
+ * an entry with no value, and an empty list matches nothing.
+ *
+ * `credential` also matches evidence with that digest. A search for a stolen X.509-SVID therefore finds credentials
+ * issued for it.
  */
 export type Filter = { readonly [Name in Dimension]?: Values | undefined } & {
   /** RFC 3339; inclusive. */
@@ -15,12 +17,15 @@ export type Filter = { readonly [Name in Dimension]?: Values | undefined } & {
   /** Exclusive. */
   readonly until?: string | undefined;
   readonly allOf?: readonly Filter[] | undefined;
-  /** An empty list holds for no entry. */
+  /** An empty list matches nothing. */
   readonly anyOf?: readonly Filter[] | undefined;
   readonly not?: Filter | undefined;
 };
 
-/** What a tail leaves out: each of its calls is an entry, which would end the next call's wait at once, for ever. */
+/**
+ * The entries that `Audit.Tail` omits. Each Tail call is audited, so its entry would otherwise wake the next call in an
+ * endless loop.
+ */
 export const TAIL_LOOKS: Filter = { kind: 'method', operation: 'Audit.Tail', decision: 'allow' };
 
 export interface Condition {
@@ -28,7 +33,7 @@ export interface Condition {
   readonly values: string[];
 }
 
-/** The filter's own, without those of the filters in it. @throws TypeError for a name that is no dimension */
+/** Returns the filter's top-level conditions, without nested filters. @throws TypeError for an unknown dimension */
 export function conditionsOf({ since, until, allOf, anyOf, not, ...named }: Filter): Condition[] {
   return Object.entries(named).flatMap(([dimension, values]) => {
     if (!isDimension(dimension)) throw new TypeError(`${dimension} is no dimension of entries`);

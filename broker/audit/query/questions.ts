@@ -1,4 +1,6 @@
-/** How a log is asked for entries and counts: the same inside its broker, through the broker's API, and of a copy. */
+/**
+ * Defines the audit log query interface, which is the same inside the broker, over its API and on a copy of the log.
+ */
 
 import type { Entry } from '../entry/entry-format.ts';
 import type { Dimension } from './dimensions.ts';
@@ -14,10 +16,10 @@ export interface LoggedEntry {
   readonly entry: Entry;
 }
 
-/** Leaf indexes. Several questions with the same `before` are about the same entries, however the log grows. */
+/** A range of leaf indexes. Queries with the same `before` see the same entries, even while the log grows. */
 export interface LeafRange {
   readonly from?: number | undefined;
-  /** Exclusive; the end of the log when left out. */
+  /** Exclusive. Defaults to the end of the log. */
   readonly before?: number | undefined;
 }
 
@@ -25,7 +27,7 @@ export interface PageRequest extends LeafRange {
   /** 1 to `MAX_LIMIT`. */
   readonly limit?: number | undefined;
   readonly oldestFirst?: boolean | undefined;
-  /** Goes on counting for a while when the page is full. */
+  /** Keeps counting matches, up to a limit, after the page is full. */
   readonly withTotal?: boolean | undefined;
 }
 
@@ -43,35 +45,41 @@ export interface LogStart {
   readonly knownUntil?: string;
 }
 
-/** Which part of the log an answer is about. */
+/** Describes which part of the log a result covers. */
 export interface Coverage {
   readonly logSize: number;
-  /** Entries before this leaf index were pruned, and are in no answer. */
+  /** Entries before this leaf index are pruned and never appear in results. */
   readonly prunedBefore: number;
-  /** The asker's role sees only a part of the log. */
+  /** True if the caller's role can see only part of the log. */
   readonly scoped: boolean;
-  /** The other brokers of its cluster, whose logs are not in it. Absent: there are none, or a copy was asked. */
+  /**
+   * Origins of the cluster's other brokers, whose logs this result does not cover. Absent if there are none, or for a
+   * copy.
+   */
   readonly otherOrigins?: readonly string[];
-  /** Only in a broker's answer: use `logStartOf`. */
+  /** Set only in a broker's response. Read it through `logStartOf`. */
   readonly start?: LogStart;
 }
 
 export interface Page extends Coverage {
-  /** Where a broker has answered. */
+  /** Set only in a broker's response. */
   readonly origin?: string;
   readonly entries: readonly LoggedEntry[];
-  /** Matching entries in the range, these included; a lower bound unless `isTotalExact`. */
+  /** Number of matches in the range, including this page. A lower bound unless `isTotalExact`. */
   readonly total: number;
   readonly isTotalExact: boolean;
-  /** What is left to ask for, even after a page without entries; undefined: nothing. */
+  /** The range to query next, or undefined at the end. An empty page may still have a remaining range. */
   readonly rest: LeafRange | undefined;
 }
 
 export interface Group {
-  /** One for each dimension that was asked for; `''`: none. An entry with several values is in the group of each. */
+  /** One value per requested dimension, or `''` for none. An entry with several values counts in the group of each. */
   readonly values: readonly string[];
   count: number;
-  /** The earliest and the latest time, RFC 3339. Where a clock went back, they are not those of the two leaves. */
+  /**
+   * The earliest and latest entry time (RFC 3339). If the clock was set back, these may not belong to `firstLeaf` and
+   * `lastLeaf`.
+   */
   firstAt: string;
   lastAt: string;
   firstLeaf: number;
@@ -80,22 +88,25 @@ export interface Group {
 
 export interface Counts extends Coverage {
   readonly groups: readonly Group[];
-  /** Matching entries, each once. */
+  /** Number of distinct matching entries. */
   readonly total: number;
 }
 
 export interface PartialCounts extends Counts {
-  /** What is not counted yet; undefined: nothing. */
+  /** The range not yet counted, or undefined at the end. */
   readonly rest: LeafRange | undefined;
 }
 
-/** Each answer is bounded in size and time. `allEntries`, `firstEntries` and `countAll` ask until they have everything. */
+/**
+ * Each response is limited in size and time. `allEntries`, `firstEntries` and `countAll` paginate to get a complete
+ * result.
+ */
 export interface Questions {
   page(filter: Filter, request?: PageRequest): Promise<Page>;
   count(filter: Filter, by: readonly Dimension[], range?: LeafRange): Promise<PartialCounts>;
 }
 
-/** Every page, of the entries that the log had at the first. */
+/** Yields every page. Entries appended after the first page are excluded. */
 export async function* allPages(
   log: Questions,
   filter: Filter,
@@ -108,7 +119,7 @@ export async function* allPages(
   }
 }
 
-/** Every matching entry, a page in memory at a time. */
+/** Yields every matching entry, holding one page in memory at a time. */
 export async function* allEntries(
   log: Questions,
   filter: Filter,
@@ -117,7 +128,7 @@ export async function* allEntries(
   for await (const { entries } of allPages(log, filter, request)) yield* entries;
 }
 
-/** A page that has fewer than `limit` entries only when there are no more. */
+/** Paginates until it has `limit` entries or there are no more matches. */
 export async function firstEntries(log: Questions, filter: Filter, request: PageRequest = {}): Promise<Page> {
   const { limit = DEFAULT_LIMIT } = request;
   let page = await log.page(filter, { ...request, limit: Math.min(MAX_LIMIT, limit) });
@@ -133,7 +144,7 @@ export async function firstEntries(log: Questions, filter: Filter, request: Page
   return page;
 }
 
-/** Complete counts, the largest group first. All groups are held in memory. */
+/** Returns complete counts, largest group first. Holds all groups in memory. */
 export async function countAll(
   log: Questions,
   filter: Filter,

@@ -1,4 +1,7 @@
-/** One question to the logs of several brokers. Leaf indexes mean nothing between logs: they are put together by time. */
+/**
+ * Runs one query over several brokers' logs. Leaf indexes are not comparable across logs, so results are merged by
+ * time.
+ */
 
 import type { Dimension } from './dimensions.ts';
 import type { Filter } from './filter.ts';
@@ -7,16 +10,16 @@ import { addTo, type Counts, type Coverage, countAll, type Group, type Questions
 export interface NamedLog {
   readonly origin: string;
   readonly log: Questions;
-  /** It is a backup's copy, so its broker may have written later entries. */
+  /** True for a copy from a backup, whose broker may have written later entries. */
   readonly isBackup?: boolean;
 }
 
-/** Brokers of the cluster whose logs are not among those that were asked. */
+/** Returns the origins of the cluster's brokers whose logs were not queried. */
 export function leftOut(asked: readonly string[], answers: readonly Coverage[]): readonly string[] {
   return [...new Set(answers.flatMap(({ otherOrigins = [] }) => otherOrigins)).difference(new Set(asked))];
 }
 
-/** Each source in its own order, whatever its clock did; of their next ones the earliest, or the latest. */
+/** Merges the sources by time. Each source keeps its own order, even if its clock was set back. */
 export async function* inOrderOfTime<T extends { readonly entry: { readonly time: string } }>(
   sources: readonly (AsyncIterable<T> | Iterable<T>)[],
   oldestFirst: boolean,
@@ -39,7 +42,7 @@ export async function* inOrderOfTime<T extends { readonly entry: { readonly time
   }
 }
 
-/** The sums, the largest group first, and what each log has said. */
+/** Returns the combined counts, largest group first, and each log's own result. */
 export async function countEverywhere(
   logs: readonly NamedLog[],
   filter: Filter,

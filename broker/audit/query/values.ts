@@ -1,4 +1,6 @@
-/** The form that values of a dimension have. A value of another form would silently match nothing, so it is refused. */
+/**
+ * Validates filter values for each dimension. A malformed value is rejected, because it would silently match nothing.
+ */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../policy/names/peer-address.ts';
@@ -40,7 +42,7 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
   output: BASE64URL,
 };
 
-/** Why this is no value of that dimension, or undefined. */
+/** Returns an error message if `value` is not valid for the dimension, otherwise undefined. */
 export function valueObjection(dimension: Dimension, value: string): string | undefined {
   const form = FORMS[dimension];
   if (value === '' || form === undefined || form[0](value)) return undefined;

@@ -1,4 +1,4 @@
-/** The durable entries of a running log, published or not: by entry bundle, and in their order from a leaf index on. */
+/** Reads a running log's durable entries, published or not, by entry bundle or sequentially. */
 
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
@@ -10,17 +10,17 @@ import { PrunedError } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 
 export interface EntryFilter extends Filter {
-  /** 1 to 1000; 50 when left out. */
+  /** 1 to 1000. Defaults to 50. */
   readonly limit?: number | undefined;
   /** Only entries before this leaf index. */
   readonly before?: number | undefined;
-  /** What the asker may see: others are passed over as if they were not there. */
+  /** Selects the entries that the caller may see. The query skips all others silently. */
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
 }
 
 export interface EntryPage {
   readonly entries: readonly LoggedEntry[];
-  /** `before` of the page after this one; undefined when the log was looked through to its beginning. */
+  /** The `before` value for the next page, or undefined if the search reached the start of the log. */
   readonly continueBefore: number | undefined;
 }
 
@@ -33,7 +33,7 @@ export function durableEntries(publisher: Publisher): EntrySource {
       if (kept !== undefined) return kept;
       const first = index * TILE_WIDTH;
       if (first + TILE_WIDTH <= publisher.treeSize) return await publisher.readEntries(index);
-      // Both parts are taken in one turn of the event loop: publishing moves entries from one to the other.
+      // Read both parts in the same event loop turn, because publishing moves entries from one to the other.
       const unpublished = publisher.unpublishedEntries(first, first + TILE_WIDTH);
       const published = await publisher.readEntries(index);
       return [...published, ...unpublished];
@@ -41,7 +41,7 @@ export function durableEntries(publisher: Publisher): EntrySource {
   };
 }
 
-/** Durable entries from a leaf index on, oldest first, up to those that were durable when it was called. */
+/** Yields entries from `fromLeaf`, oldest first, up to the last one that was durable when reading started. */
 export async function* readEntriesFrom(
   publisher: Publisher,
   fromLeaf: number,

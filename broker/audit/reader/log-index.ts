@@ -1,4 +1,4 @@
-/** The broker's index in SQLite: the blocks that answer questions, and the sums of the uses of each key version. */
+/** Maintains the broker's SQLite index, which holds the query blocks and the usage totals of each key version. */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { clearDamaged, type OwnDatabase } from '../../common/fs/own-database.ts';
@@ -9,7 +9,7 @@ import { SearchIndex } from '../query/index/search-index.ts';
 import type { EntryRow } from '../write/batch.ts';
 import { UseSums } from './use-sums.ts';
 
-/** `LMix`. */
+/** ASCII `LMix`. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, last_hash TEXT NOT NULL);
@@ -24,32 +24,30 @@ const SCHEMA = `
   INSERT OR IGNORE INTO state VALUES (1, 0, '');
   PRAGMA user_version = ${INDEX_FORMAT};`;
 
-/** Rows that are looked at together: a fraction of a millisecond, and soon enough for their objects to die young. */
+/**
+ * Rows indexed per batch. A batch takes well under a millisecond, and its objects are freed in V8's young generation.
+ */
 const ROWS_AT_A_TIME = 128;
 
-/**
- * Finds entries without reading all of them.
- *
- * Not a record: it may be deleted, and is built again from the log.
- */
+/** The index is a cache, not a source of truth. If it is deleted, the broker rebuilds it from the log. */
 export class LogIndex {
   readonly search: SearchIndex;
   readonly #db: DatabaseSync;
   #size: number;
   #lastHash: string;
-  /** Taken, and not looked at yet. */
+  /** Rows received but not yet indexed. */
   #fresh: EntryRow[] = [];
   #last: EntryRow | undefined;
-  /** Of what was taken since the last mark. */
+  /** Totals for the rows received since the last `mark`. */
   #open = new UseSums();
-  /** What the next `save` writes: the sums up to that entry. */
+  /** The totals up to entry `last`, which the next `save` writes. */
   #marked: { readonly last: EntryRow; readonly uses: UseSums } | undefined;
   readonly #putUse: StatementSync;
   readonly #putState: StatementSync;
 
   /**
-   * @param path `:memory:` for one that is built at each start
-   * @throws Error when another process has it open
+   * @param path `:memory:` for an index that is rebuilt at each start
+   * @throws Error if another process has the index open
    */
   constructor(path: string, onWarning: (message: string, error: unknown) => void = () => undefined) {
     this.#db = openDatabase(path);
@@ -65,30 +63,33 @@ export class LogIndex {
     this.#putState = this.#db.prepare('UPDATE state SET size = ?, last_hash = ?');
   }
 
-  /** Entries that it has saved: those before this leaf index. */
+  /** Number of entries covered by the saved index. */
   get size(): number {
     return this.#size;
   }
 
-  /** Leaf hash of the last of them, base64url; empty when there is none. */
+  /** Leaf hash of the last saved entry, base64url. Empty if there is none. */
   get lastHash(): string {
     return this.#lastHash;
   }
 
-  /** Of all entries that it has taken, saved or not. A version can have several sums. */
+  /** Returns totals over all received entries, saved or not. A version may have several records. */
   versionUses(key: string): VersionUse[] {
     this.#digest();
     const saved = this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
     return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
-  /** Takes the next durable entries. */
+  /** Receives the next durable entries. */
   take(rows: readonly EntryRow[]): void {
     for (const row of rows) this.#fresh.push(row);
     if (this.#fresh.length >= ROWS_AT_A_TIME) this.#digest();
   }
 
-  /** The next `save` ends with what was taken so far: an index that is ahead of the published tree is made anew at a start. */
+  /**
+   * Limits the next `save` to the entries received so far. An index that is ahead of the published tree would be
+   * rebuilt at startup.
+   */
   mark(): void {
     this.#digest();
     if (this.#last === undefined) return;
@@ -99,7 +100,7 @@ export class LogIndex {
     this.#last = undefined;
   }
 
-  /** In one transaction. @throws what SQLite throws; nothing is forgotten then */
+  /** Saves the marked totals in one transaction. @throws an SQLite error; the totals then stay in memory */
   save(): void {
     if (this.#marked === undefined) return;
     const { last, uses } = this.#marked;
@@ -107,7 +108,7 @@ export class LogIndex {
     this.#marked = undefined;
   }
 
-  /** Takes and saves published entries, from leaf index `size` on. */
+  /** Indexes and saves published entries, which must start at leaf index `size`. */
   add(rows: readonly EntryRow[]): void {
     this.take(rows);
     this.mark();
@@ -122,7 +123,7 @@ export class LogIndex {
     this.search.add(rows);
   }
 
-  /** Begins anew behind entries that are pruned. @param uses the sums of all of those */
+  /** Resets the index to start after the pruned entries. @param uses the totals of all pruned entries */
   beginAt(size: number, lastHash: string, uses: readonly VersionUse[]): void {
     this.clear();
     this.#advance(size, lastHash, uses);
@@ -142,7 +143,7 @@ export class LogIndex {
     this.#lastHash = lastHash;
   }
 
-  /** Forgets the sums, to be made again. Blocks stay: the entries are the same. */
+  /** Clears the totals so that they can be rebuilt. Keeps the blocks, because the entries have not changed. */
   clear(): void {
     this.#db.exec("DELETE FROM uses; UPDATE state SET size = 0, last_hash = ''");
     this.#size = 0;
@@ -159,7 +160,7 @@ function openDatabase(path: string): DatabaseSync {
     return prepareDatabase(path);
   } catch (error) {
     if (path === ':memory:' || !isDamage(error)) throw error;
-    // It is no record: what cannot be read is built again.
+    // The index is only a cache, so rebuild it if it is corrupt.
     clearDamaged(path, OWN);
     return prepareDatabase(path);
   }
@@ -168,7 +169,7 @@ function openDatabase(path: string): DatabaseSync {
 function prepareDatabase(path: string): DatabaseSync {
   const db = openPrivateDatabase(path, OWN);
   try {
-    // NORMAL: after a loss of power it may be older, never broken; what is missing is read from the log.
+    // With NORMAL, a power loss can leave the index stale but not corrupt. The missing part is read from the log.
     db.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = NORMAL;');
     const { user_version: found } = db.prepare('PRAGMA user_version').get() ?? {};
     const stale = found === INDEX_FORMAT ? [] : ['uses', 'blocks', 'columns', ...OWN.tables];

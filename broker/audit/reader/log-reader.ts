@@ -1,4 +1,4 @@
-// The log's reading side: entries by place or by question, and the receipts, proofs and files that prove them.
+// Implements the read side of the log: entry lookups, queries, receipts, proofs and published files.
 
 import { AuditError } from '../entry/entry.ts';
 import type { VersionUse, VersionUses } from '../entry/version-use.ts';
@@ -17,18 +17,21 @@ import { WITNESSED } from '../tlog/witness/cosignature.ts';
 import { durableEntries, type EntryFilter, type EntryPage, readEntriesFrom } from './durable-entries.ts';
 import type { LogIndex } from './log-index.ts';
 
-// A quarter of a million entries: a second or two, of which no turn of the event loop has more than one bundle.
+// About 250,000 entries, which take a second or two. Each event loop turn processes at most one bundle.
 const MAX_BUNDLES_PER_PAGE = 1000;
 
-/** Where checkpoints get their cosignatures. */
+/** The source of witness cosignatures. */
 interface Cosigning {
-  /** The newest checkpoint that a quorum of witnesses has cosigned. */
+  /** The latest checkpoint that a quorum of witnesses has cosigned. */
   readonly witnessed: SignedCheckpoint | undefined;
-  /** Such a checkpoint of at least `size` entries, which are signed already; undefined when there is none in time. */
+  /**
+   * Waits for a cosigned checkpoint covering `size` entries, which must already be signed. Returns undefined on
+   * timeout.
+   */
   covering(size: number): Promise<SignedCheckpoint | undefined>;
 }
 
-/** All that read reject with AUDIT_INCONSISTENT when a file that they need was taken away. */
+/** Read methods reject with AUDIT_INCONSISTENT if a required file is missing. */
 export class LogReader implements VersionUses {
   readonly #publisher: Publisher;
   readonly #index: LogIndex;
@@ -43,24 +46,24 @@ export class LogReader implements VersionUses {
     this.#schedule = schedule;
   }
 
-  /** First line of checkpoints. */
+  /** The log's name, which is the first line of its checkpoints. */
   get origin(): string {
     return this.#publisher.origin;
   }
 
-  /** Entries before this leaf index were taken out of the log by retention; 0: none. */
+  /** Entries before this leaf index are pruned. 0 if none are. */
   get prunedBefore(): number {
     return this.#publisher.prunedBefore;
   }
 
-  /** Durable entries. */
+  /** Number of durable entries. */
   get size(): number {
     return this.#publisher.durableSize;
   }
 
   /**
-   * The newest checkpoint; `fresh`: one that covers everything durable at the time of the call. Undefined when none was
-   * ever signed.
+   * Returns the latest checkpoint, or undefined if none was ever signed. With `fresh`, it covers all entries that were
+   * durable at the call.
    */
   async getCheckpoint({ fresh = false } = {}): Promise<SignedCheckpoint | undefined> {
     if (fresh && this.size > 0) return await this.#schedule.checkpointCovering(this.size);
@@ -72,23 +75,24 @@ export class LogReader implements VersionUses {
   }
 
   /**
-   * A checkpoint of at least `size` durable entries, with the cosignatures of a quorum if the log has witnesses and they
-   * answer in time. Otherwise it has the log's signature alone: the verifier's policy says whether that is enough.
+   * Returns a checkpoint that covers at least `size` durable entries. It has a quorum of cosignatures if the log has
+   * witnesses and they respond in time. Otherwise it has only the log's signature, and the verifier's policy decides
+   * whether to accept it.
    *
-   * @throws AuditError when it cannot be signed
+   * @throws AuditError if the checkpoint cannot be signed
    */
   async witnessedCheckpoint(size: number = this.size): Promise<SignedCheckpoint> {
     await this.#schedule.checkpointCovering(size);
-    // Asked for again after the wait, during which the key that signed may have been retired.
+    // Fetch the checkpoint again after waiting, because its key may have been retired in the meantime.
     return (await this.#cosigning?.covering(size)) ?? (await this.#schedule.checkpointCovering(size));
   }
 
-  /** The log's key lists, oldest first, as `loadKeyLists` found them. Receipts carry them. */
+  /** The key lists from the last `loadKeyLists`, oldest first. Receipts include them. */
   get keyLists(): readonly string[] {
     return this.#keyLists;
   }
 
-  /** Reads them from the entries. */
+  /** Reloads the key lists from the log's entries. */
   async loadKeyLists(): Promise<readonly string[]> {
     const lists: string[] = [];
     let before: number | undefined;
@@ -102,7 +106,7 @@ export class LogReader implements VersionUses {
     return this.#keyLists;
   }
 
-  /** The entry's exact bytes; undefined when there is no such entry (yet). */
+  /** Returns the entry's exact bytes, or undefined if it does not exist yet. */
   async getEntry(leafIndex: number): Promise<Uint8Array | undefined> {
     if (!this.#has(leafIndex)) return undefined;
     const inMemory =
@@ -113,7 +117,10 @@ export class LogReader implements VersionUses {
     return bundle[leafIndex % TILE_WIDTH];
   }
 
-  /** c2sp.org/tlog-proof@v1 for the entry, against a signed checkpoint; undefined when there is no such entry (yet). */
+  /**
+   * Returns a c2sp.org/tlog-proof@v1 for the entry against a signed checkpoint, or undefined if the entry does not
+   * exist yet.
+   */
   async getReceipt(leafIndex: number): Promise<string | undefined> {
     if (!this.#has(leafIndex)) return undefined;
     const { note, treeSize } = await this.witnessedCheckpoint(leafIndex + 1);
@@ -127,8 +134,9 @@ export class LogReader implements VersionUses {
   }
 
   /**
-   * Inclusion of a leaf, or consistency with an earlier size, in the tree of `treeSize` (0: the newest checkpoint's, or
-   * without one the newest published tree's). @throws TlogError when there is no such tree or leaf
+   * Returns an inclusion proof for `leafIndex`, or a consistency proof from `fromSize`.
+   * @param treeSize 0 selects the latest checkpoint, or the latest published tree if there is no checkpoint
+   * @throws TlogError if there is no such tree or leaf
    */
   async getProof(
     of: { readonly leafIndex: number } | { readonly fromSize: number },
@@ -141,14 +149,17 @@ export class LogReader implements VersionUses {
     return { hashes: await reading(consistencyProof(of.fromSize, size, this.nodes())), treeSize: size };
   }
 
-  /** A tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by its path; undefined when there is no such file. */
+  /**
+   * Reads a tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by path. Returns undefined if there is no
+   * such file.
+   */
   async readPublished(path: string): Promise<Uint8Array | undefined> {
     const witnessed = this.#cosigning?.witnessed;
     if (path === WITNESSED) return witnessed && Buffer.from(witnessed.note);
     return await reading(this.#publisher.readPublished(path));
   }
 
-  /** Pages and counts of durable entries. */
+  /** Returns the query interface over all durable entries. */
   questions(options: SearchOptions = {}): Questions {
     const search = this.#search(options);
     return {
@@ -167,12 +178,12 @@ export class LogReader implements VersionUses {
     return reading(this.#index.search.forgetPruned(durableEntries(this.#publisher)));
   }
 
-  /** Durable entries, newest first. */
+  /** Returns the matching durable entries, newest first. */
   async query(filter: EntryFilter, signal?: AbortSignal): Promise<LoggedEntry[]> {
     return [...(await this.queryPage(filter, signal, Number.POSITIVE_INFINITY)).entries];
   }
 
-  /** Likewise, but after so many entry bundles it ends, and says where to go on. */
+  /** Like `query`, but stops after `maxBundles` entry bundles and returns where to continue. */
   async queryPage(
     { limit, before, isVisible, ...filter }: EntryFilter,
     signal: AbortSignal | undefined,
@@ -188,37 +199,43 @@ export class LogReader implements VersionUses {
   }
 
   /**
-   * Durable entries from a leaf index on, oldest first; pruned ones from the archive.
-   * @param onGap for who can do without those that the archive lacks: of them only what the log keeps for good is read.
-   * `end` is the leaf index after them.
-   * @throws when a bundle cannot be read
+   * Yields durable entries from `fromLeaf`, oldest first. Pruned entries come from the archive.
+   * @param onGap if given, a bundle missing from the archive is not an error, and only its permanently retained entries
+   * are yielded. `end` is the leaf index after the gap.
+   * @throws if a bundle cannot be read
    */
   read(fromLeaf: number, onGap?: (end: number) => void): AsyncIterable<LoggedEntry> {
     return readEntriesFrom(this.#publisher, fromLeaf, onGap);
   }
 
-  /** Root hash, base64, of the first `size` durable entries. */
+  /** Returns the base64 root hash of the first `size` durable entries. */
   async rootAt(size: number): Promise<string> {
     if (size >= this.#publisher.treeSize) return this.unpublishedRoot(size);
     return encodeBase64(await reading(treeRoot(size, this.nodes())));
   }
 
-  /** Likewise, without a turn of the event loop, for a size that is at least the published one. */
+  /** Synchronous `rootAt`, for a `size` no smaller than the published tree. */
   unpublishedRoot(size: number): string {
     return encodeBase64(this.#publisher.rootAhead(size));
   }
 
-  /** Totals of the logs that this one follows after a restore: they count like those of pruned entries. */
+  /**
+   * Sets the totals of the logs that this one replaced in a restore. They are treated like the totals of pruned
+   * entries.
+   */
   inherit(sums: PrunedSums): void {
     this.#inherited = sums;
   }
 
-  /** Of the ciphertexts of a key's version, those whose entries are pruned; undefined: none. */
+  /** Returns the key version's ciphertext total for pruned entries, or undefined if there is none. */
   prunedCiphertexts(key: string, version: number): PrunedSums['ciphertexts'][string] | undefined {
     return joinSums(this.#inherited, sumsOf(this.#publisher.pruned.current)).ciphertexts[`${key}@${version}`];
   }
 
-  /** The exact bytes of durable entries from this one on, as many as one read gives: for copying, which need not parse them. */
+  /**
+   * Returns the raw bytes of durable entries from `leafIndex`, as many as one read provides. Exporters use it to avoid
+   * parsing.
+   */
   async entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]> {
     if (leafIndex >= this.#publisher.treeSize) return this.#publisher.unpublishedEntries(leafIndex);
     const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
@@ -237,7 +254,7 @@ export class LogReader implements VersionUses {
     return await reading(inclusionProof(leafIndex, treeSize, this.nodes()));
   }
 
-  /** The published tree, for a series of proofs. It keeps the tiles that it reads. */
+  /** Returns a node reader for the published tree. It caches tiles, so reuse it for a series of proofs. */
   nodes(): ReadNode {
     return nodesFromTiles((level, index) => reading(this.#publisher.readTile(level, index)));
   }
@@ -251,7 +268,7 @@ async function reading<T>(work: Promise<T>): Promise<T> {
   }
 }
 
-/** Absence, which may be a copy's or a disk's fault, is not called a change. */
+/** Reports a missing file as missing rather than as tampering, since a bad copy or a disk fault can cause it. */
 export function missingFrom(cause: MissingError): AuditError {
   if (cause instanceof PrunedError)
     return new AuditError(

@@ -1,4 +1,4 @@
-/** Sums entries up by key version, for the index and for entries that the index does not have yet. */
+/** Accumulates usage totals by key version, both for the index and for entries that it has not saved yet. */
 
 import type { VersionUse } from '../entry/version-use.ts';
 import type { EntryRow } from '../write/batch.ts';
@@ -6,10 +6,13 @@ import type { EntryRow } from '../write/batch.ts';
 type Sum = { -readonly [Field in keyof VersionUse]: VersionUse[Field] };
 
 export class UseSums {
-  /** By key. Every entry of a use passes here, so a key's few sums are searched rather than named by a string made for each. */
+  /**
+   * Totals by key name. This runs for every key use, and scanning a key's few totals is cheaper than building a
+   * composite string key.
+   */
   readonly #sums = new Map<string, Sum[]>();
 
-  /** @param earlier sums that it goes on from */
+  /** @param earlier initial totals */
   constructor(earlier: readonly VersionUse[] = []) {
     for (const [key, sums] of Map.groupBy(earlier, (sum) => sum.key))
       this.#sums.set(
@@ -72,7 +75,7 @@ export class UseSums {
     return sum;
   }
 
-  /** As they are now. */
+  /** Returns a snapshot of the key's totals. */
   of(key: string): VersionUse[] {
     return (this.#sums.get(key) ?? []).map((sum) => ({ ...sum }));
   }

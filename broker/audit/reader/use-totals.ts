@@ -1,4 +1,4 @@
-/** What one version of a key was used for, counted from the log by workload and operation. */
+/** Counts the uses of one key version in the log, by workload and operation. */
 
 import type { Entry } from '../entry/entry-format.ts';
 import { MAX_LIMIT } from '../query/questions.ts';
@@ -7,9 +7,9 @@ import type { LogReader } from './log-reader.ts';
 interface UseTotal {
   readonly workload: string;
   readonly operation: string;
-  /** Uses whose result the workload was given. */
+  /** Uses whose result was returned to the workload. */
   released: number;
-  /** Uses that failed after the key had run, or may have. */
+  /** Uses that failed after the key operation ran or may have run. */
   failed: number;
   /** RFC 3339. */
   firstAt: string;
@@ -19,22 +19,21 @@ interface UseTotal {
 interface UseQuestion {
   readonly key: string;
   readonly version: number;
-  /** RFC 3339, UTC, milliseconds; undefined: all its uses. */
+  /** RFC 3339, UTC, milliseconds. Undefined counts all uses. */
   readonly since: string | undefined;
   /** Only entries before this leaf index. */
   readonly before: number | undefined;
-  /** The scope of the asker's role. */
+  /** The scope of the caller's role. */
   readonly isVisible: (entry: Entry) => boolean;
 }
 
-/** Some milliseconds of reading. */
+/** Takes a few milliseconds to read. */
 const BUNDLES_AT_A_TIME = 16;
 
 /**
- * Counts backwards, until `stopAt` (`performance.now()`) or until an answer is full. Nothing is cut: the asker goes on with
- * `continueBefore` and adds up.
- *
- * @throws what reading the log throws
+ * Counts from newest to oldest until the deadline `stopAt` (a `performance.now()` value) or until the response is full.
+ * The caller gets the complete count by continuing from `continueBefore` and adding the results. Propagates read
+ * errors.
  */
 export async function useTotals(
   log: Pick<LogReader, 'queryPage'>,
@@ -54,7 +53,7 @@ export async function useTotals(
     const page = await log.queryPage(filter, signal, BUNDLES_AT_A_TIME);
     continueBefore = page.continueBefore;
     for (const { entry } of page.entries) {
-      // Years of earlier versions need not be read.
+      // Stop at the version's creation, which avoids reading years of older entries.
       if (isMakingOf(version, entry))
         return { totals: [...totals.values()], continueBefore: undefined, isFromCreation: true };
       if (
@@ -83,7 +82,9 @@ export async function useTotals(
   return { totals: [...totals.values()], continueBefore };
 }
 
-/** A re-encryption is of two versions: `version` encrypted, and `inputs.pinned` decrypted. A refusal has the second alone. */
+/**
+ * Re-encryption involves two versions: `version` encrypts and `inputs.pinned` decrypts. A denial has only the latter.
+ */
 function isOfVersion(entry: Entry, version: number): boolean {
   return entry.version === version || entry.inputs?.['pinned'] === version;
 }

@@ -1,4 +1,6 @@
-/** The directory to which retention moves a log's old entries, in sealed segments. README.md has its layout. */
+/**
+ * Manages the archive directory, which holds pruned entries in sealed segments (see docs/reference/audit-formats.md).
+ */
 
 import { bundlePath } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -9,9 +11,9 @@ import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
 const ORIGIN = 'origin';
 const SEAL = /^lastmile-archive-v1\nentries (\d{1,15}) (\d{1,15})\ntimes ([\d:.TZ-]{24}) ([\d:.TZ-]{24})\n$/;
 
-/** Says that a segment is whole. It proves nothing: entries are held against the log's tree whenever they are read. */
+/** Marks a segment as complete. A seal is not trusted: every read verifies the entries against the log's tree. */
 export interface Seal {
-  /** Leaf indexes: of its first entry, and one past its last. */
+  /** The segment covers the leaf indexes [`first`, `end`). */
   readonly first: number;
   readonly end: number;
   /** The earliest and the latest time of its entries, RFC 3339. */
@@ -19,7 +21,7 @@ export interface Seal {
   readonly to: string;
 }
 
-/** Of a file in the segment that begins at this leaf index. */
+/** Returns the path of a file in the segment that starts at leaf index `first`. */
 export function inSegment(first: number, path: string): string {
   return `${String(first).padStart(16, '0')}/${path}`;
 }
@@ -35,13 +37,13 @@ export class Archive {
     this.storage = storage;
   }
 
-  /** Of the log whose archive it is; undefined: of none yet. */
+  /** Returns the origin of the log that owns this archive, or undefined if it is unclaimed. */
   async origin(): Promise<string | undefined> {
     const bytes = await readIfPresent(this.storage, ORIGIN);
     return bytes && Buffer.from(bytes).toString().trimEnd();
   }
 
-  /** First leaf indexes, ascending. */
+  /** Returns the first leaf index of each segment, in ascending order. */
   async segments(): Promise<number[]> {
     return (await this.storage.list('.'))
       .filter((name) => /^\d{16}$/.test(name))
@@ -49,7 +51,7 @@ export class Archive {
       .map(Number);
   }
 
-  /** Undefined: it was not written to its end. @throws TlogError */
+  /** Returns undefined if the segment is incomplete. @throws TlogError */
   async seal(first: number): Promise<Seal | undefined> {
     const path = inSegment(first, 'seal');
     const bytes = await readIfPresent(this.storage, path);
@@ -60,7 +62,10 @@ export class Archive {
     return { first, end: Number(end), from, to };
   }
 
-  /** One at a time: an archive on a network that hangs must not take all the threads that write the log. */
+  /**
+   * Reads are serialized, so that a hung network mount cannot occupy all the I/O threads that the log needs for
+   * writing.
+   */
   readBundle(index: number): Promise<Uint8Array | undefined> {
     const read = () => readIfPresent(this.storage, inSegment(this.#lastSegment, bundlePath(index)));
     const found = this.#reading.then(async () => {
@@ -73,9 +78,12 @@ export class Archive {
     return found;
   }
 
-  /** Before each round of writing. @throws Error when it is another log's, or no place for an archive */
+  /**
+   * Claims the archive for this log. Call it before each round of writes.
+   * @throws Error if the directory belongs to another log or cannot hold an archive
+   */
   async claim(origin: string, requireRunning: () => void): Promise<void> {
-    // Never made here: where a volume is not mounted, the archive would fill the disk below it.
+    // Never create the directory. If its volume is not mounted, the archive would fill the underlying disk.
     if ((await this.storage.identify('.')) === undefined)
       throw new Error('the directory of the archive does not exist');
     if ((await this.storage.identify('tile')) !== undefined)
@@ -88,7 +96,10 @@ export class Archive {
     await this.put(ORIGIN, Buffer.from(`${origin}\n`));
   }
 
-  /** Like `put`, but other bytes under that name stay: after a log was put back, they are all that is left of its lost part. */
+  /**
+   * Like `put`, but never overwrites different content. After a rollback of the log, that file is the only copy of the
+   * lost entries.
+   */
   async putOnce(path: string, bytes: Uint8Array): Promise<void> {
     const found = await readIfPresent(this.storage, path);
     if (found !== undefined && Buffer.compare(found, bytes) !== 0)
@@ -96,7 +107,7 @@ export class Archive {
     await this.put(path, bytes);
   }
 
-  /** Durable and read back when it resolves. */
+  /** Writes the file durably and verifies it by reading it back. */
   async put(path: string, bytes: Uint8Array): Promise<void> {
     await this.#files!.write([{ path, bytes }]);
     if (Buffer.compare(await this.storage.read(path), bytes) !== 0)

@@ -1,4 +1,4 @@
-/** What stays in a log of the entries that are pruned: a few of them whole, and totals of the rest. */
+/** Computes the summary that replaces pruned entries: a few entries kept in full, and usage totals. */
 
 import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import { type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
@@ -7,7 +7,10 @@ import { KEY_LIST_OPERATION } from '../tlog/key-list.ts';
 import { type Pruned, prunedBody } from '../tlog/pruned.ts';
 import { rowOf } from '../write/batch.ts';
 
-/** By kind and operation: what verifiers, later entries or the broker's start rest on, however old it is. */
+/**
+ * The kinds and operations that are retained permanently, because verifiers, later entries or broker startup depend on
+ * them.
+ */
 const KEPT_FOR_GOOD: ReadonlySet<string> = new Set([
   `log ${KEY_LIST_OPERATION}`,
   'log log.key',
@@ -23,7 +26,7 @@ export class Remains {
   readonly #entries: Uint8Array[];
   readonly #uses: UseSums;
   readonly #ciphertexts: Map<string, { readonly count: number; readonly lastAt: string }>;
-  /** By a token's name, the serial of its last login that is kept. */
+  /** Maps a token name to the serial in its last retained login entry. */
   readonly #serials = new Map<unknown, unknown>();
 
   constructor(before: Pruned | undefined) {
@@ -36,9 +39,10 @@ export class Remains {
 
   add(entry: Entry, bytes: Uint8Array): void {
     const { kind, operation, decision, key, version, output, time } = entry;
-    // A refused policy changed nothing; `deny` in `log.witnesses` is an objection that still stands.
+    // A rejected policy changed nothing. A `deny` in `log.witnesses` is kept, because it records a witness's rejection
+    // that still applies.
     const isKept = (decision === 'allow' || kind === 'log') && KEPT_FOR_GOOD.has(`${kind} ${operation}`);
-    // A copy: the view would keep its whole entry bundle in memory.
+    // Copy the bytes, because a view would retain its whole entry bundle.
     if (this.#noteLogin(entry) || isKept) this.#entries.push(Uint8Array.from(bytes));
     this.#uses.add(rowOf(entry, ''));
     if (kind !== 'key-use' || output?.kind !== 'ciphertext') return;
@@ -46,7 +50,7 @@ export class Remains {
     this.#ciphertexts.set(id, { count: (this.#ciphertexts.get(id)?.count ?? 0) + 1, lastAt: time });
   }
 
-  /** The file `pruned` after its first line. */
+  /** Returns the content of the `pruned` file after its first line. */
   body(): Uint8Array {
     return prunedBody(JSON.stringify(this.sums()), this.#entries);
   }
@@ -55,7 +59,10 @@ export class Remains {
     return { uses: this.#uses.all(), ciphertexts: Object.fromEntries(this.#ciphertexts) };
   }
 
-  /** @returns whether it is a login to another token than its name stood for: a state that lacks the serial asks the log */
+  /**
+   * True for a login that binds a token name to a new serial. The broker recovers serials from such entries if its
+   * state lacks them.
+   */
   #noteLogin({ kind, operation, detail = {} }: Entry): boolean {
     if (
       kind !== 'token' ||

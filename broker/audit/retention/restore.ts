@@ -1,4 +1,4 @@
-/** Puts archived segments back into a log's directory, newest first, so that every tool can read them again. */
+/** Restores archived segments to the log directory, newest first, so that all tools can read them again. */
 
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -13,17 +13,18 @@ import { type Archive, inSegment } from './archive.ts';
 
 interface Restored {
   readonly entries: number;
-  /** Where the log's entries begin now. */
+  /** Leaf index at which the log's entries now start. */
   readonly prunedBefore: number;
-  /** False: the archive lacks the segment before that, which may have entries that were asked for. */
+  /** False if the archive lacks the preceding segment, which may hold requested entries. */
   readonly isComplete: boolean;
 }
 
 /**
- * The caller holds the directory's lock. After each segment the log is as it was before that one was pruned.
+ * Restores one segment at a time, each returning the log to its state before that segment was pruned. The caller must
+ * hold the directory lock.
  *
- * @param since RFC 3339: it ends at the first segment that is older altogether
- * @throws TlogError when the archive has other entries than the tree; MissingError; StorageError
+ * @param since RFC 3339; stops at the first segment whose entries are all older
+ * @throws TlogError if the archived entries do not match the tree; MissingError; StorageError
  */
 export async function restoreArchived(storage: Storage, archive: Archive, since = ''): Promise<Restored> {
   const log = filesIn(storage);
@@ -65,7 +66,10 @@ async function archived(archive: Archive, first: number, path: string): Promise<
   return { path, bytes };
 }
 
-/** The snapshot of heads and the file `pruned` with which the log can begin at `size`, in that order. @throws TlogError */
+/**
+ * Returns the files that let the log start at `size`: the chain head snapshot, then the `pruned` file. @throws
+ * TlogError
+ */
 export async function beginningOf(log: PublishedLog, archive: Archive, size: number): Promise<WholeFile[]> {
   const snapshot = await archived(archive, size, snapshotPath(size));
   const file = await archived(archive, size, PRUNED);

@@ -1,4 +1,7 @@
-/** Moves entries that are old enough to the archive, on record. The tree stays. README.md argues the order of the steps. */
+/**
+ * Moves old entries to the archive and audits the move. Hash tiles stay in the log (see
+ * docs/guides/audit-retention.md).
+ */
 
 import { hash } from 'node:crypto';
 import type { AuditLog } from '../entry/entry.ts';
@@ -20,13 +23,13 @@ import { Remains } from './remains.ts';
 
 /** About a million entries. */
 const BUNDLES_PER_SEGMENT = 4096;
-/** By then a new broker serves, and knows how far its sinks have come. */
+/** Gives a new broker time to start serving and to load the positions of its sinks. */
 const FIRST_ROUND_MS = 60_000;
 const INTERVAL_MS = 600_000;
-/** Retention goes by days, so a clock that is wrong by less does no harm. */
+/** Retention works in whole days, so a smaller clock error is harmless. */
 const CLOCK_TOLERANCE_MS = 86_400_000;
 
-/** By who needs them, in words, the first entry that has to stay. */
+/** Maps a description of each consumer to the first leaf index that it still needs. */
 type Holds = Readonly<Record<string, number>>;
 
 interface RetentionOptions {
@@ -45,7 +48,7 @@ export class Retention {
   #running: Promise<unknown> = Promise.resolve();
   #callOff: (() => void) | undefined;
   #obstacle: string | undefined;
-  /** Entries before this leaf index are known to have left the directory. */
+  /** Entries before this leaf index are known to be deleted from the directory. */
   #swept = 0;
   #isStopped = false;
 
@@ -54,31 +57,31 @@ export class Retention {
     options.publisher.pruned.readArchived = async (index) => await this.#settings?.archive.readBundle(index);
   }
 
-  /** Why entries that are old enough were not moved in the last round. */
+  /** Why the last round did not archive entries that were old enough. */
   get obstacle(): string | undefined {
     return this.#obstacle;
   }
 
-  /** From now on pruned entries are read from this archive. Undefined: nothing more is pruned. */
+  /** Sets the retention period and the archive, which also serves reads of pruned entries. Undefined stops pruning. */
   configure(settings: { readonly keepMs: number; readonly archive: Storage } | undefined): void {
     this.#settings = settings && { keepMs: settings.keepMs, archive: new Archive(settings.archive) };
     this.#obstacle = undefined;
     this.#runAfter(0);
   }
 
-  /** Runs at intervals from now on, and whenever it is configured. @param holds asked before each segment */
+  /** Starts running rounds periodically and after each `configure`. @param holds called before each segment */
   start(holds: () => Promise<Holds>): void {
     this.#holds = holds;
     this.#runAfter(FIRST_ROUND_MS);
   }
 
-  /** A round that is under way ends before its next file: the next broker may have the log. */
+  /** Stops a running round before its next file, because another broker process may now own the log. */
   stop(): void {
     this.#isStopped = true;
     this.#callOff?.();
   }
 
-  /** One round, after the one that is under way. Never rejects: see `obstacle`. */
+  /** Runs one round, after any that is in progress. Never rejects; errors appear in `obstacle`. */
   async run(): Promise<void> {
     this.#running = this.#running
       .then(() => this.#round())
@@ -101,9 +104,9 @@ export class Retention {
     if (settings === undefined) return;
     const { archive, keepMs } = settings;
     const { log, clock, publisher } = this.#options;
-    // Whole days, so that a segment is a day's entries rather than those of one interval.
+    // Round to whole days, so that a segment holds a day's entries rather than one interval's.
     const firstDay = new Date(clock.now() - keepMs).toISOString().slice(0, 10);
-    // What is written into an empty mount point is out of sight, and of backups, once the volume is back.
+    // Files written to an empty mount point would be hidden, from backups too, once the volume is mounted again.
     if (publisher.prunedBefore > 0 && (await archive.origin()) === undefined)
       throw new Error(
         `the archive has no file origin, although entries were archived before: is it mounted? To begin another archive, write ${log.origin} into that file`,
@@ -114,7 +117,7 @@ export class Retention {
     await this.#moveEvidence(archive, firstDay);
   }
 
-  /** @returns whether there was one */
+  /** @returns false if there was nothing to prune */
   async #pruneSegment(archive: Archive, firstDay: string): Promise<boolean> {
     const { log, storage, publisher, history } = this.#options;
     const before = publisher.pruned.current;
@@ -122,7 +125,7 @@ export class Retention {
     if (archived === undefined) return false;
     const { seal, body } = archived;
     const { first, end, from, to } = seal;
-    // With these two the log can begin at this segment again, whatever has become of those before it.
+    // These two files let the log start at this segment again, even if all earlier segments are deleted.
     if (before !== undefined) {
       await archive.put(inSegment(first, PRUNED), before.bytes);
       await archive.put(inSegment(first, snapshotPath(first)), await storage.read(snapshotPath(first)));
@@ -130,7 +133,7 @@ export class Retention {
     await archive.putSeal(seal);
     await history.keepFrom(end);
     this.#requireRunning();
-    // A quiet broker writes one write-ahead segment for months, and that has the entries too.
+    // Rotate the write-ahead segment. A quiet broker can use one for months, and it also contains the pruned entries.
     log.endSegment();
     const { leafIndex } = await log.append({
       kind: 'log',
@@ -146,7 +149,10 @@ export class Retention {
     return true;
   }
 
-  /** Copies the entry bundles that are signed, needed by nobody, and of days before `firstDay`; undefined: there is none. */
+  /**
+   * Archives the entry bundles that are signed, not held, and older than `firstDay`. Returns undefined if there are
+   * none.
+   */
   async #archiveBundles(
     archive: Archive,
     firstDay: string,
@@ -157,7 +163,8 @@ export class Retention {
       ...(await this.#holds?.()),
     });
     const first = publisher.prunedBefore;
-    // A log that was restored finds segments ahead of it. Readers take each to end where the next begins.
+    // After entries were restored, later segments already exist. Stop at the next one, since readers assume that
+    // segments do not overlap.
     const next = (await archive.segments()).find((begin) => begin > first) ?? Number.POSITIVE_INFINITY;
     const most = Math.min(publisher.treeSize, next, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
     let remains: Remains | undefined;
@@ -190,7 +197,7 @@ export class Retention {
     return remains && { seal: { first, end, from, to }, body: remains.body() };
   }
 
-  /** Removes what the file `pruned` has given up. A crash may have left the last segment's, and no earlier one's. */
+  /** Deletes the files that the `pruned` file covers. A crash can leave files only from the last segment. */
   async #sweep(): Promise<void> {
     const { log, storage, publisher, history } = this.#options;
     const end = publisher.prunedBefore;
@@ -213,7 +220,10 @@ export class Retention {
     this.#swept = end;
   }
 
-  /** Its files are named by their day and written one after the other: those before the first that an entry names can go. */
+  /**
+   * Archives old evidence files. They are named by day and written in sequence, so all files before the first one that
+   * a retained entry names can move.
+   */
   async #moveEvidence(archive: Archive, firstDay: string): Promise<void> {
     const { log, storage } = this.#options;
     const old = (await storage.list(EVIDENCE)).filter((name) => /^\d/.test(name) && name < firstDay);

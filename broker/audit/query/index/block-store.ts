@@ -1,14 +1,19 @@
-/** Keeps full blocks in SQLite, and knows which of them cannot have a value. README.md has the layout. */
+/**
+ * Stores full index blocks in SQLite, with a term list that lets queries skip blocks (see docs/concepts/audit-log.md).
+ */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
 import { ALL_FIRST, BLOCK_ROWS, type Block, type BlockBuilder, type Column, EMPTY_COLUMN } from './block.ts';
 
-/** Raised whenever the layout, or what a dimension means, changes: indexes of another format are made anew. */
+/** Increment this when the layout or the meaning of a dimension changes. An index in another format is rebuilt. */
 export const INDEX_FORMAT = 5;
-/** Values are listed once for so many blocks: those that recur then write nothing. */
+/** Blocks per partition. Terms are listed per partition, so a recurring value is written only once. */
 export const PARTITION_BLOCKS = 32;
-/** A column with more distinct values is not listed, and always read: listing it would cost more than the rest of the block. */
+/**
+ * A column with more distinct values gets no terms and is always scanned. Its terms would cost more than the rest of
+ * the block.
+ */
 const MAX_LISTED_VALUES = 1024;
 const UNLISTED = '';
 
@@ -22,7 +27,7 @@ const SCHEMA = `
 
 type Summary = Pick<Block, 'prunedRows' | 'minTime' | 'maxTime'>;
 
-/** Blocks are numbered by their first leaf index, divided by `BLOCK_ROWS`. Methods throw what SQLite throws. */
+/** A block's number is its first leaf index divided by `BLOCK_ROWS`. Methods propagate SQLite errors. */
 export class BlockStore {
   readonly #db: DatabaseSync;
   readonly #summaries = new Map<number, Summary>();
@@ -30,7 +35,7 @@ export class BlockStore {
   readonly #putColumn: StatementSync;
   readonly #getTerm: StatementSync;
 
-  /** @param size entries of the log that the database is known to agree with; blocks beyond are dropped */
+  /** @param size number of entries for which the database is known to match the log; later blocks are deleted */
   constructor(db: DatabaseSync, size: number) {
     this.#db = db;
     db.exec(SCHEMA);
@@ -47,7 +52,7 @@ export class BlockStore {
     return this.#summaries.get(number);
   }
 
-  /** Its columns are read when they are asked for. */
+  /** Returns a block whose columns are loaded on demand. */
   get(number: number): Block | undefined {
     const summary = this.#summaries.get(number);
     if (summary === undefined) return undefined;
@@ -67,7 +72,7 @@ export class BlockStore {
     };
   }
 
-  /** In one transaction, in place of an earlier block of its number. */
+  /** Stores the block in one transaction, replacing any block with the same number. */
   put(block: BlockBuilder): void {
     const number = block.firstLeaf / BLOCK_ROWS;
     const partition = Math.floor(number / PARTITION_BLOCKS);
@@ -101,7 +106,7 @@ export class BlockStore {
     this.#summaries.set(number, { prunedRows, minTime, maxTime });
   }
 
-  /** False: no stored block of the partition has one of these values in that column. */
+  /** False if no stored block in the partition has any of these values in the column. */
   mayHave(partition: number, name: string, values: readonly string[]): boolean {
     return termsOf(partition, name, [...values, UNLISTED]).some(
       (term) => this.#getTerm.get(term) !== undefined,
@@ -114,7 +119,7 @@ function termsOf(partition: number, name: string, values: readonly string[]): nu
   return values.map((value) => partition * 2 ** 32 + (value === UNLISTED ? seed : crc32(value, seed)));
 }
 
-/** One number where all rows agree, otherwise the narrowest array for numbers below `bound`. */
+/** Packs the codes as one number if all rows are equal, otherwise as the narrowest array for values below `bound`. */
 function pack(codes: Uint32Array, bound: number): NodeJS.ArrayBufferView {
   const bytes = Buffer.from(codes.buffer);
   if (bytes.subarray(4).equals(bytes.subarray(0, -4))) return codes.subarray(0, 1);

@@ -1,4 +1,4 @@
-/** A block as one question sees it: its stored columns, the columns that are derived from them, and its entries. */
+/** Gives one query access to a block's stored columns, derived columns and entries. */
 
 import { TILE_WIDTH } from '../../tlog/tile.ts';
 import type { DigestDimension, Dimension } from '../dimensions.ts';
@@ -6,7 +6,7 @@ import type { LoggedEntry } from '../questions.ts';
 import { BLOCK_ROWS, type Block, type Column, ColumnBuilder, valuesAt } from './block.ts';
 import { type EntrySource, entryAt } from './search-index.ts';
 
-/** 1 for each row that is selected. */
+/** One byte per row, 1 if the row is selected. */
 export type Mask = Uint8Array;
 
 const PERIODS = { day: { ms: 86_400_000, length: 10 }, hour: { ms: 3_600_000, length: 13 } } as const;
@@ -36,21 +36,21 @@ export class BlockView {
   readonly #columns = new Map<string, Column>();
   #bundle: { readonly index: number; readonly entries: readonly (Uint8Array | undefined)[] } | undefined;
 
-  /** @param approverOf by the leaf index of a vote */
+  /** @param approverOf looks up the approver by a vote's leaf index */
   constructor(block: Block, source: EntrySource, approverOf: (vote: number) => Promise<string | undefined>) {
     this.block = block;
     this.#source = source;
     this.#approverOf = approverOf;
   }
 
-  /** Undefined: it was pruned meanwhile. @throws TlogError */
+  /** Returns undefined if the entry has since been pruned. @throws TlogError */
   async entry(row: number): Promise<LoggedEntry | undefined> {
     const leafIndex = this.block.firstLeaf + row;
     const index = Math.floor(leafIndex / TILE_WIDTH);
     if (this.#bundle?.index !== index)
       this.#bundle = { index, entries: await this.#source.readBundle(index) };
     const bytes = this.#bundle.entries[leafIndex % TILE_WIDTH];
-    // A copy: a page of 1,000 entries must not hold on to 1,000 bundles.
+    // Copy the bytes, so that a page of 1,000 entries does not retain 1,000 entry bundles.
     return bytes && { leafIndex, bytes: Buffer.from(bytes), entry: entryAt(leafIndex, bytes) };
   }
 
@@ -58,7 +58,7 @@ export class BlockView {
     return this.#columns.getOrInsertComputed(name, () => this.block.column(name));
   }
 
-  /** Right for the rows of the mask; others may have no value. */
+  /** Returns a column that is valid for the selected rows. Other rows may have no value. */
   async column(dimension: Dimension, mask: Mask): Promise<Column> {
     if (isPeriod(dimension)) return this.#periods(PERIODS[dimension], mask);
     if (isDigest(dimension)) return await this.#digests(dimension, mask);
@@ -79,7 +79,7 @@ export class BlockView {
     return column;
   }
 
-  /** Who cast this vote, or the votes that this use cites. */
+  /** Builds the approver column. A vote has its own approver, and a key use has the approvers of the votes it cites. */
   async #approvers(mask: Mask): Promise<Column> {
     const [own, votes] = [this.stored('approver'), this.stored('vote')];
     if (votes.values.length === 1) return own;

@@ -1,15 +1,15 @@
-/** A run of consecutive entries as dictionary-encoded columns, one for each dimension. */
+/** Represents a run of consecutive entries as dictionary-encoded columns, one per dimension. */
 
 import type { EntryDraft } from '../../entry/entry.ts';
 import { boundString } from '../../entry/entry-format.ts';
 import { claimDimension, type DigestDimension, evidenceOf, FIELDS, isValue } from '../dimensions.ts';
 
-/** 16 entry bundles. Filtering or storing one block is the longest step that the event loop waits for. */
+/** 16 entry bundles. Filtering or storing one block is the longest uninterrupted step on the event loop. */
 export const BLOCK_ROWS = 4096;
 
 /**
- * Each row has a code for its set of values. Code 0 is the empty set; any other is the set of the smaller code
- * `parents[code]` with `values[code]` added.
+ * Each row has a code that identifies its set of values. Code 0 is the empty set. Any other code is the set of the
+ * smaller code `parents[code]`, plus `values[code]`.
  */
 export interface Column {
   readonly codes: Uint32Array;
@@ -19,36 +19,36 @@ export interface Column {
 
 export const EMPTY_COLUMN: Column = { codes: new Uint32Array(BLOCK_ROWS), values: [''], parents: [0] };
 
-/** The codes of every stored column whose rows all have its one value, as most have. Never written to. */
+/** Shared, read-only codes for a stored column whose rows all have the same single value, which is the common case. */
 export const ALL_FIRST: Uint32Array = new Uint32Array(BLOCK_ROWS).fill(1);
 
-/** True: all rows have the code of the first. */
+/** True if all rows are known to have the same code. */
 export function isConstant({ codes }: Column): boolean {
   return codes === ALL_FIRST || codes === EMPTY_COLUMN.codes;
 }
 
 export interface Block {
   readonly firstLeaf: number;
-  /** So many of its first entries were pruned when it was made. */
+  /** Number of leading entries that were already pruned when the block was built. */
   readonly prunedRows: number;
-  /** Bounds of its times, milliseconds of the Unix epoch. */
+  /** Earliest and latest entry time, in Unix milliseconds. */
   readonly minTime: number;
   readonly maxTime: number;
-  /** Likewise, of each row; NaN where the entry is gone. */
+  /** Returns each row's time in Unix milliseconds, or NaN for a pruned entry. */
   times(): Float64Array;
-  /** See `fingerprint`; 0 where the entry has no such digest. */
+  /** Returns each row's `fingerprint`, or 0 if the entry has no such digest. */
   fingerprints(name: DigestDimension): Uint32Array;
   column(name: string): Column;
 }
 
-/** 30 bits of a digest, never 0. A match is only a candidate: the entry itself decides. */
+/** Reduces a digest to a non-zero 30-bit hash. A match is only a candidate and must be confirmed against the entry. */
 export function fingerprint(digest: string): number {
   let hash = 0;
   for (let i = 0; i < 8; i++) hash = Math.imul(hash ^ digest.charCodeAt(i), 0x01000193);
   return hash >>> 2 || 1;
 }
 
-/** `['']` for the empty set. */
+/** Returns the row's values, or `['']` if it has none. */
 export function valuesAt({ codes, values, parents }: Column, row: number): string[] {
   let code = codes[row]!;
   const found = [values[code]!];
@@ -63,24 +63,24 @@ export class ColumnBuilder implements Column {
   readonly codes: Uint32Array = new Uint32Array(BLOCK_ROWS);
   readonly values: string[] = [''];
   readonly parents: number[] = [0];
-  /** By code: the codes of its set with one more value. */
+  /** Indexed by code. Maps a value to the code for that set plus the value. */
   readonly #children: (Map<string | number, number> | undefined)[] = [undefined];
   readonly #bound: number;
-  /** By code: its value as it was given, and the child that was used last. */
+  /** Indexed by code: the original, untruncated value, and the most recently used child. */
   readonly #given: unknown[] = [undefined];
   readonly #lastChild: number[] = [0];
-  /** By hint: the code of the first value that came with it last. */
+  /** Indexed by hint: the code of the first value in the most recent row with that hint. */
   readonly #lastFirst = new Uint32Array(HINTS);
 
-  /** @param bound bytes at which the log cuts this value: a draft has it whole */
+  /** @param bound the length in bytes at which the log truncates this value; drafts are not yet truncated */
   constructor(bound: number = Number.POSITIVE_INFINITY) {
     this.#bound = bound;
   }
 
   /**
-   * Ignores anything but a number or a non-empty string.
+   * Adds a value to a row. Ignores anything except a number or a non-empty string.
    *
-   * @param hint rows with the same one probably have the same value: comparing is cheaper than hashing
+   * @param hint rows with the same hint probably have the same value, so a comparison can often replace a hash lookup
    */
   add(row: number, value: unknown, hint = 0): void {
     if (!isValue(value)) return;
@@ -110,7 +110,7 @@ export class ColumnBuilder implements Column {
   }
 }
 
-/** A block that is being filled. Rows that it has never change, so it can be asked meanwhile. */
+/** A block under construction. Existing rows never change, so queries can read it while it fills. */
 export class BlockBuilder implements Block {
   readonly firstLeaf: number;
   readonly prunedRows: number;
@@ -126,7 +126,7 @@ export class BlockBuilder implements Block {
     column: this.#column(name, bound),
   }));
   readonly #workloads = this.#column('workload').codes;
-  /** By issuer and name, to spare each entry the making of a dimension's name. */
+  /** Keyed by issuer and claim name, to avoid building the dimension's name for every entry. */
   readonly #claims = new Map<string, Map<string, ColumnBuilder>>();
 
   constructor(firstLeaf: number, prunedRows = 0) {
@@ -142,7 +142,7 @@ export class BlockBuilder implements Block {
     return this.#rows === BLOCK_ROWS;
   }
 
-  /** @param time as entries have it: `2026-03-01T12:00:00.000Z` */
+  /** @param time in the entry format, such as `2026-03-01T12:00:00.000Z` */
   add(entry: EntryDraft, time: string): void {
     const row = this.#rows++;
     const ms = this.#millisecondsOf(time);
@@ -156,7 +156,8 @@ export class BlockBuilder implements Block {
     for (const { of, column } of this.#fields) {
       const value = of(entry, evidence);
       if (value === undefined) continue;
-      // A workload mostly repeats its credential, key, rule and address. Its own column is the first.
+      // A workload usually repeats its credential, key, rule and address, so it makes a good hint. Its column is filled
+      // first.
       const hint = this.#workloads[row];
       if (Array.isArray(value)) for (const one of value) column.add(row, one, hint);
       else column.add(row, value, hint);
@@ -169,7 +170,7 @@ export class BlockBuilder implements Block {
     }
   }
 
-  /** The next entry was pruned. */
+  /** Adds an empty row for a pruned entry. */
   skip(): void {
     this.#times[this.#rows++] = Number.NaN;
   }
@@ -186,11 +187,11 @@ export class BlockBuilder implements Block {
     return this.columns.get(name) ?? EMPTY_COLUMN;
   }
 
-  /** `Date.parse` for each entry would be a tenth of the work of indexing. */
+  /** Caches the parsed hour. Calling `Date.parse` for each entry would take a tenth of the indexing time. */
   #millisecondsOf(time: string): number {
     if (!time.startsWith(this.#hour.text)) {
       const text = time.slice(0, 13);
-      // NaN would hide the entry from every question.
+      // NaN would hide the entry from all queries.
       this.#hour = { text, ms: Date.parse(`${text}:00:00Z`) || 0 };
     }
     return (

@@ -1,4 +1,4 @@
-/** Opens a copy of a log for questions, with a temporary index or one in a file that later questions use again. */
+/** Opens a copy of a log for queries, with either a temporary index or a reusable index file. */
 
 import type { DatabaseSync } from 'node:sqlite';
 import type { OwnDatabase } from '../../../common/fs/own-database.ts';
@@ -10,7 +10,7 @@ import { nodesFromTiles, splitBundle, tileWidth } from '../../tlog/tile.ts';
 import { BlockStore, INDEX_FORMAT } from './block-store.ts';
 import { type EntrySource, SearchIndex } from './search-index.ts';
 
-/** `LMcx`: not the index of a broker, which is refused here. */
+/** ASCII `LMcx`. A broker's own index has a different application ID and is rejected here. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d6378, tables: ['indexed_tree'] };
 
 export interface OpenCopy extends Disposable {
@@ -19,10 +19,10 @@ export interface OpenCopy extends Disposable {
 }
 
 /**
- * An index that was made of another log, or of a longer one, is emptied first.
+ * Opens the copy. Clears an existing index that was built from a different or longer log.
  *
- * @param path of the index; undefined: SQLite's own temporary file, which has no name and goes with the process
- * @throws ForeignDatabaseError; TlogError; what SQLite throws
+ * @param path the index file, or undefined for an anonymous SQLite temporary file that disappears with the process
+ * @throws ForeignDatabaseError, TlogError or an SQLite error
  */
 export async function openCopy(
   log: PublishedLog,

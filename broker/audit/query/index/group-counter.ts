@@ -1,4 +1,4 @@
-/** Counts the selected rows of blocks by their values in some columns. */
+/** Counts the selected rows of index blocks, grouped by their values in the given columns. */
 
 import type { Group } from '../questions.ts';
 import { type Block, type Column, isConstant, valuesAt } from './block.ts';
@@ -12,12 +12,12 @@ interface Sum {
   lastLeaf: number;
 }
 
-/** Of a trie with a level for each column; the last level has the sums. */
+/** A node in a trie that has one level per column. The leaves hold the totals. */
 interface Node {
   readonly values: readonly string[];
   children: Map<string, Node> | undefined;
   sum: Sum | undefined;
-  /** The child that was asked for last: most rows agree in most columns. */
+  /** Caches the last child lookup, because most rows have the same value in most columns. */
   lastValue: string | undefined;
   last: Node | undefined;
 }
@@ -31,21 +31,22 @@ function childOf(node: Node, value: string): Node {
     node.children ??= new Map();
     node.last = node.children.get(value) ?? node.children.getOrInsert(value, nodeOf([...node.values, value]));
   }
-  // Also when it is equal: the same string is compared faster than an equal one of another block.
+  // Assign even if the strings are equal. Comparing identical strings is faster than comparing equal ones from
+  // different blocks.
   node.lastValue = value;
   return node.last!;
 }
 
-/** Of a group in an answer, without its values. */
+/** Size of one group in a response, excluding its values. */
 const GROUP_BYTES = 80;
 
-/** Numbers the distinct combinations of codes among the rows, from 0 in the order in which they occur. */
+/** Returns an id for each row's combination of codes. Ids start at 0, in order of first occurrence. */
 export function combinationsOf(columns: readonly Column[], rows: Uint16Array): Float64Array {
   const ids = new Float64Array(rows.length);
   let span = 1;
   for (const { codes, values } of columns.filter((column) => !isConstant(column))) {
     const { length } = values;
-    // Small integers are the fastest keys of a map.
+    // Keep the ids small, because small integers are the fastest Map keys.
     if (span * length > 2 ** 30) span = renumber(ids);
     for (let i = 0; i < rows.length; i++) ids[i] = ids[i]! * length + codes[rows[i]!]!;
     span *= length;
@@ -62,7 +63,7 @@ function renumber(ids: Float64Array): number {
 }
 
 export class GroupCounter {
-  /** Bytes that further groups may take in an answer. */
+  /** Bytes left in the response for more groups. */
   #room: number;
   readonly #root = nodeOf([]);
   readonly #sums: Sum[] = [];
@@ -71,7 +72,7 @@ export class GroupCounter {
     this.#room = maxBytes;
   }
 
-  /** @returns how many of the rows were counted: it stops when its groups fill an answer */
+  /** @returns the number of rows counted, which is lower than `rows.length` if the response is full */
   add(block: Block, columns: readonly Column[], rows: Uint16Array): number {
     const times = block.times();
     const ids = combinationsOf(columns, rows);
@@ -101,13 +102,13 @@ export class GroupCounter {
     }));
   }
 
-  /** Adds to `found` the sums below the node in which the row counts. */
+  /** Appends to `found` the totals under `node` that the row belongs to. */
   #collect(node: Node, columns: readonly Column[], row: number, found: Sum[]): Sum[] {
     let at = node;
     for (let level = node.values.length; level < columns.length; level++) {
       const column = columns[level]!;
       const code = column.codes[row]!;
-      // Few rows have several values, and only those need a list of them.
+      // Only the few rows with several values need to allocate a list.
       if (column.parents[code] !== 0) {
         for (const value of valuesAt(column, row)) this.#collect(childOf(at, value), columns, row, found);
         return found;

@@ -1,4 +1,4 @@
-/** The blocks of a log. One that is missing, unfinished or out of date is made from the entries when it is needed. */
+/** Manages a log's index blocks, and builds missing, partial or stale blocks from the entries on demand. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { EntryDraft } from '../../entry/entry.ts';
@@ -9,12 +9,12 @@ import { TILE_WIDTH } from '../../tlog/tile.ts';
 import { BLOCK_ROWS, type Block, BlockBuilder } from './block.ts';
 import type { BlockStore } from './block-store.ts';
 
-/** The entries of a log, of a running broker or of a copy. */
+/** Reads entries from a running broker's log or from a copy. */
 export interface EntrySource {
   size(): number;
-  /** Leaf index before which entries may be gone. */
+  /** Entries before this leaf index may be pruned. */
   prunedBefore(): number;
-  /** By position in that entry bundle, up to `size()`; undefined where one was pruned. @throws TlogError */
+  /** Returns the bundle's entries up to `size()`, with undefined in place of pruned ones. @throws TlogError */
   readBundle(index: number): Promise<readonly (Uint8Array | undefined)[]>;
 }
 
@@ -28,7 +28,10 @@ export function entryAt(leaf: number, bytes: Uint8Array): Entry {
 export class SearchIndex {
   readonly store: BlockStore;
   readonly #onWarning: (message: string, error: unknown) => void;
-  /** By number. The writer and any number of questions fill one together: whoever has its next entry adds it. */
+  /**
+   * Partial blocks by number. The writer and concurrent queries share each builder, and the first to have the next
+   * entry adds it.
+   */
   readonly #unfinished = new Map<number, BlockBuilder>();
   #isFailing = false;
 
@@ -37,7 +40,7 @@ export class SearchIndex {
     this.#onWarning = onWarning;
   }
 
-  /** Takes durable entries as they are written, so that they need not be read back. */
+  /** Indexes durable entries as they are written, which avoids reading them back. */
   add(rows: readonly { readonly leaf: number; readonly time: string; readonly fields: EntryDraft }[]): void {
     for (const { leaf, time, fields } of rows) {
       const number = Math.floor(leaf / BLOCK_ROWS);
@@ -47,7 +50,7 @@ export class SearchIndex {
       try {
         builder.add(fields, time);
       } catch (error) {
-        // Those who wait for their entries must not hear of it. The block is made from the log when it is asked for.
+        // An indexing error must not fail pending appends. A later query rebuilds the block from the log.
         this.#unfinished.delete(number);
         this.#onWarning(`entry ${leaf} cannot be indexed: questions read the entries instead`, error);
       }
@@ -55,12 +58,12 @@ export class SearchIndex {
     }
   }
 
-  /** Whether the store has that block as the log has it now. */
+  /** True if the block is stored and reflects the log's current pruning. */
   isStored(source: EntrySource, number: number): boolean {
     return this.store.summary(number)?.prunedRows === prunedRowsOf(source, number);
   }
 
-  /** With every entry of it that the log had at the call. @throws TlogError */
+  /** Returns the block, including all its entries that existed at the time of the call. @throws TlogError */
   async block(source: EntrySource, number: number): Promise<Block> {
     if (this.isStored(source, number)) return this.store.get(number)!;
     const builder = this.#builder(number, prunedRowsOf(source, number));
@@ -70,11 +73,11 @@ export class SearchIndex {
   }
 
   /**
-   * Makes full blocks anew from the entries, from leaf index `from` on and until `isOver`. Each
-   * replaces the old one at once, so questions go on meanwhile.
+   * Rebuilds full blocks from leaf index `from` until `isOver` returns true. Each block is replaced atomically, so
+   * queries can continue.
    *
-   * @returns the leaf index to go on from; undefined at the end of the log
-   * @throws TlogError; what SQLite throws
+   * @returns the leaf index to resume from, or undefined at the end of the log
+   * @throws TlogError or an SQLite error
    */
   async rebuild(
     source: EntrySource,
@@ -91,7 +94,7 @@ export class SearchIndex {
     return undefined;
   }
 
-  /** Makes the blocks anew that still have values of pruned entries. @throws TlogError */
+  /** Rebuilds the blocks that still hold values from pruned entries. @throws TlogError */
   async forgetPruned(source: EntrySource): Promise<void> {
     for (let number = 0; number * BLOCK_ROWS < source.prunedBefore(); number++)
       await this.block(source, number);
@@ -137,7 +140,7 @@ async function fill(builder: BlockBuilder, source: EntrySource): Promise<void> {
       } else if (leaf < source.prunedBefore()) builder.skip();
       else throw new MissingError(`entry ${leaf} is missing from its bundle`);
     }
-    // Entries that are not published yet come from memory, without a turn for anybody else.
+    // Yield explicitly. Unpublished entries come from memory, so reading them does not yield to the event loop.
     if (builder.nextLeaf < end) await nextTurn();
   }
 }

@@ -1,4 +1,4 @@
-/** Answers questions from the blocks of a log: within the asker's scope, in steps that leave the event loop its turns. */
+/** Runs queries over a log's index blocks, within the caller's scope and without blocking the event loop. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Entry } from '../../entry/entry-format.ts';
@@ -24,23 +24,23 @@ import type { EntrySource, SearchIndex } from './search-index.ts';
 import { selectorOf, windowOf } from './selector.ts';
 
 export interface SearchOptions {
-  /** The scope of the asker's role; undefined: the whole log. Other entries are neither returned nor counted. */
+  /** The scope of the caller's role. Entries outside it are neither returned nor counted. Defaults to the whole log. */
   readonly inScope?: ((entry: Pick<Entry, 'subject' | 'key'>) => boolean) | undefined;
   readonly signal?: AbortSignal | undefined;
-  /** `performance.now()` after which an answer ends and names the rest. */
+  /** Deadline as a `performance.now()` value. After it, the query returns a partial result and the remaining range. */
   readonly stopAt?: number | undefined;
 }
 
 interface Reading extends PageRequest {
-  /** A test that needs the whole entry. Not for use with `withTotal`. */
+  /** A predicate that needs the full entry. Do not combine it with `withTotal`. */
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
-  /** Entry bundles after which the page ends. */
+  /** Maximum number of entry bundles to read for one page. */
   readonly maxBundles?: number | undefined;
-  /** Bytes of entries after which it ends. */
+  /** The page ends once its entries reach this size. */
   readonly maxBytes?: number | undefined;
 }
 
-/** The matching rows of one block, ascending, and the part of the range that comes after that block. */
+/** The matching rows of one block in ascending order, and the range that remains after the block. */
 interface Selection {
   readonly view: BlockView;
   readonly mask: Mask;
@@ -48,20 +48,23 @@ interface Selection {
   readonly rest: LeafRange | undefined;
 }
 
-/** Half of a frame between broker and gateway: the last entry or group comes on top. */
+/** Half of a gateway frame, because the last entry or group may exceed this limit. */
 const MAX_ANSWER_BYTES = 1024 * 1024;
-/** Blocks that are counted after a page is full. Bounded, so that a first page takes no longer in a longer log. */
+/**
+ * How many more blocks to count once a page is full. The limit keeps the first page's latency independent of the log's
+ * size.
+ */
 const COUNTED_BLOCKS = 64;
 const TURN_MS = 2;
 const MAX_REMEMBERED = 16_384;
 
-/** Methods reject with TlogError when entries cannot be read, and with the signal's reason. */
+/** Methods reject with TlogError if entries cannot be read, or with the signal's reason. */
 export class Search implements Questions {
   readonly #index: SearchIndex;
   readonly #source: EntrySource;
   readonly #options: SearchOptions;
   readonly #approvers = new Map<number, string | undefined>();
-  /** By subject and key, which recur in every block. */
+  /** Caches scope checks by subject and key, which recur in every block. */
   readonly #scopeVerdicts = new Map<string, Map<string | undefined, boolean>>();
   #scopeTests = 0;
   #turnEnds = performance.now() + TURN_MS;
@@ -85,7 +88,7 @@ export class Search implements Questions {
     const entries: LoggedEntry[] = [];
     const bundles = new Set<number>();
     let [bytes, further, countedBlocks] = [0, 0, 0];
-    /** From the first match that has no room in the page on. */
+    /** The range starting at the first match that did not fit on the page. */
     let overflow: LeafRange | undefined;
     let unseen: LeafRange | undefined;
     for await (const { view, rows, rest } of this.#select(filter, { from, before }, oldestFirst)) {
@@ -99,7 +102,7 @@ export class Search implements Questions {
           break;
         }
         const found = await view.entry(rows[taken++]!);
-        // The index is no record: the entry itself decides who may see it.
+        // The index is not authoritative, so check the scope against the entry itself.
         if (found === undefined || this.#options.inScope?.(found.entry) === false) continue;
         if (request.isVisible?.(found.entry) === false) continue;
         entries.push(found);
@@ -158,7 +161,7 @@ export class Search implements Questions {
     };
   }
 
-  /** Each block that had to be looked into, also without a match: the caller may want to stop there. */
+  /** Yields every block that was scanned, even without matches, so that the caller can stop after any of them. */
   async *#select(
     filter: Filter,
     { from, before }: { readonly from: number; readonly before: number },
@@ -182,7 +185,7 @@ export class Search implements Questions {
         }
         if (!known.mayMatch) continue;
       } else {
-        // While this block is made, others of its partition may be stored, with values that were not listed before.
+        // While this block is built, other blocks in its partition may be stored and add new terms.
         known = undefined;
       }
       await this.#breathe();
@@ -231,7 +234,7 @@ export class Search implements Questions {
     return this.#scopeVerdicts.getOrInsert(subject, new Map()).getOrInsert(key, verdict);
   }
 
-  /** Undefined also for a vote outside of the asker's scope. */
+  /** Also returns undefined for a vote outside the caller's scope. */
   async #approverOf(vote: number): Promise<string | undefined> {
     if (this.#approvers.has(vote)) return this.#approvers.get(vote);
     if (!Number.isInteger(vote) || vote < 0 || vote >= this.#source.size()) return undefined;

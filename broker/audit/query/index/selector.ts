@@ -1,4 +1,4 @@
-/** Compiles a filter into tests of whole partitions, of whole blocks, and of rows. */
+/** Compiles a filter into predicates on partitions, blocks and rows. */
 
 import type { DigestDimension } from '../dimensions.ts';
 import { type Condition, conditionsOf, type Filter } from '../filter.ts';
@@ -8,13 +8,13 @@ import type { BlockStore } from './block-store.ts';
 import { type BlockView, isDigest, isPeriod, type Mask } from './block-view.ts';
 
 interface Selector {
-  /** False: no stored block of the partition has a matching entry. */
+  /** False if no stored block in the partition has a matching entry. */
   mayMatch(store: BlockStore, partition: number): boolean;
   /** Clears the rows of the mask that do not match. */
   narrow(view: BlockView, mask: Mask): Promise<void> | void;
 }
 
-/** Beyond, looking each value up costs more than reading the partition's columns. */
+/** With more values, term lookups cost more than scanning the partition's columns. */
 const MAX_LOOKUPS = 256;
 
 export function selectorOf(filter: Filter): Selector {
@@ -35,7 +35,7 @@ export function selectorOf(filter: Filter): Selector {
   ]);
 }
 
-/** Milliseconds of the Unix epoch, outside of which nothing matches. */
+/** Returns the time window, in Unix milliseconds, outside which the filter matches nothing. */
 export function windowOf({ since, until, allOf = [] }: Filter): { since: number; until: number } {
   const inner = allOf.map(windowOf);
   return {
@@ -72,7 +72,7 @@ function not(inner: Selector): Selector {
   };
 }
 
-/** Four rows at a time. */
+/** XORs `rows` into `mask`, four rows at a time. */
 function toggle(mask: Int32Array, rows: Int32Array): void {
   for (let i = 0; i < mask.length; i++) mask[i]! ^= rows[i]!;
 }
@@ -102,7 +102,7 @@ function withValue({ dimension, values }: Condition): Selector {
     mayMatch: (store, partition) => !isListed || store.mayHave(partition, dimension, values),
     async narrow(view, mask) {
       const column = await view.column(dimension, mask);
-      // A pattern stands for the values of this block that it matches.
+      // Expand each pattern to the values that it matches in this block.
       const matching = patterns.flatMap((test) => column.values.filter(test));
       keepWanted(column, matching.length === 0 ? wanted : wanted.union(new Set(matching)), mask);
     },
@@ -112,7 +112,7 @@ function withValue({ dimension, values }: Condition): Selector {
 function keepWanted(column: Column, wanted: ReadonlySet<string>, mask: Mask): void {
   const { codes, values, parents } = column;
   const hits = new Uint8Array(values.length);
-  // A block's values are new strings, and comparing one takes less time than hashing it.
+  // A block's values are newly allocated strings, which are faster to compare than to hash.
   const [only] = wanted.size === 1 ? wanted : [];
   for (let code = 1; code < values.length; code++) {
     const isWanted = only === undefined ? wanted.has(values[code]!) : values[code] === only;
@@ -129,7 +129,7 @@ function keepWanted(column: Column, wanted: ReadonlySet<string>, mask: Mask): vo
 function withDigest(dimension: DigestDimension, values: readonly string[]): Selector {
   const wanted = new Set(values);
   const prints = new Set(values.map((value) => (value === '' ? 0 : fingerprint(value))));
-  // Every entry of the log is tested, and an array is several times as fast as a set.
+  // Prefilter with an array. Every entry in the log is tested, and an array lookup is several times faster than a Set.
   const lowBits = new Uint8Array(2 ** 16);
   for (const print of prints) lowBits[print & 0xffff] = 1;
   return {

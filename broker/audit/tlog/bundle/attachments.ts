@@ -1,4 +1,4 @@
-/** Holds the policy texts, evidence and cited entries of a bundle against the entries that refer to them. */
+/** Checks a bundle's policy texts, evidence and cited entries against the entries that refer to them. */
 
 import { hash } from 'node:crypto';
 import { decodeBase64 } from '../hash.ts';
@@ -12,14 +12,17 @@ import {
   remember,
 } from './references.ts';
 
-/** The recent attachments of one log's section. Its methods throw BundleError. */
+/** Tracks the recent attachments in one log's section. Methods throw BundleError. */
 export class Attachments {
   readonly #recent = {
     policy: new Map<string, Uint8Array>(),
     evidence: new Map<string, true>(),
     cited: new Map<string, EntryJson>(),
   };
-  /** `TYPE NAME` of those since the last entry: the next has to refer to each, so that nothing rides along unproven. */
+  /**
+   * `TYPE NAME` of each attachment since the last entry. The next entry must refer to all of them, so that no content
+   * is unauthenticated.
+   */
   readonly #unclaimed = new Set<string>();
 
   addContent(type: 'policy' | 'evidence', name: string, base64: string): void {
@@ -30,7 +33,7 @@ export class Attachments {
     else this.#add(type, this.#recent.evidence, name, true);
   }
 
-  /** @param entry whose inclusion is proven */
+  /** @param entry must already have a verified inclusion proof */
   addCited(leafIndex: number, entry: EntryJson): void {
     this.#add('cited', this.#recent.cited, String(leafIndex), entry);
   }
@@ -43,7 +46,7 @@ export class Attachments {
     return this.#recent.cited.get(String(leafIndex));
   }
 
-  /** @returns the kinds of things that the entry refers to and the bundle lacks */
+  /** @returns the kinds of attachment that the entry refers to but the bundle lacks */
   claim(entry: EntryJson): Reference['what'][] {
     const lacking: Reference['what'][] = [];
     for (const { type, name, what } of referencesOf(entry)) {

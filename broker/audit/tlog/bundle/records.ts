@@ -1,11 +1,11 @@
-/** The lines of an audit bundle, written and read as a stream. README.md in this folder has the format. */
+/** Writes and reads the lines of an audit bundle as a stream (see docs/reference/bundle-format.md). */
 
 import { createHash, type Hash } from 'node:crypto';
 import { decodeBase64, encodeBase64, HASH_BYTES, TlogError } from '../hash.ts';
 
 const FIRST_LINE = 'lastmile-audit-bundle v1\n';
 
-/** What a verifier names when it refuses a bundle. */
+/** The part of a bundle that failed verification. */
 export type BundlePart =
   | 'file'
   | 'origins'
@@ -30,19 +30,19 @@ export class BundleError extends Error {
   }
 }
 
-/** Runs a check, and blames `part` for what is malformed in it. @throws BundleError */
+/** Runs a check and attributes any parse or verification error to `part`. @throws BundleError */
 export function inPart<T>(part: BundlePart, check: () => T): T {
   try {
     return check();
   } catch (error) {
     if (error instanceof TlogError) throw new BundleError(part, error.message, error);
-    // The message of JSON.parse quotes its input.
+    // Replace the message, because JSON.parse quotes its input.
     if (error instanceof SyntaxError) throw new BundleError(part, 'not JSON', error);
     throw error;
   }
 }
 
-/** How many fields follow each type. Only the last may contain spaces. */
+/** The number of fields in each record type. Only the last field may contain spaces. */
 const FIELDS = {
   'lastmile-audit-bundle': 1,
   subject: 1,
@@ -61,7 +61,7 @@ const FIELDS = {
 } as const;
 type RecordType = keyof typeof FIELDS;
 
-/** The largest policy, 8 MiB, in base64. */
+/** Fits the largest policy, 8 MiB, in base64. */
 const MAX_LINE_BYTES = 12 << 20;
 const NEWLINE = 0x0a;
 const SPACE = 0x20;
@@ -70,7 +70,7 @@ export function formatRecord(type: RecordType, ...fields: readonly (string | num
   return `${type} ${fields.join(' ')}\n`;
 }
 
-/** Hashes as one field: base64 of all of them, or `-` for none. */
+/** Encodes hashes as one field: their concatenation in base64, or `-` if there are none. */
 export function formatHashes(hashes: readonly Uint8Array[]): string {
   return hashes.length === 0 ? '-' : encodeBase64(Buffer.concat(hashes));
 }
@@ -104,7 +104,7 @@ function utf8(bytes: Uint8Array): string {
   }
 }
 
-/** What a bundle claims to be: every entry of `subject` with `from` ≤ time < `to` (RFC 3339, UTC, milliseconds). */
+/** A bundle claims to hold every entry of `subject` with `from` ≤ time < `to` (RFC 3339, UTC, milliseconds). */
 export interface Claim {
   readonly subject: string;
   readonly from: string;
@@ -113,7 +113,7 @@ export interface Claim {
 
 export type Chunks = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/** A whole file around the sections that brokers have exported. `origins` is the signed list of origins. */
+/** Wraps the brokers' exported sections in a header and a trailer. `origins` is the signed list of origins. */
 export async function* bundleFile(
   { subject, from, to }: Claim,
   origins: string | undefined,
@@ -137,7 +137,7 @@ export class RecordReader {
   readonly #digest: Hash = createHash('sha256');
   #rest: Buffer = Buffer.alloc(0);
   #next: { readonly type: string; readonly bytes: Buffer } | undefined;
-  /** Number of the line that was taken last, from 1; of the next one when that is malformed or out of place. */
+  /** The 1-based number of the last line consumed, or of the next line if that is malformed or unexpected. */
   line = 0;
 
   constructor(chunks: Chunks) {
@@ -145,7 +145,7 @@ export class RecordReader {
       Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks[Symbol.iterator]();
   }
 
-  /** The type of the next record. */
+  /** Returns the type of the next record. */
   async peek(): Promise<string> {
     if (this.#next !== undefined) return this.#next.type;
     const pieces: Buffer[] = [];
@@ -166,7 +166,7 @@ export class RecordReader {
     return type;
   }
 
-  /** The fields of the next record, which has to be of this type. */
+  /** Consumes the next record, which must have this type, and returns its fields. */
   async take(type: RecordType): Promise<string[]> {
     const found = this.#next?.type ?? (await this.peek());
     if (found !== type) throw this.#malformed(`\`${found}\` stands where \`${type}\` is expected`);
@@ -187,7 +187,7 @@ export class RecordReader {
     return fields;
   }
 
-  /** Takes the last line, and checks its digest and that nothing follows. */
+  /** Consumes the trailer, verifies its digest, and checks that the file ends there. */
   async end(): Promise<void> {
     const [digest] = await this.take('end');
     if (digest !== this.#digest.digest('hex'))

@@ -1,21 +1,21 @@
-/** What an entry refers to and a bundle carries in front of it: policy texts, evidence, and other entries. */
+/** Finds the attachments that precede an entry in a bundle: policy texts, evidence and cited entries. */
 
 import { isCount } from '../hash.ts';
 
-/** An entry as JSON.parse gives it: a verifier assumes nothing about the types of its members. */
+/** An entry as parsed by JSON.parse. The verifier makes no assumptions about its members' types. */
 export type EntryJson = Readonly<Record<string, unknown>>;
 
 export type AttachmentType = 'policy' | 'evidence' | 'cited';
 
 /**
- * An exporter does not repeat an attachment that is among the last so many of its type. A verifier remembers twice as many, because
- * the attachments of one entry may push each other out.
+ * How many recent attachments of each type an exporter does not repeat. A verifier keeps twice as many, because one
+ * entry's attachments may evict each other.
  */
 export const RECENT: Readonly<Record<AttachmentType, number>> = { policy: 4, evidence: 256, cited: 256 };
 
 export interface Reference {
   readonly type: AttachmentType;
-  /** `sha256:HEX` of a policy, the SHA-256 in hex of evidence, the leaf index of a cited entry. */
+  /** `sha256:HEX` for a policy, the hex SHA-256 for evidence, or the leaf index for a cited entry. */
   readonly name: string;
   readonly what: 'policy' | 'evidence' | 'approval' | 'software';
 }
@@ -26,7 +26,7 @@ export function membersOf(value: unknown): EntryJson {
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
-/** The record of the approval that the entry used; undefined when it used none. */
+/** Returns the approval that the entry used, or undefined if it used none. */
 export function approvalOf({ inputs, detail }: EntryJson): EntryJson | undefined {
   const approval = membersOf(membersOf(inputs)['approval'] ?? membersOf(detail)['approval']);
   return typeof approval['id'] === 'string' ? approval : undefined;
@@ -55,7 +55,7 @@ export function referencesOf(entry: EntryJson): Reference[] {
   return references;
 }
 
-/** Puts `name` last, and drops the first when there are more than `limit`. */
+/** Inserts `name` into an LRU map, and evicts the oldest item if there are more than `limit`. */
 export function remember<T>(recent: Map<string, T>, name: string, value: T, limit: number): void {
   recent.delete(name);
   recent.set(name, value);
