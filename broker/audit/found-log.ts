@@ -49,14 +49,14 @@ export async function findLog(options: AuditLogOptions): Promise<FoundLog> {
         cause instanceof MissingError
           ? missingFrom(cause)
           : new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${cause.message}`, cause);
-      return { index, recovered: NOTHING, heads: new SubjectHeads(), history, inconsistency: failure };
+      return { index, recovered: EMPTY_LOG, heads: new SubjectHeads(), history, inconsistency: failure };
     }
     index.close();
     throw new AuditError('AUDIT_UNAVAILABLE', 'the audit log cannot be opened', cause);
   }
 }
 
-const NOTHING: Recovered = {
+const EMPTY_LOG: Recovered = {
   published: { edge: new TreeEdge(), bundle: new Uint8Array(0), checkpoint: undefined, partials: [] },
   batches: [],
   segments: [],
@@ -82,7 +82,9 @@ async function prepare(options: AuditLogOptions, index: LogIndex, history: Heads
   });
   const size = recovered.batches.reduce((sum, { rows }) => sum + rows.length, recovered.published.edge.size);
   if (size < handedOverSize)
-    throw new TlogError(`the log has ${size} entries, ${handedOverSize} were handed over`);
+    throw new TlogError(
+      `the log has ${size} entries, but the previous process handed over ${handedOverSize}`,
+    );
   await catchUp(index, recovered, storage);
   await requireUnretiredSigner(index, recovered, storage, verifierKeysOf(options));
   const heads = await history.headsAt(recovered.published.edge.size);

@@ -76,13 +76,15 @@ export async function recover({
     throw new TlogError(`the log in this directory is ${head.origin}`);
   const treeSize = head?.treeSize ?? 0;
   if (checkpoint !== undefined && checkpoint.head.treeSize > treeSize) {
-    throw new TlogError(`the log has ${treeSize} entries, its last checkpoint ${checkpoint.head.treeSize}`);
+    throw new TlogError(
+      `the log has ${treeSize} entries, but its last checkpoint covers ${checkpoint.head.treeSize}`,
+    );
   }
   if (signedTree !== undefined && signedTree.treeSize > treeSize)
     throw new TlogError(`the log has ${treeSize} entries, ${signedTree.treeSize} were signed`);
   const { edge, bundle } = await readEdge(storage, treeSize);
   if (head !== undefined && !equalHashes(edge.root(), head.rootHash))
-    throw new TlogError('the tiles are not those of the tree head');
+    throw new TlogError('the tiles do not match the tree head');
   for (const signed of [checkpoint?.head, signedTree])
     if (signed !== undefined) await checkPrefix(storage, treeSize, edge, signed);
   if (pruned !== undefined) {
@@ -94,7 +96,7 @@ export async function recover({
     // entries.
     if (pruned.recordedAt >= Math.max(checkpoint?.head.treeSize ?? 0, signedTree?.treeSize ?? 0))
       throw new TlogError(
-        `no checkpoint covers entry ${pruned.recordedAt}, which the file ${PRUNED} rests on`,
+        `no checkpoint covers entry ${pruned.recordedAt}, which authenticates the file ${PRUNED}`,
       );
   }
 
@@ -136,7 +138,8 @@ async function readCheckpoint(
   const text = Buffer.from(bytes).toString();
   const note = parseNote(text);
   const head = parseTreeHead(note.text);
-  if (head.origin !== origin) throw new TlogError(`the checkpoint in this directory is of ${head.origin}`);
+  if (head.origin !== origin)
+    throw new TlogError(`the checkpoint in this directory belongs to ${head.origin}`);
   // Reject a checkpoint from an unknown key. Otherwise the log would re-sign that history with its own key.
   try {
     const trusted = new TrustedKeys(verifierKeys.map(parseVerifierKey));
@@ -182,7 +185,7 @@ async function readEdge(storage: Storage, treeSize: number): Promise<{ edge: Tre
   const entries = splitBundle(bundle);
   const leaves = tiles[0]!;
   if (entries.length * HASH_BYTES !== leaves.length)
-    throw new TlogError('the last entry bundle is not as wide as its tile');
+    throw new TlogError('the last entry bundle and its tile have different widths');
   for (const [i, entry] of entries.entries()) {
     if (!equalHashes(leafHash(entry), leaves.subarray(i * HASH_BYTES, (i + 1) * HASH_BYTES))) {
       throw new TlogError(`entry ${treeSize - entries.length + i} is not the one that was logged`);
@@ -203,7 +206,7 @@ async function checkPrefix(
   );
   const root = await treeRoot(signed.treeSize, read);
   if (!equalHashes(root, signed.rootHash))
-    throw new TlogError('the log does not begin with what its last checkpoint signed');
+    throw new TlogError('the log is not consistent with its last checkpoint');
 }
 
 async function lastEntryOf(storage: Storage, treeSize: number): Promise<Uint8Array | undefined> {
@@ -275,7 +278,7 @@ async function requireRescued(rescued: Uint8Array, log: Parameters<typeof leafHa
   const last = batch.entries.at(-1);
   const leaf = batch.firstLeaf + batch.entries.length - 1;
   if (last !== undefined && (await leafHashAt(leaf, log)) !== rowAt(leaf, last).hash)
-    throw new TlogError(`entry ${leaf} is not the one that was acknowledged, which ${RESCUED} has`);
+    throw new TlogError(`entry ${leaf} differs from the acknowledged entry saved in ${RESCUED}`);
 }
 
 function batchOf(firstLeaf: number, entries: readonly Uint8Array[]): Batch {
@@ -286,7 +289,7 @@ function batchOf(firstLeaf: number, entries: readonly Uint8Array[]): Batch {
 
 function rowAt(leaf: number, bytes: Uint8Array): EntryRow {
   const entry = parseEntry(bytes);
-  if (entry.leaf !== leaf) throw new TlogError(`entry ${leaf} says that it is entry ${entry.leaf}`);
+  if (entry.leaf !== leaf) throw new TlogError(`entry ${leaf} claims to be entry ${entry.leaf}`);
   return rowOf(entry, Buffer.from(leafHash(bytes)).toString('base64url'));
 }
 
@@ -302,11 +305,11 @@ export async function catchUp(
 ): Promise<void> {
   const { edge, pruned } = published;
   const end = batches.reduce((sum, { rows }) => sum + rows.length, edge.size);
-  if (index.size > end) throw new TlogError(`the log has ${end} entries, its index ${index.size}`);
+  if (index.size > end) throw new TlogError(`the log has ${end} entries, but its index has ${index.size}`);
   const logged = index.size === 0 ? undefined : await leafHashAt(index.size - 1, { edge, batches, storage });
   // A deleted index is simply rebuilt. An index with a different hash shows that the log was rewritten.
   if (logged !== undefined && logged !== index.lastHash)
-    throw new TlogError(`entry ${index.size - 1} is not the one that its index knows`);
+    throw new TlogError(`entry ${index.size - 1} does not match the index`);
   if (index.size > edge.size) index.clear();
   if (pruned !== undefined && index.size < pruned.size)
     index.beginAt(

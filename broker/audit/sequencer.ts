@@ -66,7 +66,7 @@ export class Sequencer implements AuditLog {
   /** Leaf indexes of the start entries of changes that have no outcome entry yet. */
   readonly #begun = new Set<unknown>();
   #failure: AuditError | undefined;
-  #hasGivenUp = false;
+  #hasTimedOut = false;
   #isClosed = false;
   #isIndexing = true;
   #hasSigner: boolean;
@@ -128,7 +128,7 @@ export class Sequencer implements AuditLog {
       checkDirectory: () => this.#watch.check(),
       onDurable: (durable) => this.#acknowledge(durable),
       onFailure: (error) => this.#fail('the audit log cannot be written', error),
-      onGivingUp: (pending) => this.#giveUp(pending),
+      onGivingUp: (pending) => this.#onWriteTimeout(pending),
       onWarning: this.#warn,
     });
     this.#writer.recover(batches, segments);
@@ -200,7 +200,7 @@ export class Sequencer implements AuditLog {
   }
 
   async appendRefusal(draft: EntryDraft): Promise<Appended | undefined> {
-    const failure = this.#refusal();
+    const failure = this.#appendError();
     if (failure !== undefined) throw failure;
     return await this.#refusals.appendRefusal(draft);
   }
@@ -240,8 +240,8 @@ export class Sequencer implements AuditLog {
     if (this.#inconsistency !== undefined || this.#isClosed) return;
     const failure = new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${finding}`);
     this.#inconsistency = failure;
-    for (const { waiters } of this.#writer.pending) this.#sendAway(waiters.splice(0), failure);
-    this.#sendAway(this.#builder.takeWaiters(), failure);
+    for (const { waiters } of this.#writer.pending) this.#rejectAll(waiters.splice(0), failure);
+    this.#rejectAll(this.#builder.takeWaiters(), failure);
     const rescued = this.#publisher.unpublishedSegment();
     this.#halting = Promise.all([this.#stop(), this.#onHalted?.(failure, rescued)]).catch((error: unknown) =>
       this.#warn('the newest entries of the audit log cannot be saved', error),
@@ -270,11 +270,11 @@ export class Sequencer implements AuditLog {
         await Promise.all([this.publish(), this.heads.saveSnapshot()]);
       }
     } catch (error) {
-      this.#warn('the audit log was not closed in order', error);
+      this.#warn('the audit log was not closed cleanly', error);
     }
     this.#isClosed = true;
     await (this.#halting ?? this.#stop());
-    this.#sendAway(this.#builder.takeWaiters(), this.failure!);
+    this.#rejectAll(this.#builder.takeWaiters(), this.failure!);
     this.#index.close();
   }
 
@@ -291,14 +291,14 @@ export class Sequencer implements AuditLog {
         detail,
       });
     } catch (error) {
-      this.#warn('the audit log is open and cannot be written', error);
+      this.#warn('the audit log was opened but cannot be written', error);
     }
   }
 
   #append(draft: EntryDraft, mayWaitMs = 0): { bytes: number; appended: Promise<Appended> } {
     const { stage, begun } = draft.detail ?? {};
     if (begun !== undefined) this.#begun.delete(begun);
-    const failure = this.#refusal();
+    const failure = this.#appendError();
     if (failure !== undefined) return { bytes: 0, appended: Promise.reject(failure) };
     let bytes = 0;
     const appended = new Promise<Appended>((tell, reject) => {
@@ -322,17 +322,17 @@ export class Sequencer implements AuditLog {
    * Returns the error to reject an append with, if any. Appends wait out a transient write failure, within time and
    * size limits.
    */
-  #refusal(): AuditError | undefined {
+  #appendError(): AuditError | undefined {
     const failure = this.failure;
-    if (failure !== undefined && (failure !== this.#failure || this.#hasGivenUp)) return failure;
+    if (failure !== undefined && (failure !== this.#failure || this.#hasTimedOut)) return failure;
     if (this.#builder.bytes < this.#limits.maxPendingBytes) return undefined;
-    return new AuditError('AUDIT_UNAVAILABLE', 'too many entries wait to be written');
+    return new AuditError('AUDIT_UNAVAILABLE', 'too many entries are waiting to be written');
   }
 
   #acknowledge(batches: readonly Batch[]): void {
     if (this.#inconsistency !== undefined) return;
     this.#failure = undefined;
-    this.#hasGivenUp = false;
+    this.#hasTimedOut = false;
     for (const batch of batches) {
       this.#publisher.add(batch);
       this.#index.take(batch.rows);
@@ -347,18 +347,18 @@ export class Sequencer implements AuditLog {
     this.#failure = new AuditError('AUDIT_UNAVAILABLE', message, cause);
   }
 
-  #giveUp(pending: readonly Batch[]): void {
+  #onWriteTimeout(pending: readonly Batch[]): void {
     const cause =
       this.#schedule.failure === undefined
-        ? 'its storage does not answer'
+        ? 'its storage is not responding'
         : `publishing fails: ${this.#schedule.failure}`;
-    this.#failure ??= new AuditError('AUDIT_UNAVAILABLE', `the audit log does not get written: ${cause}`);
-    this.#hasGivenUp = true;
-    for (const { waiters } of pending) this.#sendAway(waiters.splice(0), this.#failure);
-    this.#sendAway(this.#builder.takeWaiters(), this.#failure);
+    this.#failure ??= new AuditError('AUDIT_UNAVAILABLE', `the audit log cannot be written: ${cause}`);
+    this.#hasTimedOut = true;
+    for (const { waiters } of pending) this.#rejectAll(waiters.splice(0), this.#failure);
+    this.#rejectAll(this.#builder.takeWaiters(), this.#failure);
   }
 
-  #sendAway(waiters: readonly Waiter[], error: AuditError): void {
+  #rejectAll(waiters: readonly Waiter[], error: AuditError): void {
     for (const { reject } of waiters) reject(error);
   }
 

@@ -11,10 +11,10 @@ export function auditFailure(error: unknown, performed: Performed): Failure {
     return error.reason === 'AUDIT_INCONSISTENT'
       ? new Failure(
           'AUDIT_INCONSISTENT',
-          'the audit log is inconsistent: nothing is signed until an operator decides',
+          'the audit log is inconsistent: signing is stopped until an operator intervenes',
           { performed, cause: error },
         )
-      : new Failure('AUDIT_UNAVAILABLE', 'the audit log cannot be written, so nothing is released', {
+      : new Failure('AUDIT_UNAVAILABLE', 'the audit log cannot be written, so no result is released', {
           performed,
           cause: error,
         });

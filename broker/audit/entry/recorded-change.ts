@@ -46,7 +46,7 @@ export async function recordedChange<T>(
       if (failure.reason === 'INTERNAL') throw failure;
       throw new Failure(
         reason,
-        `${failure.message} (and how this ended is not on record: the audit log cannot be written)`,
+        `${failure.message} (this outcome was not audited: the audit log cannot be written)`,
         {
           performed,
           metadata,
@@ -60,10 +60,14 @@ export async function recordedChange<T>(
     const { leafIndex } = await audit.append({ ...common, performed: 'yes', detail: ended });
     return { value, leafIndex };
   } catch (cause) {
-    throw new Failure('AUDIT_UNAVAILABLE', 'done, but not on record: the audit log cannot be written', {
-      performed: 'yes',
-      cause,
-    });
+    throw new Failure(
+      'AUDIT_UNAVAILABLE',
+      'the change was applied but not audited: the audit log cannot be written',
+      {
+        performed: 'yes',
+        cause,
+      },
+    );
   }
 }
 

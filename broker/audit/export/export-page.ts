@@ -76,12 +76,12 @@ async function begin(
   };
   const first = await heads.before(since, await outermost(true));
   if ((first?.leaf ?? 0) < reader.prunedBefore)
-    throw pruned(reader.prunedBefore, await heads.atOrAfter(since, reader.prunedBefore - 1));
+    throw prunedError(reader.prunedBefore, await heads.atOrAfter(since, reader.prunedBefore - 1));
   const last =
     (asked === undefined ? undefined : await heads.atOrAfter(asked, await outermost(false))) ??
     (await heads.commit());
   const until = asked !== undefined && asked < last.time ? asked : last.time;
-  if (since >= until) throw new ExportError('REQUEST_INVALID', `the period has to begin before ${until}`);
+  if (since >= until) throw new ExportError('REQUEST_INVALID', `the period must begin before ${until}`);
 
   const boundOf = async (commitment: Commitment) => ({
     leaf: commitment.leaf,
@@ -128,7 +128,7 @@ async function fill(
   const { entries, rest, prunedBefore } = await reader
     .questions({ signal, stopAt: performance.now() + STEP_MS })
     .page({ workload: subject }, { from, before, oldestFirst: true, limit: MAX_LIMIT });
-  if (from < prunedBefore) throw pruned(prunedBefore);
+  if (from < prunedBefore) throw prunedError(prunedBefore);
   const begun = performance.now();
   let turnEnds = begun + TURN_MS;
   for (const entry of entries) {
@@ -143,11 +143,11 @@ async function fill(
 }
 
 /** @param oldest the oldest commitment that has not been pruned */
-function pruned(prunedBefore: number, oldest?: Commitment): ExportError {
+function prunedError(prunedBefore: number, oldest?: Commitment): ExportError {
   const when =
     oldest === undefined ? 'later' : `at ${new Date(Date.parse(oldest.time) + 1).toISOString()} or later`;
   return new ExportError(
     'CONFLICT',
-    `entries before ${prunedBefore} are pruned: begin the period ${when}, or restore them as deploy/audit/bundles.md says`,
+    `entries before ${prunedBefore} are pruned: begin the period ${when}, or restore them (see docs/guides/audit-bundles.md)`,
   );
 }

@@ -47,7 +47,7 @@ export function parsePosition(token: string, signedSize: number): Position {
     if (!(error instanceof SyntaxError)) throw error;
   }
   const { treeSize, from, before, offset, recent } = membersOf(parsed);
-  const invalid = () => new ExportError('REQUEST_INVALID', 'page_token is not one that this broker gave');
+  const invalid = () => new ExportError('REQUEST_INVALID', 'page_token was not issued by this broker');
   if (!isCount(treeSize) || !isCount(from) || !isCount(before) || !isCount(offset)) throw invalid();
   if (from >= before || before > treeSize || treeSize > signedSize) throw invalid();
   const names = (type: AttachmentType): string[] => {

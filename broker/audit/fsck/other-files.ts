@@ -44,7 +44,7 @@ export class OtherFiles {
   /** Checks that the evidence files contain the evidence named by the entries noted since the last call. */
   async checkEvidence(): Promise<void> {
     for (const bytes of this.#evidenceEntries.splice(0))
-      await this.#about('evidence', async () => {
+      await this.#runCheck('evidence', async () => {
         const { kind, operation, credential = '', detail, leaf } = parseEntry(bytes);
         if (kind !== KEPT.kind || operation !== KEPT.operation) return;
         const path = String(detail?.['file']);
@@ -61,7 +61,7 @@ export class OtherFiles {
           this.#evidence = { path, digests: new Set(whole.map(([digest]) => digest!)) };
         }
         if (!this.#evidence.digests.has(credential))
-          throw new TlogError(`${path} does not have what entry ${leaf} says`);
+          throw new TlogError(`${path} does not contain the evidence that entry ${leaf} names`);
       });
   }
 
@@ -73,9 +73,9 @@ export class OtherFiles {
     for (const name of await this.#storage.list(directory)) {
       const path = `${directory}/${name}`;
       const tile = parseTilePath(path);
-      if (tile !== undefined) await this.#about(path, () => this.#checkPartial(path, tile, treeSize));
+      if (tile !== undefined) await this.#runCheck(path, () => this.#checkPartial(path, tile, treeSize));
       else if (TILE_DIRECTORY.test(path)) await this.checkPartials(path, treeSize);
-      else this.#findings.add('file-notice', `${path} is no file of a log`);
+      else this.#findings.add('file-notice', `${path} is not an audit log file`);
     }
   }
 
@@ -87,7 +87,7 @@ export class OtherFiles {
     if (bytes === undefined || wider === undefined) return;
     const hashes = tile.level === 'entries' ? Buffer.concat(splitBundle(bytes).map(leafHash)) : bytes;
     if (!equalHashes(hashes, wider.subarray(0, tile.width * HASH_BYTES)))
-      throw new TlogError('it is not the beginning of the wider tile');
+      throw new TlogError('it is not a prefix of the wider tile');
   }
 
   async checkSnapshots(prunedBefore: number): Promise<void> {
@@ -97,7 +97,7 @@ export class OtherFiles {
       if (size === undefined || size === prunedBefore) continue;
       const bytes = await this.#log.read(snapshotPath(size));
       if (bytes !== undefined)
-        await this.#about(`${snapshotPath(size)}, which may be removed`, () =>
+        await this.#runCheck(`${snapshotPath(size)}, which may be removed`, () =>
           Array.from(parseSnapshot(size, bytes)),
         );
     }
@@ -110,7 +110,7 @@ export class OtherFiles {
       const path = `${SEGMENTS}/${name}`;
       if (segmentGeneration(name) === undefined) continue;
       const read = async () => readSegment((await this.#log.read(path)) ?? new Uint8Array());
-      await this.#about(path, async () => {
+      await this.#runCheck(path, async () => {
         // Retry once. A running broker may overwrite preallocated zeros after we read them, then write further batches.
         const { batches, tornBytes } = await read().catch(read);
         for (const { firstLeaf, entries } of batches)
@@ -118,14 +118,14 @@ export class OtherFiles {
         if (tornBytes > 0)
           this.#findings.add(
             'file-notice',
-            `${path} ends in ${tornBytes} bytes that are no whole batch, as after a crash`,
+            `${path} ends with an incomplete batch of ${tornBytes} bytes, which is normal after a crash`,
           );
       });
     }
     // Read the tree head after the segments, so that it covers any segment removed in the meantime.
     const head = await this.#log.read(TREE_HEAD);
     const treeSize =
-      head && (await this.#about(TREE_HEAD, () => parseTreeHead(Buffer.from(head).toString()).treeSize));
+      head && (await this.#runCheck(TREE_HEAD, () => parseTreeHead(Buffer.from(head).toString()).treeSize));
     if (treeSize === undefined) return 0;
     let size = treeSize;
     for (const { first, end } of runs.sort((a, b) => a.first - b.first)) {
@@ -153,7 +153,7 @@ export class OtherFiles {
     };
     let entries = 0;
     for (const [i, first] of segments.entries()) {
-      await this.#about('the archive', async () => {
+      await this.#runCheck('the archive', async () => {
         if ((await archive.seal(first)) === undefined)
           throw new MissingError(`${inSegment(first, 'seal')} is missing`);
         if (first > 0) await beginningOf({ ...this.#log, read }, archive, first);
@@ -164,7 +164,7 @@ export class OtherFiles {
         index++
       ) {
         const path = inSegment(first, bundlePath(index));
-        await this.#about(`${path} of the archive`, async () => {
+        await this.#runCheck(`${path} of the archive`, async () => {
           const bundle = await readIfPresent(archive.storage, path);
           if (bundle === undefined) throw new MissingError('it is missing');
           requireBundleOf(await requireTile(this.#log, { level: 0, index, width: TILE_WIDTH }), bundle, 'it');
@@ -176,7 +176,7 @@ export class OtherFiles {
   }
 
   /** Runs `check` and records a TlogError as a finding about `name`. */
-  async #about<T>(name: string, check: () => T | Promise<T>): Promise<T | undefined> {
+  async #runCheck<T>(name: string, check: () => T | Promise<T>): Promise<T | undefined> {
     try {
       return await check();
     } catch (error) {

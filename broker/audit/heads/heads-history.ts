@@ -140,7 +140,7 @@ export class HeadsHistory {
         return { heads, size };
       } catch (error) {
         if (!(error instanceof TlogError)) throw error;
-        this.#warn(`${snapshotPath(size)} is not used: the heads are read from earlier entries`, error);
+        this.#warn(`ignoring ${snapshotPath(size)}: rebuilding the chain heads from earlier entries`, error);
       }
     }
     return { heads: new SubjectHeads(), size: 0 };
@@ -156,7 +156,8 @@ export class HeadsHistory {
     }
     // Entries are salted, so a log that was rolled back and has grown again has a different hash at this index.
     const hashes = await this.#tile(0, Math.floor((size - 1) / TILE_WIDTH), size);
-    if (base64url(hashes.subarray(-HASH_BYTES)) !== lastHash) throw new TlogError('it is of another history');
+    if (base64url(hashes.subarray(-HASH_BYTES)) !== lastHash)
+      throw new TlogError('it belongs to a different history of the log');
     return heads;
   }
 

@@ -49,7 +49,7 @@ export class LogHeads {
   #newest: Commitment | undefined;
   #rebuilding: Promise<unknown> = Promise.resolve();
   #intervalMs: number | undefined;
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(options: LogHeadsOptions) {
     this.#options = options;
@@ -80,14 +80,14 @@ export class LogHeads {
     // Monitors enforce the last announced interval, so announce a change immediately.
     const withinMs = this.#intervalMs === undefined ? FIRST_COMMITMENT_WITHIN_MS : 0;
     this.#intervalMs = intervalMs;
-    this.#callOff?.();
+    this.#cancelTimer?.();
     if (intervalMs === undefined) return;
     const { clock, onWarning } = this.#options;
     const tick = (): void => {
-      this.#callOff = clock.after(intervalMs, tick);
+      this.#cancelTimer = clock.after(intervalMs, tick);
       this.commit().catch((error) => onWarning(`${HEADS_OPERATION} cannot be written`, error));
     };
-    this.#callOff = clock.after(Math.min(intervalMs, withinMs), tick);
+    this.#cancelTimer = clock.after(Math.min(intervalMs, withinMs), tick);
   }
 
   /** Returns a durable commitment that covers every entry appended before the call. @throws AuditError */
@@ -166,7 +166,8 @@ export class LogHeads {
       const heads = await this.history.headsAt(leaf, signal);
       await hashInTurns(heads, signal);
       const map = heads.hash();
-      if (map.root !== root) throw new TlogError(`entry ${leaf} commits to other heads than the log has`);
+      if (map.root !== root)
+        throw new TlogError(`entry ${leaf} commits to chain heads that do not match the log`);
       return map;
     } catch (cause) {
       if (cause instanceof MissingError) throw missingFrom(cause);

@@ -5,7 +5,7 @@ import type { Batch } from '../write/batch.ts';
 
 /** Each entry's record is its leaf hash followed by its end offset (u32be). */
 const RECORD_BYTES = HASH_BYTES + 4;
-const LEAST_BYTES = 64 * 1024;
+const MIN_CAPACITY = 64 * 1024;
 
 /**
  * Entries are indexed from 0, oldest first. They stay here for about a second, long enough for V8 to promote their
@@ -16,8 +16,8 @@ const LEAST_BYTES = 64 * 1024;
  * a copy.
  */
 export class Backlog {
-  #body: Buffer = Buffer.allocUnsafeSlow(LEAST_BYTES);
-  #records: Buffer = Buffer.allocUnsafeSlow(LEAST_BYTES);
+  #body: Buffer = Buffer.allocUnsafeSlow(MIN_CAPACITY);
+  #records: Buffer = Buffer.allocUnsafeSlow(MIN_CAPACITY);
   #size = 0;
 
   get size(): number {
@@ -30,8 +30,8 @@ export class Backlog {
 
   add({ body, rows }: Pick<Batch, 'body' | 'rows'>): void {
     const start = this.bytes;
-    this.#body = withRoom(this.#body, start, body.length);
-    this.#records = withRoom(this.#records, this.#size * RECORD_BYTES, rows.length * RECORD_BYTES);
+    this.#body = ensureCapacity(this.#body, start, body.length);
+    this.#records = ensureCapacity(this.#records, this.#size * RECORD_BYTES, rows.length * RECORD_BYTES);
     this.#body.set(body, start);
     let end = 0;
     for (const { hash } of rows) {
@@ -69,8 +69,8 @@ export class Backlog {
   /** Removes the `count` oldest entries. */
   drop(count: number): void {
     const dropped = this.#startOf(count);
-    this.#body = without(this.#body, dropped, this.bytes);
-    this.#records = without(this.#records, count * RECORD_BYTES, this.#size * RECORD_BYTES);
+    this.#body = dropPrefix(this.#body, dropped, this.bytes);
+    this.#records = dropPrefix(this.#records, count * RECORD_BYTES, this.#size * RECORD_BYTES);
     this.#size -= count;
     for (let at = HASH_BYTES; at < this.#size * RECORD_BYTES; at += RECORD_BYTES)
       this.#records.writeUInt32BE(this.#records.readUInt32BE(at) - dropped, at);
@@ -83,7 +83,7 @@ export class Backlog {
 }
 
 /** Returns `buffer`, or a larger copy if `more` bytes do not fit. Borrowed views stay valid. */
-function withRoom(buffer: Buffer, used: number, more: number): Buffer {
+function ensureCapacity(buffer: Buffer, used: number, more: number): Buffer {
   if (used + more <= buffer.length) return buffer;
   const larger = Buffer.allocUnsafeSlow(2 * (used + more));
   buffer.copy(larger, 0, 0, used);
@@ -91,8 +91,8 @@ function withRoom(buffer: Buffer, used: number, more: number): Buffer {
 }
 
 /** Removes the first `dropped` bytes. Moves to a smaller buffer if a burst left this one far too large. */
-function without(buffer: Buffer, dropped: number, used: number): Buffer {
-  const enough = Math.max(LEAST_BYTES, 2 * used);
+function dropPrefix(buffer: Buffer, dropped: number, used: number): Buffer {
+  const enough = Math.max(MIN_CAPACITY, 2 * used);
   const rest = buffer.length > 4 * enough ? Buffer.allocUnsafeSlow(enough) : buffer;
   buffer.copy(rest, 0, dropped, used);
   return rest;

@@ -28,7 +28,7 @@ const LONGEST_INTERVAL_MS = 1000;
 
 export class DirectoryWatch {
   readonly #options: DirectoryWatchOptions;
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
   #isStopped = false;
   #isFailing = false;
 
@@ -40,7 +40,7 @@ export class DirectoryWatch {
   start(): void {
     if (this.#isStopped) return;
     const { clock, limits, onWarning } = this.#options;
-    this.#callOff = clock.after(Math.min(limits.publishIntervalMs, LONGEST_INTERVAL_MS), async () => {
+    this.#cancelTimer = clock.after(Math.min(limits.publishIntervalMs, LONGEST_INTERVAL_MS), async () => {
       try {
         await this.check();
         this.#isFailing = false;
@@ -55,7 +55,7 @@ export class DirectoryWatch {
 
   stop(): void {
     this.#isStopped = true;
-    this.#callOff?.();
+    this.#cancelTimer?.();
   }
 
   /**
@@ -83,7 +83,7 @@ export class DirectoryWatch {
     const found = bytes === undefined ? treeSize : parseTreeHead(Buffer.from(bytes).toString()).treeSize;
     if (found < treeSize)
       throw new TlogError(
-        `an older copy was written over it: its directory has ${found} entries, ${treeSize} were published`,
+        `it was overwritten by an older copy: its directory has ${found} entries, ${treeSize} were published`,
       );
   }
 }

@@ -9,8 +9,8 @@ import { UnsignedError } from './signers.ts';
 
 /** Messages for callers. The token's own error goes only to the operational log. */
 const UNSIGNED: Readonly<Record<UnsignedError['reason'], string>> = {
-  KEY_UNUSABLE: 'the log is written, and not signed: what its key signs does not verify',
-  TOKEN_UNREACHABLE: 'the log is written, and not signed: the token with its key does not sign now',
+  KEY_UNUSABLE: 'the audit log is written but not signed: signatures from the log key do not verify',
+  TOKEN_UNREACHABLE: 'the audit log is written but not signed: the token with the log key is unavailable',
 };
 
 interface PublishScheduleOptions {
@@ -31,7 +31,7 @@ export class PublishSchedule {
   readonly #options: PublishScheduleOptions;
   #isSpaceLow = false;
   #failure: string | undefined;
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
   #fresh: Promise<void> | undefined;
   #isStopped = false;
 
@@ -53,8 +53,8 @@ export class PublishSchedule {
   async publish(): Promise<void> {
     const { publisher, onWarning } = this.#options;
     this.#requireConsistent();
-    this.#callOff?.();
-    this.#callOff = undefined;
+    this.#cancelTimer?.();
+    this.#cancelTimer = undefined;
     try {
       await publisher.publish();
       this.#failure = undefined;
@@ -77,8 +77,8 @@ export class PublishSchedule {
   later(): void {
     if (this.#isStopped) return;
     const { clock, limits } = this.#options;
-    this.#callOff ??= clock.after(limits.publishIntervalMs, () => {
-      this.#callOff = undefined;
+    this.#cancelTimer ??= clock.after(limits.publishIntervalMs, () => {
+      this.#cancelTimer = undefined;
       this.now();
     });
   }
@@ -90,7 +90,7 @@ export class PublishSchedule {
 
   stop(): void {
     this.#isStopped = true;
-    this.#callOff?.();
+    this.#cancelTimer?.();
   }
 
   /** Returns the latest checkpoint if it covers `size` entries. Otherwise signs a new one. @throws AuditError */
@@ -103,7 +103,7 @@ export class PublishSchedule {
     await this.#fresh;
     const signed = publisher.checkpoint;
     if (signed !== undefined && signed.treeSize >= size) return signed;
-    throw new AuditError('KEY_UNUSABLE', 'the log is written, and not signed: it has no key yet');
+    throw new AuditError('KEY_UNUSABLE', 'the audit log is written but not signed: it has no key yet');
   }
 
   #requireConsistent(): void {
@@ -123,7 +123,7 @@ export class PublishSchedule {
     try {
       this.#isSpaceLow = (await storage.freeBytes()) < limits.reservedBytes;
     } catch (error) {
-      onWarning('the free space of the audit log is not known', error);
+      onWarning('cannot determine the free disk space for the audit log', error);
     }
   }
 }

@@ -144,7 +144,7 @@ export class Publisher {
   /** @throws TlogError if a key's name is not this log's origin */
   setSigners(signers: readonly CheckpointSigner[]): void {
     if (signers.some(({ verifierKey }) => parseVerifierKey(verifierKey).name !== this.#options.origin))
-      throw new TlogError('the name of the key of a log is its origin');
+      throw new TlogError('the name of a log key must equal the origin of the log');
     this.#signers = signers;
   }
 

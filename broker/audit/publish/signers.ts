@@ -39,7 +39,7 @@ async function signatureOf(text: string, signer: CheckpointSigner) {
   const key = parseVerifierKey(signer.verifierKey);
   const signature = await signer.sign(Buffer.from(text)).catch((cause: unknown) => {
     const why = cause instanceof Error ? cause.message : String(cause);
-    throw new UnsignedError('TOKEN_UNREACHABLE', `its key does not sign: ${why}`, cause);
+    throw new UnsignedError('TOKEN_UNREACHABLE', `the log key failed to sign: ${why}`, cause);
   });
   if (!verifySignature(text, key, signature))
     throw new UnsignedError('KEY_UNUSABLE', 'the signature of the checkpoint does not verify');

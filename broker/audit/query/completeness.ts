@@ -52,7 +52,7 @@ export function gapsIn(
   if (copy === undefined)
     gaps.push({
       cause: 'restored',
-      message: `a restore began this log, which covers only the time from ${restoredAt}. Earlier entries are in ${name}: ${include}, where DIR is its newest copy, such as BACKUP/log`,
+      message: `this log was created by a restore and covers only the time from ${restoredAt}. Earlier entries are in ${name}: ${include}, where DIR is its newest copy, such as BACKUP/log`,
     });
   else if (!copy.isFinal && (!until || until > copy.endsAt))
     gaps.push({

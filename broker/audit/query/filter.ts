@@ -36,7 +36,7 @@ export interface Condition {
 /** Returns the filter's top-level conditions, without nested filters. @throws TypeError for an unknown dimension */
 export function conditionsOf({ since, until, allOf, anyOf, not, ...named }: Filter): Condition[] {
   return Object.entries(named).flatMap(([dimension, values]) => {
-    if (!isDimension(dimension)) throw new TypeError(`${dimension} is no dimension of entries`);
+    if (!isDimension(dimension)) throw new TypeError(`${dimension} is not a query dimension`);
     return values === undefined ? [] : [{ dimension, values: [values].flat().map(String) }];
   });
 }

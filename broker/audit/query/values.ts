@@ -28,7 +28,7 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
   decision: like(/^(allow|deny)$/, 'allow or deny'),
   performed: like(/^(yes|no|unknown)$/, 'yes, no or unknown'),
   policy: like(/^sha256:[0-9a-f]{64}$/, '`sha256:` and 64 hex digits'),
-  peer: [(value) => peerAddress(value) === value, 'an IP address without a port, IPv6 as RFC 5952 writes it'],
+  peer: [(value) => peerAddress(value) === value, 'an IP address without a port, with IPv6 in RFC 5952 form'],
   day: like(/^\d{4}-\d\d-\d\d$/, 'a day such as 2026-11-20'),
   hour: like(/^\d{4}-\d\d-\d\dT\d\d$/, 'an hour such as 2026-11-20T08'),
   version: NUMBER,
@@ -46,7 +46,7 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
 export function valueObjection(dimension: Dimension, value: string): string | undefined {
   const form = FORMS[dimension];
   if (value === '' || form === undefined || form[0](value)) return undefined;
-  return patternTest(dimension, value) === undefined ? `${dimension} is ${form[1]}` : undefined;
+  return patternTest(dimension, value) === undefined ? `${dimension} must be ${form[1]}` : undefined;
 }
 
 /** Compiles a key or workload pattern in the syntax of policies. Undefined if `text` is not such a pattern. */

@@ -36,7 +36,7 @@ export class LogIndex {
   #size: number;
   #lastHash: string;
   /** Rows received but not yet indexed. */
-  #fresh: EntryRow[] = [];
+  #pending: EntryRow[] = [];
   #last: EntryRow | undefined;
   /** Totals for the rows received since the last `mark`. */
   #open = new UseSums();
@@ -75,15 +75,15 @@ export class LogIndex {
 
   /** Returns totals over all received entries, saved or not. A version may have several records. */
   versionUses(key: string): VersionUse[] {
-    this.#digest();
+    this.#indexPending();
     const saved = this.#db.prepare('SELECT * FROM uses WHERE key = ?').all(key) as unknown as VersionUse[];
     return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
   /** Receives the next durable entries. */
   take(rows: readonly EntryRow[]): void {
-    for (const row of rows) this.#fresh.push(row);
-    if (this.#fresh.length >= ROWS_AT_A_TIME) this.#digest();
+    for (const row of rows) this.#pending.push(row);
+    if (this.#pending.length >= ROWS_AT_A_TIME) this.#indexPending();
   }
 
   /**
@@ -91,7 +91,7 @@ export class LogIndex {
    * rebuilt at startup.
    */
   mark(): void {
-    this.#digest();
+    this.#indexPending();
     if (this.#last === undefined) return;
     const uses = this.#marked?.uses ?? new UseSums();
     uses.merge(this.#open);
@@ -115,9 +115,9 @@ export class LogIndex {
     this.save();
   }
 
-  #digest(): void {
-    const rows = this.#fresh;
-    this.#fresh = [];
+  #indexPending(): void {
+    const rows = this.#pending;
+    this.#pending = [];
     this.#last = rows.at(-1) ?? this.#last;
     for (const row of rows) this.#open.add(row);
     this.search.add(rows);
@@ -159,7 +159,7 @@ function openDatabase(path: string): DatabaseSync {
   try {
     return prepareDatabase(path);
   } catch (error) {
-    if (path === ':memory:' || !isDamage(error)) throw error;
+    if (path === ':memory:' || !isCorruption(error)) throw error;
     // The index is only a cache, so rebuild it if it is corrupt.
     clearDamaged(path, OWN);
     return prepareDatabase(path);
@@ -184,6 +184,6 @@ function prepareDatabase(path: string): DatabaseSync {
 }
 
 // SQLITE_CORRUPT and SQLITE_NOTADB.
-function isDamage(error: unknown): boolean {
+function isCorruption(error: unknown): boolean {
   return error instanceof Error && 'errcode' in error && (error.errcode === 11 || error.errcode === 26);
 }

@@ -113,7 +113,7 @@ export class LogReader implements VersionUses {
       this.#publisher.unpublishedEntries(leafIndex, leafIndex + 1)[0] ??
       this.#publisher.pruned.current?.entries.get(leafIndex);
     if (inMemory !== undefined) return inMemory;
-    const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
+    const bundle = await mapMissingError(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
     return bundle[leafIndex % TILE_WIDTH];
   }
 
@@ -146,7 +146,10 @@ export class LogReader implements VersionUses {
       treeSize === 0 ? (this.#publisher.checkpoint?.treeSize ?? this.#publisher.treeSize) : treeSize;
     if (size > this.#publisher.treeSize) throw new TlogError('the log has no published tree of that size');
     if ('leafIndex' in of) return { hashes: await this.#prove(of.leafIndex, size), treeSize: size };
-    return { hashes: await reading(consistencyProof(of.fromSize, size, this.nodes())), treeSize: size };
+    return {
+      hashes: await mapMissingError(consistencyProof(of.fromSize, size, this.nodes())),
+      treeSize: size,
+    };
   }
 
   /**
@@ -156,26 +159,26 @@ export class LogReader implements VersionUses {
   async readPublished(path: string): Promise<Uint8Array | undefined> {
     const witnessed = this.#cosigning?.witnessed;
     if (path === WITNESSED) return witnessed && Buffer.from(witnessed.note);
-    return await reading(this.#publisher.readPublished(path));
+    return await mapMissingError(this.#publisher.readPublished(path));
   }
 
   /** Returns the query interface over all durable entries. */
   questions(options: SearchOptions = {}): Questions {
     const search = this.#search(options);
     return {
-      page: (filter, request) => reading(search.page(filter, request)),
-      count: (filter, by, range) => reading(search.count(filter, by, range)),
+      page: (filter, request) => mapMissingError(search.page(filter, request)),
+      count: (filter, by, range) => mapMissingError(search.count(filter, by, range)),
     };
   }
 
   /** See `SearchIndex.rebuild`. */
   rebuildIndex(from: number, isOver: () => boolean): Promise<number | undefined> {
-    return reading(this.#index.search.rebuild(durableEntries(this.#publisher), from, isOver));
+    return mapMissingError(this.#index.search.rebuild(durableEntries(this.#publisher), from, isOver));
   }
 
   /** See `SearchIndex.forgetPruned`. */
   forgetPruned(): Promise<void> {
-    return reading(this.#index.search.forgetPruned(durableEntries(this.#publisher)));
+    return mapMissingError(this.#index.search.forgetPruned(durableEntries(this.#publisher)));
   }
 
   /** Returns the matching durable entries, newest first. */
@@ -190,7 +193,7 @@ export class LogReader implements VersionUses {
     maxBundles: number = MAX_BUNDLES_PER_PAGE,
   ): Promise<EntryPage> {
     const request = { limit, before, isVisible, maxBundles, maxBytes: Number.POSITIVE_INFINITY };
-    const { entries, rest } = await reading(this.#search({ signal }).page(filter, request));
+    const { entries, rest } = await mapMissingError(this.#search({ signal }).page(filter, request));
     return { entries, continueBefore: rest?.before };
   }
 
@@ -211,7 +214,7 @@ export class LogReader implements VersionUses {
   /** Returns the base64 root hash of the first `size` durable entries. */
   async rootAt(size: number): Promise<string> {
     if (size >= this.#publisher.treeSize) return this.unpublishedRoot(size);
-    return encodeBase64(await reading(treeRoot(size, this.nodes())));
+    return encodeBase64(await mapMissingError(treeRoot(size, this.nodes())));
   }
 
   /** Synchronous `rootAt`, for a `size` no smaller than the published tree. */
@@ -238,7 +241,7 @@ export class LogReader implements VersionUses {
    */
   async entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]> {
     if (leafIndex >= this.#publisher.treeSize) return this.#publisher.unpublishedEntries(leafIndex);
-    const bundle = await reading(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
+    const bundle = await mapMissingError(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));
     return bundle.slice(leafIndex % TILE_WIDTH);
   }
 
@@ -251,16 +254,16 @@ export class LogReader implements VersionUses {
   }
 
   async #prove(leafIndex: number, treeSize: number): Promise<Uint8Array[]> {
-    return await reading(inclusionProof(leafIndex, treeSize, this.nodes()));
+    return await mapMissingError(inclusionProof(leafIndex, treeSize, this.nodes()));
   }
 
   /** Returns a node reader for the published tree. It caches tiles, so reuse it for a series of proofs. */
   nodes(): ReadNode {
-    return nodesFromTiles((level, index) => reading(this.#publisher.readTile(level, index)));
+    return nodesFromTiles((level, index) => mapMissingError(this.#publisher.readTile(level, index)));
   }
 }
 
-async function reading<T>(work: Promise<T>): Promise<T> {
+async function mapMissingError<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (cause) {
@@ -273,12 +276,12 @@ export function missingFrom(cause: MissingError): AuditError {
   if (cause instanceof PrunedError)
     return new AuditError(
       'CONFLICT',
-      `${cause.message}, and the broker's archive does not have what is needed of them`,
+      `${cause.message}, and the broker's archive does not have the required entries`,
       cause,
     );
   return new AuditError(
     'AUDIT_INCONSISTENT',
-    `the audit log lacks something: ${cause.message}: bring it back from a copy`,
+    `the audit log is incomplete: ${cause.message}: restore it from a copy`,
     cause,
   );
 }

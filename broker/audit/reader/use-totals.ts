@@ -16,7 +16,7 @@ interface UseTotal {
   lastAt: string;
 }
 
-interface UseQuestion {
+interface UseQuery {
   readonly key: string;
   readonly version: number;
   /** RFC 3339, UTC, milliseconds. Undefined counts all uses. */
@@ -37,7 +37,7 @@ const BUNDLES_AT_A_TIME = 16;
  */
 export async function useTotals(
   log: Pick<LogReader, 'queryPage'>,
-  { key, version, since, before, isVisible }: UseQuestion,
+  { key, version, since, before, isVisible }: UseQuery,
   stopAt: number,
   signal: AbortSignal,
 ): Promise<{
@@ -54,7 +54,7 @@ export async function useTotals(
     continueBefore = page.continueBefore;
     for (const { entry } of page.entries) {
       // Stop at the version's creation, which avoids reading years of older entries.
-      if (isMakingOf(version, entry))
+      if (isCreationOf(version, entry))
         return { totals: [...totals.values()], continueBefore: undefined, isFromCreation: true };
       if (
         entry.kind !== 'key-use' ||
@@ -89,7 +89,7 @@ function isOfVersion(entry: Entry, version: number): boolean {
   return entry.version === version || entry.inputs?.['pinned'] === version;
 }
 
-function isMakingOf(version: number, { operation, performed, detail }: Entry): boolean {
+function isCreationOf(version: number, { operation, performed, detail }: Entry): boolean {
   if (operation === 'Admin.CreateKey') return performed === 'yes' && version === 1;
   const settings = detail?.['settings'] as { readonly version?: unknown } | undefined;
   return operation === 'Admin.PrepareKeyVersion' && performed === 'yes' && settings?.version === version;

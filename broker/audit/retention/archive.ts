@@ -89,7 +89,7 @@ export class Archive {
     if ((await this.storage.identify('tile')) !== undefined)
       throw new Error('the archive is the directory of a log');
     const owner = (await this.origin()) ?? origin;
-    if (owner !== origin) throw new Error(`the archive is that of ${owner}: each log needs its own`);
+    if (owner !== origin) throw new Error(`the archive belongs to ${owner}: each log needs its own`);
     await this.storage.makeDirectory(INCOMING);
     await removeIncoming(this.storage);
     this.#files = new WholeFiles(this.storage, requireRunning);

@@ -11,7 +11,7 @@ import { rowOf } from '../write/batch.ts';
  * The kinds and operations that are retained permanently, because verifiers, later entries or broker startup depend on
  * them.
  */
-const KEPT_FOR_GOOD: ReadonlySet<string> = new Set([
+const NEVER_PRUNED: ReadonlySet<string> = new Set([
   `log ${KEY_LIST_OPERATION}`,
   'log log.key',
   'log log.accept',
@@ -41,7 +41,7 @@ export class Remains {
     const { kind, operation, decision, key, version, output, time } = entry;
     // A rejected policy changed nothing. A `deny` in `log.witnesses` is kept, because it records a witness's rejection
     // that still applies.
-    const isKept = (decision === 'allow' || kind === 'log') && KEPT_FOR_GOOD.has(`${kind} ${operation}`);
+    const isKept = (decision === 'allow' || kind === 'log') && NEVER_PRUNED.has(`${kind} ${operation}`);
     // Copy the bytes, because a view would retain its whole entry bundle.
     if (this.#noteLogin(entry) || isKept) this.#entries.push(Uint8Array.from(bytes));
     this.#uses.add(rowOf(entry, ''));

@@ -75,7 +75,7 @@ export async function beginningOf(log: PublishedLog, archive: Archive, size: num
   const file = await archived(archive, size, PRUNED);
   const pruned = parsePruned(file.bytes);
   if (pruned.size !== size)
-    throw new TlogError(`${inSegment(size, PRUNED)} of the archive is of another segment`);
+    throw new TlogError(`${inSegment(size, PRUNED)} of the archive belongs to another segment`);
   requireOnRecord(pruned, await recordOf(pruned, log));
   Array.from(parseSnapshot(size, snapshot.bytes));
   return [snapshot, file];

@@ -46,7 +46,7 @@ export class Retention {
   #settings: { readonly keepMs: number; readonly archive: Archive } | undefined;
   #holds: (() => Promise<Holds>) | undefined;
   #running: Promise<unknown> = Promise.resolve();
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
   #obstacle: string | undefined;
   /** Entries before this leaf index are known to be deleted from the directory. */
   #swept = 0;
@@ -78,7 +78,7 @@ export class Retention {
   /** Stops a running round before its next file, because another broker process may now own the log. */
   stop(): void {
     this.#isStopped = true;
-    this.#callOff?.();
+    this.#cancelTimer?.();
   }
 
   /** Runs one round, after any that is in progress. Never rejects; errors appear in `obstacle`. */
@@ -88,15 +88,17 @@ export class Retention {
       .catch((error: unknown) => {
         if (this.#isStopped) return;
         this.#obstacle = error instanceof Error ? error.message : String(error);
-        this.#options.onWarning('old entries of the audit log are not archived', error);
+        this.#options.onWarning('old entries of the audit log could not be archived', error);
       });
     await this.#running;
   }
 
   #runAfter(ms: number): void {
-    this.#callOff?.();
+    this.#cancelTimer?.();
     if (this.#holds === undefined || this.#settings === undefined || this.#isStopped) return;
-    this.#callOff = this.#options.clock.after(ms, () => this.run().then(() => this.#runAfter(INTERVAL_MS)));
+    this.#cancelTimer = this.#options.clock.after(ms, () =>
+      this.run().then(() => this.#runAfter(INTERVAL_MS)),
+    );
   }
 
   async #round(): Promise<void> {
@@ -109,7 +111,7 @@ export class Retention {
     // Files written to an empty mount point would be hidden, from backups too, once the volume is mounted again.
     if (publisher.prunedBefore > 0 && (await archive.origin()) === undefined)
       throw new Error(
-        `the archive has no file origin, although entries were archived before: is it mounted? To begin another archive, write ${log.origin} into that file`,
+        `the archive has no origin file, although entries were archived before: is it mounted? To start a new archive, write ${log.origin} into that file`,
       );
     await archive.claim(log.origin, () => this.#requireRunning());
     do await this.#sweep();
@@ -179,7 +181,7 @@ export class Retention {
         ({ entry }) => Date.parse(entry.time) > clock.now() + CLOCK_TOLERANCE_MS,
       )?.entry;
       if (ahead !== undefined)
-        this.#obstacle = `entry ${ahead.leaf} is dated ${ahead.time}, and all later ones wait for it`;
+        this.#obstacle = `entry ${ahead.leaf} is dated ${ahead.time}, which blocks archiving of all later entries`;
       if (entries.some(({ entry }) => entry.time >= firstDay)) break;
       const hold = holds.find(([, leaf]) => leaf < end + TILE_WIDTH);
       if (hold !== undefined) {

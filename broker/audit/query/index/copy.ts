@@ -40,7 +40,7 @@ export async function openCopy(
   };
   const db = path === undefined ? openNamelessDatabase() : openPrivateDatabase(path, OWN);
   try {
-    const store = path === undefined ? new BlockStore(db, 0) : await keptStore(db, log, treeSize);
+    const store = path === undefined ? new BlockStore(db, 0) : await persistentStore(db, log, treeSize);
     return { index: new SearchIndex(store, onWarning), source, [Symbol.dispose]: () => db.close() };
   } catch (error) {
     db.close();
@@ -48,7 +48,7 @@ export async function openCopy(
   }
 }
 
-async function keptStore(db: DatabaseSync, log: PublishedLog, treeSize: number): Promise<BlockStore> {
+async function persistentStore(db: DatabaseSync, log: PublishedLog, treeSize: number): Promise<BlockStore> {
   const nodes = nodesFromTiles((level, index) =>
     requireTile(log, { level, index, width: tileWidth(treeSize, level, index) }),
   );

@@ -64,12 +64,12 @@ function renumber(ids: Float64Array): number {
 
 export class GroupCounter {
   /** Bytes left in the response for more groups. */
-  #room: number;
+  #remainingBytes: number;
   readonly #root = nodeOf([]);
   readonly #sums: Sum[] = [];
 
   constructor(maxBytes: number) {
-    this.#room = maxBytes;
+    this.#remainingBytes = maxBytes;
   }
 
   /** @returns the number of rows counted, which is lower than `rows.length` if the response is full */
@@ -78,7 +78,7 @@ export class GroupCounter {
     const ids = combinationsOf(columns, rows);
     const sumsById: Sum[][] = [];
     for (let i = 0; i < rows.length; i++) {
-      if (this.#room <= 0) return i;
+      if (this.#remainingBytes <= 0) return i;
       const row = rows[i]!;
       if (ids[i] === sumsById.length) sumsById.push(this.#collect(this.#root, columns, row, []));
       const time = times[row]!;
@@ -124,7 +124,7 @@ export class GroupCounter {
     const most = Number.POSITIVE_INFINITY;
     const sum = { values, count: 0, minTime: most, maxTime: -most, firstLeaf: most, lastLeaf: 0 };
     this.#sums.push(sum);
-    this.#room -= GROUP_BYTES + Buffer.byteLength(values.join()) + 2 * values.length;
+    this.#remainingBytes -= GROUP_BYTES + Buffer.byteLength(values.join()) + 2 * values.length;
     return sum;
   }
 }

@@ -21,7 +21,7 @@ export interface EntrySource {
 /** @throws TlogError */
 export function entryAt(leaf: number, bytes: Uint8Array): Entry {
   const entry = parseEntry(bytes);
-  if (entry.leaf !== leaf) throw new TlogError(`entry ${leaf} says that it is entry ${entry.leaf}`);
+  if (entry.leaf !== leaf) throw new TlogError(`entry ${leaf} claims to be entry ${entry.leaf}`);
   return entry;
 }
 
@@ -52,7 +52,7 @@ export class SearchIndex {
       } catch (error) {
         // An indexing error must not fail pending appends. A later query rebuilds the block from the log.
         this.#unfinished.delete(number);
-        this.#onWarning(`entry ${leaf} cannot be indexed: questions read the entries instead`, error);
+        this.#onWarning(`entry ${leaf} cannot be indexed: queries will read the entries instead`, error);
       }
       if (builder.isFull) this.#finish(number, builder);
     }
@@ -115,7 +115,7 @@ export class SearchIndex {
     } catch (error) {
       if (!this.#isFailing)
         this.#onWarning(
-          'the index of the audit log cannot be written: questions read the entries instead',
+          'the index of the audit log cannot be written: queries will read the entries instead',
           error,
         );
       this.#isFailing = true;

@@ -31,7 +31,7 @@ export interface SearchOptions {
   readonly stopAt?: number | undefined;
 }
 
-interface Reading extends PageRequest {
+interface SearchPageRequest extends PageRequest {
   /** A predicate that needs the full entry. Do not combine it with `withTotal`. */
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
   /** Maximum number of entry bundles to read for one page. */
@@ -56,7 +56,7 @@ const MAX_ANSWER_BYTES = 1024 * 1024;
  */
 const COUNTED_BLOCKS = 64;
 const TURN_MS = 2;
-const MAX_REMEMBERED = 16_384;
+const MAX_CACHE_ENTRIES = 16_384;
 
 /** Methods reject with TlogError if entries cannot be read, or with the signal's reason. */
 export class Search implements Questions {
@@ -75,7 +75,7 @@ export class Search implements Questions {
     this.#options = options;
   }
 
-  async page(filter: Filter, request: Reading = {}): Promise<Page> {
+  async page(filter: Filter, request: SearchPageRequest = {}): Promise<Page> {
     const {
       oldestFirst = false,
       withTotal = false,
@@ -110,7 +110,7 @@ export class Search implements Questions {
       }
       further += rows.length - taken;
       const isFull = overflow !== undefined || entries.length === limit;
-      if (this.#isLate || (isFull && (!withTotal || countedBlocks++ === COUNTED_BLOCKS))) {
+      if (this.#isPastDeadline || (isFull && (!withTotal || countedBlocks++ === COUNTED_BLOCKS))) {
         unseen = rest;
         break;
       }
@@ -141,7 +141,7 @@ export class Search implements Questions {
           break;
         }
       }
-      if (this.#isLate) {
+      if (this.#isPastDeadline) {
         uncounted = rest;
         break;
       }
@@ -149,7 +149,7 @@ export class Search implements Questions {
     return { groups: counter.groups(), total, rest: uncounted, ...this.#coverage(logSize) };
   }
 
-  get #isLate(): boolean {
+  get #isPastDeadline(): boolean {
     return performance.now() >= (this.#options.stopAt ?? Number.POSITIVE_INFINITY);
   }
 
@@ -180,7 +180,7 @@ export class Search implements Questions {
         if (maxTime < since || minTime >= until) continue;
         const partition = Math.floor(number / PARTITION_BLOCKS);
         if (known?.partition !== partition) {
-          await this.#breathe();
+          await this.#yieldIfDue();
           known = { partition, mayMatch: selector.mayMatch(store, partition) };
         }
         if (!known.mayMatch) continue;
@@ -188,7 +188,7 @@ export class Search implements Questions {
         // While this block is built, other blocks in its partition may be stored and add new terms.
         known = undefined;
       }
-      await this.#breathe();
+      await this.#yieldIfDue();
       const view = await this.#view(number);
       const { firstLeaf } = view.block;
       const mask = new Uint8Array(BLOCK_ROWS).fill(1, Math.max(0, from - firstLeaf), before - firstLeaf);
@@ -200,7 +200,7 @@ export class Search implements Questions {
     }
   }
 
-  async #breathe(): Promise<void> {
+  async #yieldIfDue(): Promise<void> {
     if (performance.now() >= this.#turnEnds) {
       await nextTurn();
       this.#turnEnds = performance.now() + TURN_MS;
@@ -229,7 +229,7 @@ export class Search implements Questions {
     const key = valuesAt(view.stored('key'), row)[0] || undefined;
     const known = this.#scopeVerdicts.get(subject)?.get(key);
     if (known !== undefined) return known;
-    if (++this.#scopeTests % MAX_REMEMBERED === 0) this.#scopeVerdicts.clear();
+    if (++this.#scopeTests % MAX_CACHE_ENTRIES === 0) this.#scopeVerdicts.clear();
     const verdict = this.#options.inScope?.({ subject, key }) !== false;
     return this.#scopeVerdicts.getOrInsert(subject, new Map()).getOrInsert(key, verdict);
   }
@@ -238,11 +238,11 @@ export class Search implements Questions {
   async #approverOf(vote: number): Promise<string | undefined> {
     if (this.#approvers.has(vote)) return this.#approvers.get(vote);
     if (!Number.isInteger(vote) || vote < 0 || vote >= this.#source.size()) return undefined;
-    await this.#breathe();
+    await this.#yieldIfDue();
     const view = await this.#view(Math.floor(vote / BLOCK_ROWS));
     const row = vote % BLOCK_ROWS;
     const approver = this.#isInScope(view, row) ? valuesAt(view.stored('approver'), row)[0] : undefined;
-    if (this.#approvers.size === MAX_REMEMBERED) this.#approvers.clear();
+    if (this.#approvers.size === MAX_CACHE_ENTRIES) this.#approvers.clear();
     this.#approvers.set(vote, approver);
     return approver;
   }

@@ -28,7 +28,7 @@ export class Attachments {
   addContent(type: 'policy' | 'evidence', name: string, base64: string): void {
     const bytes = inPart(type, () => decodeBase64(base64));
     if (name !== (type === 'policy' ? 'sha256:' : '') + hash('sha256', bytes))
-      throw new BundleError(type, `the ${type} does not have the digest that it is named by`);
+      throw new BundleError(type, `the ${type} does not match the digest in its name`);
     if (type === 'policy') this.#add(type, this.#recent.policy, name, bytes);
     else this.#add(type, this.#recent.evidence, name, true);
   }

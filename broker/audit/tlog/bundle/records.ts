@@ -79,7 +79,7 @@ export function formatHashes(hashes: readonly Uint8Array[]): string {
 export function parseHashes(field: string): Uint8Array[] {
   if (field === '-') return [];
   const bytes = decodeBase64(field);
-  if (bytes.length === 0 || bytes.length % HASH_BYTES !== 0) throw new TlogError('a hash has 32 bytes');
+  if (bytes.length === 0 || bytes.length % HASH_BYTES !== 0) throw new TlogError('a hash must be 32 bytes');
   const hashes: Uint8Array[] = [];
   for (let at = 0; at < bytes.length; at += HASH_BYTES) hashes.push(bytes.subarray(at, at + HASH_BYTES));
   return hashes;
@@ -169,7 +169,7 @@ export class RecordReader {
   /** Consumes the next record, which must have this type, and returns its fields. */
   async take(type: RecordType): Promise<string[]> {
     const found = this.#next?.type ?? (await this.peek());
-    if (found !== type) throw this.#malformed(`\`${found}\` stands where \`${type}\` is expected`);
+    if (found !== type) throw this.#malformed(`found \`${found}\` where \`${type}\` is expected`);
     const { bytes } = this.#next!;
     this.#next = undefined;
     this.line++;
@@ -179,7 +179,7 @@ export class RecordReader {
     let at = type.length + 1;
     while (fields.length < FIELDS[type] - 1) {
       const space = text.indexOf(' ', at);
-      if (space < 0) throw new BundleError('file', `\`${type}\` has ${FIELDS[type]} fields`);
+      if (space < 0) throw new BundleError('file', `\`${type}\` must have ${FIELDS[type]} fields`);
       fields.push(text.slice(at, space));
       at = space + 1;
     }
@@ -191,9 +191,9 @@ export class RecordReader {
   async end(): Promise<void> {
     const [digest] = await this.take('end');
     if (digest !== this.#digest.digest('hex'))
-      throw new BundleError('file', 'the file does not have the digest that its last line says');
+      throw new BundleError('file', 'the file does not match the digest in its last line');
     do {
-      if (this.#rest.length > 0) throw this.#malformed('something follows the last line');
+      if (this.#rest.length > 0) throw this.#malformed('unexpected data after the last line');
     } while (await this.#fill());
   }
 
