@@ -1,9 +1,9 @@
-/** The text of a checkpoint (c2sp.org/tlog-checkpoint): origin, size and root hash of a tree. */
+/** Formats, parses and verifies checkpoints (c2sp.org/tlog-checkpoint). */
 
 import { decodeBase64, encodeBase64, HASH_BYTES, isCount, parseCount, TlogError } from './hash.ts';
 import { parseNote, type VerifierKey, verifyNote } from './note.ts';
 
-/** A statement of the whole log (c2sp.org/tlog-checkpoint): the text of a signed note. */
+/** The body of a checkpoint, without its signatures. */
 export interface TreeHead {
   readonly origin: string;
   readonly treeSize: number;
@@ -34,7 +34,10 @@ export function parseTreeHead(text: string): TreeHead {
   return { origin, treeSize: parseCount(size), rootHash };
 }
 
-/** The tree head of a signed note. @throws TlogError when none of the keys signed it, or it is of another log */
+/**
+ * Verifies a signed checkpoint and returns its tree head.
+ * @throws TlogError if none of the keys signed it, or its origin differs from the key's name
+ */
 export function verifyCheckpoint(note: string, keys: readonly VerifierKey[]): TreeHead {
   const parsed = parseNote(note);
   const [key] = verifyNote(parsed, keys);

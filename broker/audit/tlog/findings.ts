@@ -1,6 +1,6 @@
 /**
- * What each kind of finding weighs. A `problem` means that what is there is not what it should be; `missing`, that something
- * is not there, as in a copy that was not made to its end; a `notice` says what was not, or cannot be, shown.
+ * Collects verification findings by severity. A `problem` is data that is present but wrong. `missing` is absent data,
+ * as in an unfinished copy. A `notice` describes something that was not or cannot be verified.
  */
 const SEVERITIES = {
   checkpoint: 'problem',
@@ -42,12 +42,12 @@ export interface Finding {
   readonly leafIndex?: number | undefined;
 }
 
-/** Of each kind, so that many of one leave room for all others. */
+/** The limit is per kind, so that many findings of one kind cannot crowd out the others. */
 const SHOWN_OF_A_KIND = 20;
 
 /**
- * What was found, each counted before any bound: a verdict goes by `has`, never by `shown`, which is cut. Whoever writes
- * a log can put any number of harmless findings before the one that matters.
+ * Counts every finding, but lists only the first few of each kind. A verdict must use `has`, never the truncated
+ * `shown`: a malicious log can put any number of harmless findings before a serious one.
  */
 export class Findings {
   readonly #counts = new Map<FindingKind, number>();
@@ -63,13 +63,13 @@ export class Findings {
     return [...this.#counts.keys()].some((kind) => SEVERITIES[kind] === severity);
   }
 
-  /** The first of each kind, the heavier before the lighter; within a weight, in the order in which they were found. */
+  /** The first findings of each kind, sorted by severity and then by order of discovery. */
   get shown(): readonly Finding[] {
     const order: readonly Severity[] = ['problem', 'missing', 'notice'];
     return this.#shown.toSorted((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity));
   }
 
-  /** How many of each kind are not in `shown`. */
+  /** The number of findings of each kind omitted from `shown`. */
   get leftOut(): Partial<Record<FindingKind, number>> {
     return Object.fromEntries(
       [...this.#counts]

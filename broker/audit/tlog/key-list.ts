@@ -1,6 +1,6 @@
 /**
- * Key lists: signed notes in which a key of the log says which key is the log's from a certain tree on. They lead a verifier from the key
- * that it has pinned to the key of today. The format is in ../README.md, "Key lists".
+ * Implements key lists, the signed notes in which a log key names the log's key from a given tree onwards. A verifier
+ * follows them from its pinned key to the current one (see docs/reference/audit-formats.md).
  */
 
 import { parseTreeHead, type TreeHead } from './checkpoint.ts';
@@ -8,27 +8,33 @@ import { decodeBase64, encodeBase64, equalHashes, parseCount, TlogError } from '
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey, verifyNote } from './note.ts';
 
 export interface KeyList extends Pick<TreeHead, 'treeSize' | 'rootHash'> {
-  /** Vkey of the log from this tree on. A list that another key signed is a hand-over, and has to retire that one. */
+  /**
+   * The log's verifier key from this tree onwards. A list signed by a different key is a handover and must retire that
+   * key.
+   */
   readonly key: string;
-  /** Vkey that signs beside it during an overlap. It vouches for nothing: the rotation may still be rolled back. */
+  /**
+   * The key that also signs during a rotation's overlap. It is not trusted yet, because the rotation may be rolled
+   * back.
+   */
   readonly next?: string | undefined;
-  /** Vkeys that vouch for no tree larger than this one. */
+  /** Verifier keys that are not valid for any tree larger than this one. */
   readonly retired: readonly string[];
 }
 
-/** `operation` of the entries whose `detail.list` is a key list. */
+/** The `operation` of entries that hold a key list in `detail.list`. */
 export const KEY_LIST_OPERATION = 'log.key-list';
 const MARK = Buffer.from(`"operation":"${KEY_LIST_OPERATION}"`);
-// The second line is no number, so that a list is never read as a checkpoint, whatever the origin is.
+// The second line is not a number, so a list can never be parsed as a checkpoint, whatever the origin.
 const TEXT = /^lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)$/;
 
-/** The text that is signed. */
+/** Returns the text to sign. */
 export function formatKeyList({ treeSize, rootHash, key, next, retired }: KeyList): string {
   const lines = [`key ${key}\n`, next ? `next ${next}\n` : '', ...retired.map((vkey) => `retired ${vkey}\n`)];
   return `lastmile-log-keys-v1\ntree ${treeSize} ${encodeBase64(rootHash)}\n${lines.join('')}`;
 }
 
-/** Does not look at signatures. @throws TlogError when the note is no key list */
+/** Parses a key list without verifying its signatures. @throws TlogError if the note is not a key list */
 export function parseKeyList(note: string): KeyList {
   const [, size, root = '', key = '', next, retired = ''] = TEXT.exec(parseNote(note).text) ?? [];
   if (size === undefined) throw new TlogError('not a key list');
@@ -42,7 +48,7 @@ export function parseKeyList(note: string): KeyList {
   };
 }
 
-/** The signed note in an entry `log.key-list`; undefined for any other bytes. */
+/** Returns the signed note in a `log.key-list` entry, or undefined for any other bytes. */
 export function keyListIn(entry: Uint8Array): string | undefined {
   const bytes = Buffer.from(entry.buffer, entry.byteOffset, entry.length);
   if (!bytes.includes(MARK)) return undefined;
@@ -60,7 +66,7 @@ export function keyListIn(entry: Uint8Array): string | undefined {
   }
 }
 
-/** The key lists in `extra` of a receipt, where they stand one after the other. */
+/** Splits the concatenated key lists in a receipt's `extra` field. */
 export function splitKeyLists(extra: Uint8Array = new Uint8Array()): readonly string[] {
   return (
     Buffer.from(extra)
@@ -69,27 +75,34 @@ export function splitKeyLists(extra: Uint8Array = new Uint8Array()): readonly st
   );
 }
 
-/** The keys that a verifier believes: those that it has pinned, as changed by the lists that it has followed. */
+/** The keys that a verifier trusts: its pinned keys, updated by the key lists that it has followed. */
 export class TrustedKeys {
-  /** By vkey, the size of the largest tree that it vouches for; Infinity until it is retired, -1 for none. */
+  /**
+   * Maps a verifier key to the largest tree size that it may sign: Infinity until it is retired, or -1 if it was never
+   * trusted.
+   */
   readonly #limits = new Map<string, number>();
 
-  /** @param lists oldest first. @throws TlogError as `follow` does */
+  /**
+   * @param lists oldest first
+   * @throws TlogError like `follow`
+   */
   constructor(pinned: readonly VerifierKey[], lists: readonly string[] = []) {
     for (const key of pinned) this.#limit(formatVerifierKey(key), Infinity);
     for (const list of lists) this.follow(list);
   }
 
-  /** Those that are not retired. */
+  /** The keys that are not retired. */
   get current(): readonly VerifierKey[] {
     return [...this.#limits].flatMap(([vkey, limit]) => (limit === Infinity ? parseVerifierKey(vkey) : []));
   }
 
   /**
-   * Believes a list that a current key signed. No list brings a retired key back.
+   * Applies a list that a current key signed. No list can reinstate a retired key.
    *
-   * @returns undefined when no current key signed it, as with lists from before the pinned key
-   * @throws TlogError when it is malformed, has a wrong signature, names a key of another log, or hands over without retiring its signer
+   * @returns undefined if no current key signed it, as for lists older than the pinned key
+   * @throws TlogError if the list is malformed, has an invalid signature, names another log's key, or hands over
+   * without retiring its signer
    */
   follow(note: string): KeyList | undefined {
     const list = parseKeyList(note);
@@ -101,23 +114,27 @@ export class TrustedKeys {
     if (!signers.every((signer) => named.includes(formatVerifierKey(signer))))
       throw new TlogError('the key list names another key without retiring its signer');
     this.#limit(list.key, Infinity);
-    // A next key that was rolled back gains nothing by being retired.
+    // Retiring a `next` key that was rolled back must not make it valid for earlier trees.
     for (const vkey of list.retired) this.#limit(vkey, this.#limits.has(vkey) ? list.treeSize : -1);
     return list;
   }
 
-  /** For a list in a log that is verified: a key that handed over in it vouches for trees up to the list's own. */
+  /**
+   * Trusts a key that signed its own retirement in this list, for trees up to the list's size. The list must come from
+   * a verified log.
+   */
   addEarlier(note: string): void {
     const { retired, treeSize } = parseKeyList(note);
     for (const vkey of retired) if (namesAny(note, [parseVerifierKey(vkey)])) this.#limit(vkey, treeSize);
   }
 
   /**
-   * The keys to verify this checkpoint with. A retired key is among them for trees of its time: the caller has to compare the
-   * checkpoint with the tree of the list, for a thief could sign another tree of that size.
+   * Returns the keys that are valid for this checkpoint. A retired key is included for trees from before its
+   * retirement. The caller must then check the checkpoint's consistency with the list's tree, because a stolen key
+   * could sign a different tree of that size.
    *
-   * @param others believed as well, within what the lists say of them
-   * @throws TlogError when it is no checkpoint, or the only known keys that signed it were retired before
+   * @param others additional trusted keys, subject to the same retirements
+   * @throws TlogError if the note is not a checkpoint, or all known keys that signed it were already retired
    */
   keysFor(checkpoint: string, others: readonly VerifierKey[] = []): readonly VerifierKey[] {
     const { treeSize } = parseTreeHead(parseNote(checkpoint).text);
@@ -133,7 +150,7 @@ export class TrustedKeys {
   }
 }
 
-/** Whether a signature line of the note has the name and id of one of the keys; it is not verified. @throws TlogError */
+/** True if a signature line has the name and ID of one of the keys. Does not verify the signature. @throws TlogError */
 export function namesAny(note: string, keys: readonly VerifierKey[]): boolean {
   return parseNote(note).signatures.some(({ name, noteKeyId }) =>
     keys.some((key) => key.name === name && equalHashes(key.noteKeyId, noteKeyId)),

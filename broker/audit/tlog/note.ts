@@ -1,9 +1,9 @@
-/** Signed notes (c2sp.org/signed-note) with Ed25519 keys: written, read and verified. */
+/** Formats, parses and verifies signed notes (c2sp.org/signed-note) with Ed25519 keys. */
 
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { decodeBase64, encodeBase64, equalHashes, TlogError } from './hash.ts';
 
-/** Signed notes (c2sp.org/signed-note) with Ed25519 keys: a log's, or a witness's. */
+/** The public key of a log or a witness. */
 export interface VerifierKey {
   readonly name: string;
   /** First four bytes of SHA-256(name, 0x0A, type, public key). */
@@ -19,19 +19,19 @@ interface NoteSignature {
 }
 
 interface Note {
-  /** What is signed; ends with a newline. */
+  /** The signed text, ending with a newline. */
   readonly text: string;
   readonly signatures: readonly NoteSignature[];
 }
 
-/** Signature types: what a key of one type signs means nothing under the other. */
+/** Signature types. A key of one type is not valid for the other. */
 const ED25519 = 0x01;
 export const ED25519_COSIGNATURE = 0x04;
 type SignatureType = typeof ED25519 | typeof ED25519_COSIGNATURE;
 const MAX_NOTE_BYTES = 1024 * 1024;
 const MAX_SIGNATURES = 100;
 const SPKI_ED25519 = Buffer.from('302a300506032b6570032100', 'hex');
-// U+2014, as the specification writes signature lines.
+// Signature lines start with an em dash.
 const DASH = '\u2014';
 
 function isKeyName(name: string): boolean {
@@ -58,7 +58,7 @@ export function makeVerifierKey(
   return { name, noteKeyId: noteKeyIdOf(name, publicKey, type), publicKey };
 }
 
-/** `name+keyid+base64`, the vkey of the specification. */
+/** Returns the key in the specification's vkey encoding, `name+keyid+base64`. */
 export function formatVerifierKey(key: VerifierKey): string {
   return formatKeyOfType(key, ED25519);
 }
@@ -96,7 +96,7 @@ export function formatNote(note: Note): string {
   return text;
 }
 
-/** @throws TlogError for whatever is not a well-formed note; says nothing about its signatures */
+/** Parses a note without verifying its signatures. @throws TlogError if it is malformed */
 export function parseNote(note: string): Note {
   if (note.length > MAX_NOTE_BYTES) throw new TlogError('note is larger than 1 MiB');
   if (!note.isWellFormed() || /[^\P{Cc}\n]/u.test(note)) throw new TlogError('note has a control character');
@@ -126,8 +126,8 @@ export function verifySignature(text: string, key: VerifierKey, signature: Uint8
 }
 
 /**
- * The keys that signed the note. Signatures of other keys are left alone.
- * @throws TlogError when a signature of one of `keys` is wrong, or none of them signed
+ * Returns those of `keys` that signed the note. Ignores signatures from unknown keys.
+ * @throws TlogError if a signature from one of `keys` is invalid, or none of them signed
  */
 export function verifyNote(note: Note, keys: readonly VerifierKey[]): VerifierKey[] {
   const verified: VerifierKey[] = [];

@@ -1,9 +1,9 @@
-/** Inclusion and consistency proofs (RFC 6962, section 2.1), made and checked. */
+/** Generates and verifies Merkle inclusion and consistency proofs (RFC 9162, section 2.1). */
 
 import { EMPTY_ROOT, equalHashes, HASH_BYTES, isCount, nodeHash, splitPoint, TlogError } from './hash.ts';
 import type { ReadNode } from './tile.ts';
 
-/** Merkle tree hash of leaves `start` (a multiple of the subtree's span) to `end`. */
+/** Returns the Merkle tree hash of the leaves [`start`, `end`). `start` must be a multiple of the subtree's span. */
 export async function rangeHash(start: number, end: number, read: ReadNode): Promise<Uint8Array> {
   const count = end - start;
   const level = Math.log2(count);
@@ -16,7 +16,7 @@ export async function treeRoot(treeSize: number, read: ReadNode): Promise<Uint8A
   return treeSize === 0 ? EMPTY_ROOT : await rangeHash(0, treeSize, read);
 }
 
-/** Inclusion proof (RFC 6962, section 2.1.1), lowest hash first. */
+/** Returns an inclusion proof (RFC 9162, section 2.1.3.1), lowest hash first. */
 export async function inclusionProof(
   leafIndex: number,
   treeSize: number,
@@ -40,7 +40,7 @@ export async function inclusionProof(
   return proof.reverse();
 }
 
-/** Consistency proof (RFC 6962, section 2.1.2). Empty when the sizes are equal or `fromSize` is 0. */
+/** Returns a consistency proof (RFC 9162, section 2.1.4.1). It is empty if the sizes are equal or `fromSize` is 0. */
 export async function consistencyProof(
   fromSize: number,
   toSize: number,
@@ -66,7 +66,7 @@ export async function consistencyProof(
   return proof.reverse();
 }
 
-/** Whether the proof shows the leaf in the tree (RFC 9162, section 2.1.3.2). */
+/** Verifies an inclusion proof (RFC 9162, section 2.1.3.2). */
 export function verifyInclusion(
   leafIndex: number,
   treeSize: number,
@@ -97,8 +97,8 @@ export function verifyInclusion(
 }
 
 /**
- * Whether the proof shows that the tree of `toSize` begins with the tree of `fromSize` (RFC 9162, section 2.1.4.2).
- * Every tree begins with the empty one: that takes an empty proof and the empty root.
+ * Verifies a consistency proof (RFC 9162, section 2.1.4.2). Every tree is consistent with the empty tree, given an
+ * empty proof and the empty root.
  */
 export function verifyConsistency(
   fromSize: number,

@@ -1,4 +1,7 @@
-/** The file `pruned`: where a log's entries begin after retention, and what is kept of those before. Format: ../retention/README.md. */
+/**
+ * Formats and verifies the `pruned` file, which says where a log's entries start and summarizes earlier ones (see
+ * docs/reference/audit-formats.md).
+ */
 
 import { hash } from 'node:crypto';
 import { parseCount, TlogError } from './hash.ts';
@@ -9,23 +12,25 @@ export const PRUNED = 'pruned';
 export const PRUNE_OPERATION = 'log.prune';
 const HEADER = 'lastmile-pruned-v1';
 
-/** What the file says. Anybody can write one: it counts only after `requireOnRecord`, with an entry that a checkpoint covers. */
+/**
+ * The file's content. It is unauthenticated until `requireOnRecord` matches it to an entry that a checkpoint covers.
+ */
 export interface Pruned {
-  /** Entries before this leaf index are pruned; a multiple of 256. */
+  /** Entries before this leaf index are pruned. A multiple of 256. */
   readonly size: number;
-  /** Leaf index of the `log.prune` entry that says so. */
+  /** Leaf index of the `log.prune` entry that authenticates the file. */
   readonly recordedAt: number;
-  /** SHA-256, hex, of the file after its first line. */
+  /** Hex SHA-256 of the file after its first line. */
   readonly digest: string;
   /** Totals over the pruned entries, as JSON. */
   readonly sums: string;
-  /** Entries that are kept for good, by leaf index, oldest first. */
+  /** The permanently retained entries by leaf index, oldest first. */
   readonly entries: ReadonlyMap<number, Uint8Array>;
   /** The whole file. */
   readonly bytes: Uint8Array;
 }
 
-/** The file after its first line. Canonical JSON has no line break, so an entry is one line. */
+/** Returns the file's content after its first line. Each entry is one line, since canonical JSON has no line breaks. */
 export function prunedBody(sums: string, entries: Iterable<Uint8Array>): Buffer {
   return Buffer.concat([Buffer.from(sums), ...entries].flatMap((line) => [line, Uint8Array.of(10)]));
 }
@@ -55,25 +60,31 @@ export function parsePruned(bytes: Uint8Array): Pruned {
   return { size, recordedAt, digest: hash('sha256', bytes.subarray(first.length + 1)), sums, entries, bytes };
 }
 
-/** Undefined: nothing is pruned. Of a log that grows, read it before the checkpoint. @throws TlogError */
+/**
+ * Returns undefined if nothing is pruned. If the log may be growing, call this before reading the checkpoint. @throws
+ * TlogError
+ */
 export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<Pruned | undefined> {
   const bytes = await read(PRUNED);
   return bytes && parsePruned(bytes);
 }
 
-/** What is kept for good of a pruned entry bundle; undefined when that bundle is not pruned. */
+/** Returns the permanently retained entries of a pruned entry bundle, or undefined if the bundle is not pruned. */
 export function keptOf(pruned: Pruned | undefined, index: number): (Uint8Array | undefined)[] | undefined {
   if (pruned === undefined || index * TILE_WIDTH >= pruned.size) return undefined;
   return Array.from({ length: TILE_WIDTH }, (_, i) => pruned.entries.get(index * TILE_WIDTH + i));
 }
 
-/** The entry at `recordedAt`, as the files have it. @throws TlogError */
+/** Reads the entry at `recordedAt` from the log's files. @throws TlogError */
 export async function recordOf({ recordedAt }: Pruned, log: PublishedLog): Promise<Uint8Array> {
   const [index, width] = [Math.floor(recordedAt / TILE_WIDTH), (recordedAt % TILE_WIDTH) + 1];
   return splitBundle(await requireTile(log, { level: 'entries', index, width })).at(-1)!;
 }
 
-/** @param entry the one at `recordedAt` @throws TlogError unless it is the log's own record of exactly this file */
+/**
+ * @param entry the entry at `recordedAt`
+ * @throws TlogError unless it is the log's own `log.prune` entry for exactly this file
+ */
 export function requireOnRecord({ size, recordedAt, digest }: Pruned, entry: Uint8Array | undefined): void {
   const { subject, kind, operation, detail } = fieldsOf(entry);
   const isRecord = subject === 'lastmile' && kind === 'log' && operation === PRUNE_OPERATION;
@@ -83,7 +94,7 @@ export function requireOnRecord({ size, recordedAt, digest }: Pruned, entry: Uin
 
 type Fields = Record<string, unknown>;
 
-/** None of what is no JSON. */
+/** Returns no fields for invalid JSON. */
 function fieldsOf(entry: Uint8Array | undefined): Fields & { readonly detail?: Fields | null } {
   try {
     return JSON.parse(Buffer.from(entry ?? []).toString()) ?? {};

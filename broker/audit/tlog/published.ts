@@ -1,27 +1,30 @@
-/** Reads tiles and entry bundles out of a log's published files, also while the log grows. */
+/** Reads tiles and entry bundles from a log's published files, even while the log grows. */
 
 import { HASH_BYTES, TlogError } from './hash.ts';
 import { bundlePrefix, splitBundle, TILE_WIDTH, type TileName, tilePath } from './tile.ts';
 
-/** A published file of the log by its path; undefined when there is none. */
+/** Reads a published file by path. Returns undefined if it does not exist. */
 export type ReadPublished = (path: string) => Promise<Uint8Array | undefined>;
 
-/** The files of a log: of the broker, of its directory while it grows, of a copy. */
+/** A log's published files, from a broker, a live directory or a copy. */
 export interface PublishedLog {
   readonly read: ReadPublished;
-  /** Names in a directory, none when there is no such directory. Who cuts partial tiles from wider ones itself needs none. */
+  /**
+   * Lists a directory, or returns nothing if it is missing. Not needed for a source that serves partial tiles of any
+   * width.
+   */
   readonly list?: ((directory: string) => Promise<readonly string[]>) | undefined;
 }
 
-/** What a log has to have and this one has not. It says nothing against what is there. */
+/** Required log data is absent. This does not imply that the remaining data is wrong. */
 export class MissingError extends TlogError {
   override readonly name: string = 'MissingError';
 }
 
-/** Retention took these entries out of the log, and no archive has them. Their hashes are still in the tree. */
+/** The entries were pruned and are not in an archive. Their hashes remain in the tree. */
 export class PrunedError extends MissingError {
   override readonly name = 'PrunedError';
-  /** Entries before this leaf index are pruned; a multiple of 256. */
+  /** Entries before this leaf index are pruned. A multiple of 256. */
   readonly prunedSize: number;
 
   constructor(prunedSize: number) {
@@ -33,16 +36,16 @@ export class PrunedError extends MissingError {
 const MAX_ROUNDS = 20;
 
 /**
- * A tile of hashes or an entry bundle of exactly that width. Where there is no file of that width, it is cut from a wider
- * one (c2sp.org/tlog-tiles, "Partial Tiles"): a log that grows replaces partial tiles by wider ones, and whoever reads it
- * meanwhile, or copies it, comes to an older tree head and newer tiles.
+ * Reads a hash tile or entry bundle of exactly the requested width, slicing a wider one if necessary
+ * (c2sp.org/tlog-tiles, "Partial Tiles"). A growing log replaces partial tiles with wider ones, so a concurrent reader
+ * or a copy can see tiles that are newer than the tree head.
  *
- * @returns undefined when there is none: after it was looked for again, because a tile may be replaced between two looks
- * @throws TlogError for a file that has not the length that its name says
+ * @returns undefined if no tile is found after retries, which cover a tile being replaced during the search
+ * @throws TlogError if a file's length does not match its name
  */
 export async function readTile(log: PublishedLog, name: TileName): Promise<Uint8Array | undefined> {
-  // A wide enough tile is there at every moment, under one name or another. Between two looks it may go to a name that
-  // was looked at before: two rounds that met nothing are proof, and so are many that met only names without a file.
+  // A wide enough tile always exists under some name, but it can move to a name that was already tried. Give up after
+  // two rounds without any candidate, or after many rounds in which every listed file had disappeared.
   let quietRounds = 0;
   for (let round = 0; round < MAX_ROUNDS && quietRounds < 2; round++) {
     let hasMoved = false;
@@ -56,14 +59,14 @@ export async function readTile(log: PublishedLog, name: TileName): Promise<Uint8
   return undefined;
 }
 
-/** @throws MissingError when there is none; TlogError */
+/** @throws MissingError if the tile does not exist; TlogError */
 export async function requireTile(log: PublishedLog, name: TileName): Promise<Uint8Array> {
   const bytes = await readTile(log, name);
   if (bytes === undefined) throw new MissingError(`${tilePath(name)} is missing`);
   return bytes;
 }
 
-/** Its own, then the full one, then those whose names are there now. */
+/** Yields the requested width, then the full width, then the wider partial widths that are currently listed. */
 async function* widthsFor(log: PublishedLog, name: TileName): AsyncGenerator<number> {
   yield name.width;
   if (name.width === TILE_WIDTH) return;
@@ -75,7 +78,10 @@ async function* widthsFor(log: PublishedLog, name: TileName): AsyncGenerator<num
   }
 }
 
-/** A narrower tile is a prefix of a wider one, which has to be whole: bytes behind it are nobody's. */
+/**
+ * Slices a narrower tile from a wider one. The wider file must have its exact length, because trailing bytes are
+ * unauthenticated.
+ */
 function cut(bytes: Uint8Array, found: TileName, width: number): Uint8Array {
   const path = tilePath(found);
   if (found.level === 'entries') {

@@ -1,12 +1,12 @@
-/** Names and contents of tiles and entry bundles (c2sp.org/tlog-tiles). */
+/** Implements the paths and encodings of tiles and entry bundles (c2sp.org/tlog-tiles). */
 
 import { combine, HASH_BYTES, isCount, TlogError } from './hash.ts';
 
-/** Hashes in a full tile, entries in a full entry bundle (c2sp.org/tlog-tiles, height 8). */
+/** The number of hashes in a full tile and of entries in a full entry bundle (tile height 8). */
 export const TILE_WIDTH = 256;
 export const MAX_ENTRY_BYTES = 65_535;
 
-/** `level` 0 holds leaf hashes; `entries` is not a level of hashes but the entries themselves. */
+/** Level 0 holds leaf hashes. Level `entries` identifies an entry bundle. */
 export interface TileName {
   readonly level: number | 'entries';
   readonly index: number;
@@ -14,7 +14,7 @@ export interface TileName {
   readonly width: number;
 }
 
-/** `tile/0/x001/x234/067`, `tile/entries/000.p/12`. */
+/** Returns a path such as `tile/0/x001/x234/067` or `tile/entries/000.p/12`. */
 export function tilePath(name: TileName): string {
   if (!isCount(name.index)) throw new TlogError('tile index out of range');
   if (!Number.isInteger(name.width) || name.width < 1 || name.width > TILE_WIDTH)
@@ -28,7 +28,7 @@ export function tilePath(name: TileName): string {
   return `tile/${name.level}/${path}${name.width === TILE_WIDTH ? '' : `.p/${name.width}`}`;
 }
 
-/** The inverse of tilePath: undefined for anything that tilePath would not have written. */
+/** The inverse of `tilePath`. Returns undefined for any path that it would not produce. */
 export function parseTilePath(path: string): TileName | undefined {
   const match =
     /^tile\/(entries|[0-9]{1,2})\/((?:x[0-9]{3}\/){0,5}[0-9]{3})(?:\.p\/([1-9][0-9]{0,2}))?$/.exec(path);
@@ -44,13 +44,13 @@ export function parseTilePath(path: string): TileName | undefined {
   return tilePath(name) === path ? name : undefined;
 }
 
-/** Width of tile `index` of `level` in a tree of `treeSize` leaves; 0: the tree has no such tile. */
+/** Returns the width of a tile in a tree of `treeSize` leaves, or 0 if the tree has no such tile. */
 export function tileWidth(treeSize: number, level: number, index: number): number {
   const nodes = Math.floor(treeSize / TILE_WIDTH ** level);
   return Math.max(0, Math.min(TILE_WIDTH, nodes - index * TILE_WIDTH));
 }
 
-/** The hashes of a tile's bytes, without a copy. @throws TlogError when there are fewer than `width` */
+/** Splits a tile into its hashes without copying. @throws TlogError if it has fewer than `width` */
 export function splitTile(bytes: Uint8Array, width: number): Uint8Array[] {
   if (bytes.length % HASH_BYTES !== 0 || bytes.length < width * HASH_BYTES)
     throw new TlogError(`tile has ${bytes.length} bytes`);
@@ -59,7 +59,7 @@ export function splitTile(bytes: Uint8Array, width: number): Uint8Array[] {
   return hashes;
 }
 
-/** The entries of an entry bundle: each preceded by its length (uint16, big-endian). */
+/** Splits an entry bundle into its entries, each of which has a big-endian uint16 length prefix. */
 export function splitBundle(bytes: Uint8Array): Uint8Array[] {
   const entries: Uint8Array[] = [];
   let at = 0;
@@ -74,7 +74,7 @@ export function splitBundle(bytes: Uint8Array): Uint8Array[] {
   return entries;
 }
 
-/** Where each of the first `count` entries of a bundle ends: a narrower bundle is a prefix of a wider one. */
+/** Returns the prefix that holds the first `count` entries, which is itself a valid narrower bundle. */
 export function bundlePrefix(bytes: Uint8Array, count: number): Uint8Array {
   let at = 0;
   for (let i = 0; i < count; i++) {
@@ -85,13 +85,15 @@ export function bundlePrefix(bytes: Uint8Array, count: number): Uint8Array {
   return bytes.subarray(0, at);
 }
 
-/** Reads the hashes of tile `index` of `level`: at least those that the tree in question has. */
+/** Reads a tile. It must contain at least the hashes that belong to the tree being read. */
 export type ReadTile = (level: number, index: number) => Promise<Uint8Array>;
 
-/** Reads the hash of the full subtree of 2^level leaves that is `index`-th of its level. */
+/** Reads the hash of the `index`-th complete subtree of 2^level leaves. */
 export type ReadNode = (level: number, index: number) => Promise<Uint8Array>;
 
-/** Nodes out of tiles. Tiles once read are kept: make one for each proof, not one for good. */
+/**
+ * Returns a node reader backed by tiles. Its tile cache is unbounded, so create one per proof instead of keeping it.
+ */
 export function nodesFromTiles(readTile: ReadTile): ReadNode {
   const tiles = new Map<string, Promise<Uint8Array>>();
   return async (level, index) => {

@@ -1,4 +1,4 @@
-/** Receipts (c2sp.org/tlog-proof@v1): the offline proof that an entry is in a log, written, read and verified. */
+/** Formats, parses and verifies receipts (c2sp.org/tlog-proof@v1), which prove offline that an entry is in a log. */
 
 import { type TreeHead, verifyCheckpoint } from './checkpoint.ts';
 import { decodeBase64, encodeBase64, HASH_BYTES, leafHash, parseCount, TlogError } from './hash.ts';
@@ -6,13 +6,12 @@ import { splitKeyLists, TrustedKeys } from './key-list.ts';
 import type { VerifierKey } from './note.ts';
 import { verifyInclusion } from './proof.ts';
 
-/** An offline proof that an entry is in a log (c2sp.org/tlog-proof@v1): what we call a receipt. */
 interface TlogProof {
-  /** Application data, which the checkpoint's signature does not cover: ours is the log's key lists. */
+  /** Application data that the checkpoint's signature does not cover. Lastmile stores the log's key lists here. */
   readonly extra?: Uint8Array | undefined;
   readonly leafIndex: number;
   readonly hashes: readonly Uint8Array[];
-  /** The signed note, whole. */
+  /** The complete signed note. */
   readonly checkpoint: string;
 }
 
@@ -49,20 +48,20 @@ export function parseTlogProof(text: string): TlogProof {
 }
 
 /**
- * Checks that `entry` is in the log that has one of `keys`, and returns the tree head that says so.
- * @throws TlogError that says which step failed
+ * Verifies that `entry` is in a log signed by one of `keys`, and returns the verified tree head.
+ * @throws TlogError naming the step that failed
  */
 export function verifyTlogProof(proof: TlogProof, entry: Uint8Array, keys: readonly VerifierKey[]): TreeHead {
   return verifyTlogProofOfLeaf(proof, leafHash(entry), keys);
 }
 
-/** The same for somebody who knows the leaf hash alone, 32 bytes. @throws TlogError */
+/** Like `verifyTlogProof`, given only the 32-byte leaf hash. @throws TlogError */
 export function verifyTlogProofOfLeaf(
   proof: TlogProof,
   leaf: Uint8Array,
   keys: readonly VerifierKey[],
 ): TreeHead {
-  // No retired key, whatever the size: a receipt does not show that its tree is one that the log had.
+  // Reject retired keys at any tree size, because a receipt does not prove that its tree is part of the log's history.
   const head = verifyCheckpoint(proof.checkpoint, new TrustedKeys(keys, splitKeyLists(proof.extra)).current);
   if (!verifyInclusion(proof.leafIndex, head.treeSize, leaf, head.rootHash, proof.hashes)) {
     throw new TlogError('the entry is not at that index of the log');

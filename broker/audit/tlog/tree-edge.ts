@@ -1,4 +1,4 @@
-/** The unfinished tiles at the right edge of a tree, from which it can grow and tell its root. */
+/** Tracks the partial tiles on the right edge of a Merkle tree. */
 
 import { combine, EMPTY_ROOT, HASH_BYTES, TlogError } from './hash.ts';
 import { TILE_WIDTH, tileWidth } from './tile.ts';
@@ -11,12 +11,12 @@ export interface HashTile {
 }
 
 /**
- * The right edge of a tree: of every level the tile that is not full yet. Enough to go on appending and to
- * know the root, without the rest of the tree.
+ * Holds the partial tile of each level, which is enough to append leaves and compute the root without the rest of the
+ * tree.
  */
 export class TreeEdge {
   #size = 0;
-  /** Of each level, the hashes of its unfinished tile; capacity 256 hashes. */
+  /** The partial tile of each level, in a buffer with capacity for 256 hashes. */
   readonly #levels: Uint8Array[] = [];
   readonly #widths: number[] = [];
 
@@ -24,7 +24,7 @@ export class TreeEdge {
     return this.#size;
   }
 
-  /** The edge of a tree of `size` leaves; `tiles[level]` has the bytes of that level's unfinished tile. */
+  /** Builds the edge of a tree of `size` leaves. `tiles[level]` is that level's partial tile. */
   static from(size: number, tiles: readonly (Uint8Array | undefined)[]): TreeEdge {
     const edge = new TreeEdge();
     edge.#size = size;
@@ -47,7 +47,7 @@ export class TreeEdge {
     return TreeEdge.from(this.#size, this.#levels);
   }
 
-  /** Appends a leaf hash and hands every tile that became full to `onFullTile`. */
+  /** Appends a leaf hash and calls `onFullTile` for each tile that it completes. */
   append(leaf: Uint8Array, onFullTile: (tile: HashTile) => void): void {
     this.#size++;
     this.#push(0, leaf, onFullTile);
@@ -71,7 +71,7 @@ export class TreeEdge {
     this.#push(level + 1, combine(hashesIn(bytes, TILE_WIDTH)), onFullTile);
   }
 
-  /** The unfinished tiles, as they are published for this tree size. */
+  /** Returns the partial tiles to publish for the current tree size. */
   partialTiles(): HashTile[] {
     const tiles: HashTile[] = [];
     for (const [level, width] of this.#widths.entries()) {
@@ -82,7 +82,7 @@ export class TreeEdge {
     return tiles;
   }
 
-  /** Bytes of that tile if it is the unfinished one of its level. */
+  /** Returns the tile's bytes if it is the partial tile of its level, otherwise undefined. */
   unfinishedTile(level: number, index: number): Uint8Array | undefined {
     const width = this.#widths[level];
     if (width === undefined || tileWidth(this.#size, level, index) !== width || width === 0) return undefined;

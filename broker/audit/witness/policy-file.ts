@@ -1,4 +1,4 @@
-/** Reads the witness policy by which a broker has its log cosigned. */
+/** Reads the witness policy that tells a broker where to get its checkpoints cosigned. */
 
 import { hash } from 'node:crypto';
 import { statSync } from 'node:fs';
@@ -12,10 +12,10 @@ export interface WitnessPolicyFile extends WitnessPolicy {
   readonly sha256: string;
 }
 
-/** The entry that lists the witnesses has to have room for all of them. */
+/** Keeps the list of all witnesses small enough for one `log.witnesses` entry. */
 const MAX_NAME_BYTES = 128;
 
-/** @throws Error that says what is wrong, without the path */
+/** @throws Error whose message omits the path */
 export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
   const stats = statSync(path);
   if (!stats.isFile() || stats.size > MAX_WITNESS_POLICY_BYTES)
@@ -34,7 +34,10 @@ export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
   return { ...policy, path, sha256: hash('sha256', bytes) };
 }
 
-/** Refusals are not signed, and can stop the broker: they must come from the witness itself. */
+/**
+ * Requires TLS or loopback. A witness's rejection is unsigned and can halt the broker, so the connection must
+ * authenticate it.
+ */
 function isSubmissionPrefix(text: string): boolean {
   const url = URL.parse(text);
   if (url === null || url.href !== url.origin + url.pathname) return false;

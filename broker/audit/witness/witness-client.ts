@@ -1,4 +1,4 @@
-/** The log's side of `add-checkpoint` (c2sp.org/tlog-witness) with one witness. */
+/** Submits checkpoints to one witness with `add-checkpoint` (c2sp.org/tlog-witness). */
 
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import { encodeBase64, parseCount } from '../tlog/hash.ts';
@@ -6,21 +6,24 @@ import { formatNote, parseNote } from '../tlog/note.ts';
 import { type Cosignature, findCosignature } from '../tlog/witness/cosignature.ts';
 import type { Witness } from '../tlog/witness/policy.ts';
 
-/** Sends a request to a witness. The answer is not believed. @throws Error with a printable message */
+/** Sends a request to a witness. The response is untrusted. @throws Error with a printable message */
 export type AddCheckpoint = (witness: Witness, request: string) => Promise<{ status: number; body: string }>;
 
 interface ProvableLog {
-  /** Durable entries. */
+  /** Number of durable entries. */
   readonly size: number;
   getProof(of: { fromSize: number }, treeSize: number): Promise<{ hashes: Uint8Array[] }>;
 }
 
-/** `objected`: the witness knows a tree that this log does not extend. `ahead`: only a newer checkpoint can tell. */
+/**
+ * `objected`: the witness has seen a tree that is inconsistent with this log. `ahead`: only a newer checkpoint can show
+ * consistency.
+ */
 export type Outcome =
   | ({ readonly kind: 'cosigned' } & Cosignature)
   | { readonly kind: 'objected' | 'ahead' | 'failed'; readonly why: string };
 
-/** One to learn the witness's size, and one more in case a request that timed out arrives in between. */
+/** One conflict to learn the witness's tree size, and another in case a timed-out request arrives in between. */
 const MAX_CONFLICTS = 2;
 
 const REFUSALS: Readonly<Record<number, string>> = {
@@ -29,12 +32,12 @@ const REFUSALS: Readonly<Record<number, string>> = {
 };
 
 export class WitnessClient {
-  /** During a rotation of the log's key: the witness would refuse the log after the hand-over. */
+  /** True during a log key rotation if the witness would reject the log after the handover. */
   lacksNextKey = false;
   readonly witness: Witness;
   readonly #log: ProvableLog;
   readonly #send: AddCheckpoint;
-  /** Of the last tree that the witness cosigned. A wrong guess costs one request. */
+  /** Size of the last tree that the witness cosigned. A wrong guess costs one request. */
   #size = 0;
 
   constructor(witness: Witness, log: ProvableLog, send: AddCheckpoint) {
@@ -43,7 +46,7 @@ export class WitnessClient {
     this.#send = send;
   }
 
-  /** One call at a time. Never rejects. */
+  /** Calls must not overlap. Never rejects. */
   async submit(checkpoint: SignedCheckpoint): Promise<Outcome> {
     try {
       return await this.#submit(checkpoint);
@@ -57,7 +60,7 @@ export class WitnessClient {
       const { status, body } = await this.#request(checkpoint);
       if (status === 200) return this.#cosigned(checkpoint, body);
       const size = status === 409 ? parseCount(body.replace(/\n$/, '')) : undefined;
-      // Another root at the same size is a 409 that names the size which was sent.
+      // For a different root at the same size, the witness returns 409 with the size that was sent.
       if (this.#size > 0 && (status === 422 || (size === this.#size && size === checkpoint.treeSize)))
         return { kind: 'objected', why: `it has cosigned ${this.#size} entries that are not this log's` };
       if (size === undefined)
@@ -75,7 +78,7 @@ export class WitnessClient {
     const { hashes } = await this.#log.getProof({ fromSize: this.#size }, treeSize);
     const send = (signed: string) =>
       this.#send(this.witness, [`old ${this.#size}`, ...hashes.map(encodeBase64), '', signed].join('\n'));
-    // While two keys sign, the next one is tried alone: operators learn who lacks it while there is still time.
+    // While two keys sign, try the next key alone first. Operators then learn in time which witnesses do not know it.
     const { text, signatures } = parseNote(note);
     const answer = await send(formatNote({ text, signatures: signatures.slice(-1) }));
     this.lacksNextKey = signatures.length > 1 && answer.status === 403;
@@ -83,7 +86,7 @@ export class WitnessClient {
   }
 
   #cosigned({ note, treeSize }: SignedCheckpoint, lines: string): Outcome {
-    // The text is ours: an answer with an empty line in it must not bring its own.
+    // Use our own text. A response that contains an empty line must not be able to change it.
     const answered = { ...parseNote(note + lines), text: parseNote(note).text };
     const cosignature = findCosignature(answered, this.witness.key);
     if (cosignature === undefined) throw new Error('it cosigns with another key than the witness policy has');

@@ -1,21 +1,21 @@
-/** Entries `log.witnesses`: which witness policy is in force, and who contradicts the log. */
+/** Writes `log.witnesses` entries, which record the active witness policy and the witnesses that reject the log. */
 
 import { isDeepStrictEqual } from 'node:util';
 import { LOG_SUBJECT, type Sequencer } from '../sequencer.ts';
 
 const ENTRY = { kind: 'log', operation: 'log.witnesses' } as const;
 
-/** A witness says that it knows a tree which this log does not extend. */
+/** A witness's claim that it has seen a tree that is inconsistent with this log. */
 export type Objection = {
-  /** The witness's public key, base64: names can change. */
+  /** The witness's public key, base64. Names can change, so they do not identify a witness. */
   readonly publicKey: string;
   readonly why: string;
-  /** A quorum of the others has cosigned the log all the same. */
+  /** True if a quorum of the other witnesses cosigned the log anyway. */
   readonly isOutvoted: boolean;
 };
 
 type Standing = {
-  /** SHA-256 of the policy file, hex; empty when there is none. */
+  /** Hex SHA-256 of the policy file. Empty if there is none. */
   readonly policy: string;
   readonly witnesses: readonly string[];
   readonly objections: readonly Objection[];
@@ -23,7 +23,7 @@ type Standing = {
 
 export const NO_WITNESSES: Standing = { policy: '', witnesses: [], objections: [] };
 
-/** In the log, so that a restart forgets no objection, and nobody drops a witness unseen. */
+/** This state is kept in the log so that rejections survive a restart and the removal of a witness is audited. */
 export class WitnessRecord {
   readonly #log: Pick<Sequencer, 'append'>;
   #last: Standing;
@@ -42,7 +42,7 @@ export class WitnessRecord {
     return this.#last.objections;
   }
 
-  /** Appends an entry unless the last one says the same. @throws AuditError */
+  /** Appends an entry if the state has changed. @throws AuditError */
   async put(standing: Standing): Promise<void> {
     if (isDeepStrictEqual(standing, this.#last)) return;
     const decision = standing.objections.length === 0 ? 'allow' : 'deny';

@@ -1,4 +1,7 @@
-/** Takes each checkpoint to the witnesses of one policy, keeps what a quorum cosigns, and stops a log that they contradict. */
+/**
+ * Submits checkpoints to the policy's witnesses, stores those that a quorum cosigns, and halts the log if witnesses
+ * find it inconsistent.
+ */
 
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { Sequencer } from '../sequencer.ts';
@@ -14,12 +17,15 @@ import { type AddCheckpoint, type Outcome, WitnessClient } from './witness-clien
 import type { Objection, WitnessRecord } from './witness-record.ts';
 import { WitnessedFile } from './witnessed-file.ts';
 
-/** Between two rounds, however many checkpoints workloads ask for. */
+/** Minimum delay between rounds, however many checkpoints workloads request. */
 const PAUSE_MS = 200;
 const RETRY_MS = 5_000;
-/** An idle log is cosigned again: that dates it, and finds a copy of this broker that has gone on elsewhere. */
+/**
+ * An idle log is cosigned again at this interval. That refreshes its timestamp and detects a clone of this broker
+ * running elsewhere.
+ */
 const REFRESH_MS = 60_000;
-/** Of whoever wants a receipt: less than the deadline of a call. */
+/** How long a receipt request waits for a quorum. Shorter than an RPC deadline. */
 const PATIENCE_MS = 3_000;
 
 interface WitnessRoundsOptions {
@@ -35,7 +41,7 @@ interface WitnessRoundsOptions {
 interface Member {
   readonly client: WitnessClient;
   readonly publicKey: string;
-  /** Its last submission. */
+  /** The latest submission to this witness. */
   turn: Promise<void>;
   outcome?: Outcome;
   cosigned?: { readonly treeSize: number; readonly cosignedAt: string };
@@ -49,7 +55,7 @@ interface Round {
   hasQuorum: boolean;
 }
 
-/** WitnessStatus of admin.proto. */
+/** Mirrors `WitnessStatus` in admin.proto. */
 export interface WitnessStatus {
   readonly name: string;
   readonly treeSize: number;
@@ -58,8 +64,8 @@ export interface WitnessStatus {
 }
 
 /**
- * A round shows one checkpoint to all witnesses, and ends with its quorum or with the last answer: a slow witness holds up
- * nobody who can do without it. No use of a key waits for a round.
+ * A round submits one checkpoint to all witnesses. It ends at the quorum or the last response, so a slow witness delays
+ * it only if the quorum needs that witness. Key use never waits for a round.
  */
 export class WitnessRounds {
   readonly #options: WitnessRoundsOptions;
@@ -68,7 +74,7 @@ export class WitnessRounds {
   #round: Round | undefined;
   #running: Promise<void> | undefined;
   #queued: Promise<void> | undefined;
-  /** Resolves when the next round may begin. */
+  /** Resolves when the next round may start. */
   #ready: Promise<void>;
   #callOff: (() => void) | undefined;
   #lacksQuorum = false;
@@ -95,12 +101,12 @@ export class WitnessRounds {
     return this.#file.checkpoint;
   }
 
-  /** The last round ended without one. */
+  /** True if the last round ended without a quorum. */
   get lacksQuorum(): boolean {
     return this.#lacksQuorum;
   }
 
-  /** The witnesses cannot tell whether the log is whole before it has signed all its entries. */
+  /** True if the log must sign all its entries before the witnesses can tell whether any are missing. */
   get needsNewerCheckpoint(): boolean {
     return this.#round === undefined || this.#members.some(({ outcome }) => outcome?.kind === 'ahead');
   }
@@ -115,7 +121,7 @@ export class WitnessRounds {
     }));
   }
 
-  /** Resolves at the end of a round that begins after this call. Callers share it. Never rejects. */
+  /** Resolves at the end of a round that starts after this call. Concurrent callers share the round. Never rejects. */
   submit(): Promise<void> {
     if (this.#queued !== undefined) return this.#queued;
     this.#queued = this.#ready.then(() => {
@@ -126,7 +132,10 @@ export class WitnessRounds {
     return this.#queued;
   }
 
-  /** A witnessed checkpoint of at least `size` entries, which are signed already. Nobody waits for a quorum that is known to be away. */
+  /**
+   * Returns a witnessed checkpoint covering `size` entries, which must already be signed. Does not wait if the last
+   * round had no quorum.
+   */
   async covering(size: number): Promise<SignedCheckpoint | undefined> {
     const known = await this.#usable(size);
     if (known !== undefined || this.#lacksQuorum || this.#isClosed) return known;
@@ -138,14 +147,14 @@ export class WitnessRounds {
     return await this.#usable(size);
   }
 
-  /** Answers that are still to come are dropped: the next broker may have the log by then. */
+  /** Discards outstanding responses, because another broker process may own the log by the time they arrive. */
   close(): Promise<void> {
     this.#isClosed = true;
     this.#callOff?.();
     return this.#file.written;
   }
 
-  /** Not one from before a rotation: receipts carry the key list that retires its key. */
+  /** Excludes a checkpoint from before a key rotation, because receipts carry the key list that retires its key. */
   async #usable(size: number): Promise<SignedCheckpoint | undefined> {
     const { witnessed } = this;
     const newest = await this.#options.log.reader.getCheckpoint();
@@ -203,7 +212,10 @@ export class WitnessRounds {
     round.quorum.resolve();
   }
 
-  /** An objection is not signed. If it stopped the log against a quorum, k of n would depend on each of the n. */
+  /**
+   * Halts the log on a rejection, unless a quorum cosigned. Rejections are unsigned, and halting despite a quorum would
+   * let any one of n witnesses veto a k-of-n policy.
+   */
   async #judge({ hasQuorum }: Round): Promise<void> {
     const { log, record, policy, onWarning } = this.#options;
     if (hasQuorum)

@@ -1,4 +1,4 @@
-/** The newest checkpoint that has a quorum of cosignatures, in memory and as a file of the log. */
+/** Keeps the latest checkpoint with a quorum of cosignatures, in memory and in the log directory. */
 
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { LogReader } from '../reader/log-reader.ts';
@@ -28,12 +28,12 @@ export class WitnessedFile {
     return this.#checkpoint;
   }
 
-  /** Resolves when no write is under way. */
+  /** Resolves when pending writes have finished. */
   get written(): Promise<void> {
     return this.#written;
   }
 
-  /** Takes up what an earlier run left, if it has this policy's quorum and the log extends it. */
+  /** Loads the checkpoint from a previous run, if it meets this policy's quorum and the log is consistent with it. */
   async load(policy: WitnessPolicy, log: Pick<LogReader, 'getCheckpoint' | 'getProof'>): Promise<void> {
     try {
       const bytes = await readIfPresent(this.#storage, WITNESSED);
@@ -52,7 +52,10 @@ export class WitnessedFile {
     }
   }
 
-  /** Ignores a smaller tree than it has. Never rejects: witnesses cosign again what is lost here. */
+  /**
+   * Stores the checkpoint unless its tree is smaller than the current one. Never rejects, because witnesses can cosign
+   * again.
+   */
   keep(checkpoint: SignedCheckpoint): Promise<void> {
     if (checkpoint.treeSize < (this.#checkpoint?.treeSize ?? 0)) return this.#written;
     this.#checkpoint = checkpoint;

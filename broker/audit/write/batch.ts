@@ -1,4 +1,4 @@
-/** Gives entries their place in the log and collects them into batches that become durable together. */
+/** Sequences entries and collects them into batches for group commit. */
 
 import { hash, randomFillSync } from 'node:crypto';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
@@ -7,7 +7,7 @@ import { JsonBytes } from '../entry/json-bytes.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
 
-/** What the index needs to know of an entry without reading it. */
+/** The fields that the index needs, so that it does not have to parse the entry. */
 export interface EntryRow {
   readonly leaf: number;
   readonly time: string;
@@ -19,18 +19,18 @@ export interface EntryRow {
   readonly kind: string;
   readonly operation: string;
   readonly decision: string;
-  /** The draft, whose texts are not cut to their bounds, or the entry as it was read. */
+  /** The draft, with strings not yet truncated, or the parsed entry. */
   readonly fields: EntryDraft;
-  /** Undefined: no token was asked to use a key. */
+  /** Undefined if the entry records no attempt on a token. */
   readonly use: UseRow | undefined;
 }
 
-/** The fields of a `key-use` entry that `VersionUse` sums up. */
+/** The fields of a `key-use` entry that `VersionUse` aggregates. */
 interface UseRow {
   readonly version: number;
   readonly generation: number;
   readonly attempts: readonly Attempt[];
-  /** Milliseconds of the Unix epoch; 0: nothing was released; undefined: the result has no known expiry. */
+  /** Unix milliseconds. 0 if no result was released; undefined if the result has no known expiry. */
   readonly expiresAt: number | undefined;
   readonly isPinned: boolean;
 }
@@ -44,10 +44,10 @@ export interface Waiter {
 /** Entries that become durable together. */
 export interface Batch {
   readonly firstLeaf: number;
-  /** As in an entry bundle: (u16be length · entry)*. */
+  /** In entry bundle encoding: (u16be length · entry)*. */
   readonly body: Buffer;
   readonly rows: readonly EntryRow[];
-  /** Those who wait for it; emptied when they were answered. */
+  /** The pending appends. Emptied once they are settled. */
   readonly waiters: Waiter[];
 }
 
@@ -55,14 +55,13 @@ const SALT_BYTES = 16;
 const FIRST_CAPACITY = 256 * 1024;
 
 /**
- * Gives entries their place and collects them until the next write.
+ * Assigns leaf indexes and buffers entries until the next write.
  *
- * What was added stays added: a place once given is never given again, so that a batch whose write failed is
- * written again as it is.
+ * An added entry is never removed and its index is never reused. A batch whose write fails is written again unchanged.
  */
 export class BatchBuilder {
   #nextLeaf: number;
-  /** Of all entries that have a place. Only the builder sets them. */
+  /** The chain heads over all sequenced entries. Only the builder updates them. */
   readonly heads: SubjectHeads;
   readonly #out = new JsonBytes(FIRST_CAPACITY);
   #firstLeaf: number;
@@ -88,8 +87,8 @@ export class BatchBuilder {
   }
 
   /**
-   * @returns bytes that the entry takes in the log
-   * @throws TypeError for a draft that cannot be written; nothing has changed then
+   * @returns the entry's size in the log, in bytes
+   * @throws TypeError if the draft cannot be encoded; the builder is then unchanged
    */
   add(
     draft: EntryDraft,
@@ -106,7 +105,7 @@ export class BatchBuilder {
     const at = this.#out.length;
     const written = this.#write(draft, { leaf, time, salt: this.#salt(), seq, prev: head?.head ?? '', view });
     const { buffer } = this.#out;
-    // The leaf hash is over 0x00 and the entry: the length's second byte stands in for the 0x00 for a moment.
+    // The leaf hash covers 0x00 and the entry. Temporarily use the second length byte as that prefix, to avoid a copy.
     buffer[at + 1] = 0;
     const leafHash = hash('sha256', buffer.subarray(at + 1, at + 2 + written), 'base64url');
     buffer.writeUInt16BE(written, at);
@@ -133,7 +132,7 @@ export class BatchBuilder {
     return 2 + written;
   }
 
-  /** What was added since the last call. */
+  /** Returns the entries added since the last call as a batch, or undefined if there are none. */
   seal(): Batch | undefined {
     if (this.#rows.length === 0) return undefined;
     const body = Buffer.from(this.#out.buffer.subarray(0, this.#out.length));
@@ -145,12 +144,14 @@ export class BatchBuilder {
     return batch;
   }
 
-  /** Those who wait for what is not sealed yet. */
+  /** Removes and returns the pending appends of the unsealed entries. */
   takeWaiters(): Waiter[] {
     return this.#waiters.splice(0);
   }
 
-  /** Behind two bytes for its length; whole or not at all. @returns that length */
+  /**
+   * Writes the entry after two bytes reserved for its length, or writes nothing on error. @returns the entry's length
+   */
   #write(draft: EntryDraft, place: EntryPlace): number {
     const at = this.#out.length;
     try {

@@ -1,8 +1,8 @@
-/** Time as the log sees it: tests turn it by hand. */
+/** Defines the log's clock, which tests replace with a manual one. */
 export interface Clock {
-  /** Milliseconds since the epoch. */
+  /** Returns Unix milliseconds. */
   now(): number;
-  /** Runs once, after so many milliseconds; the result calls it off. Never keeps the process alive. */
+  /** Calls `run` once after `ms` and returns a cancel function. The timer does not keep the process alive. */
   after(ms: number, run: () => void): () => void;
 }
 

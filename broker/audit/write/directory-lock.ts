@@ -1,4 +1,4 @@
-/** The lock of a log's directory. */
+/** Locks a log directory so that it has only one writer. */
 
 import { join } from 'node:path';
 import { lockPrivateFile } from '../../common/fs/private-database.ts';
@@ -8,10 +8,10 @@ export const LOCK = 'lock';
 const SQLITE_BUSY = 5;
 
 /**
- * Holds the empty file `lock` until the result is disposed of. This process must not read that file meanwhile: closing any
- * descriptor of it ends the lock.
+ * Locks the empty file `lock` until the result is disposed. This process must not read that file meanwhile, because
+ * closing any descriptor for it releases the lock.
  *
- * @throws AuditError when somebody else has it, or it cannot be taken
+ * @throws AuditError if another process holds the lock, or locking fails
  */
 export function lockDirectory(directory: string): Disposable {
   const path = join(directory, LOCK);

@@ -1,9 +1,9 @@
-/** The part of Node's file handles that the log writes through, with errors in the words of `Storage`. */
+/** Wraps the file handle operations that the log uses, and converts their errors to `StorageError`. */
 
 import { InputFileError } from '../../common/text/decode.ts';
 import { StorageError, type StorageReason } from './storage.ts';
 
-/** What is used of a `FileHandle` that is open for writing. */
+/** The subset of a writable `FileHandle` that the log uses. */
 export interface Handle {
   write(
     bytes: Uint8Array,
@@ -16,13 +16,13 @@ export interface Handle {
   close(): Promise<void>;
 }
 
-/** At `position`, or at the file's end. */
+/** Writes all the bytes at `position`, or at the end of the file if it is null. */
 export async function writeWhole(
   handle: Pick<Handle, 'write'>,
   bytes: Uint8Array,
   position: number | null,
 ): Promise<void> {
-  // One write may be short without failing; the next then says why.
+  // A write can be short without failing. The next write then reports the error.
   for (let at = 0; at < bytes.length; ) {
     const { bytesWritten } = await handle.write(
       bytes,
@@ -41,7 +41,7 @@ const REASONS: Readonly<Record<string, StorageReason>> = {
   EDQUOT: 'no-space',
 };
 
-/** @throws StorageError instead of what the system says */
+/** Awaits `work` and converts a system error to StorageError. */
 export async function told<T>(path: string, work: Promise<T>): Promise<T> {
   try {
     return await work;

@@ -1,4 +1,4 @@
-/** `Storage` in a directory of a local file system. */
+/** Implements `Storage` on a directory in a local file system. */
 
 import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
@@ -11,7 +11,11 @@ import { type AppendFile, type DurableFile, type Storage, StorageError } from '.
 const MAX_NOTE_FILE_BYTES = 1 << 20;
 const MAX_LOG_FILE_BYTES = 256 << 20;
 
-/** Reads a file of a log or of a copy. @param path relative to the log's directory @throws InputFileError above the size limit */
+/**
+ * Reads a file from a log or a copy.
+ * @param path relative to the log directory
+ * @throws InputFileError if the file exceeds its size limit
+ */
 export function readLogFile(file: string, path: string): Promise<Buffer> {
   return readBytes(
     file,
@@ -19,11 +23,11 @@ export function readLogFile(file: string, path: string): Promise<Buffer> {
   );
 }
 
-/** The log's directory on a local file system. Files are 0600, directories 0700. */
+/** Creates files with mode 0600 and directories with mode 0700. */
 export class FileStorage implements Storage {
   readonly #root: string;
 
-  /** @param root exists and is this broker's own */
+  /** @param root an existing directory that only this broker uses */
   constructor(root: string) {
     this.#root = root;
   }
@@ -33,9 +37,9 @@ export class FileStorage implements Storage {
   }
 
   /**
-   * O_DSYNC: a write returns when the bytes, and the length that is needed to read them back, are on disk. That is what
-   * write and fdatasync do together, with one way to a thread and back instead of two: group commits wait for it.
-   * Linux alone is known to keep that promise; macOS leaves the bytes in the drive, and needs what `sync` does there.
+   * With O_DSYNC, a write returns once the data and the file length are on disk. That equals write plus fdatasync, but
+   * takes one thread pool round trip instead of two, which shortens every group commit. Only Linux is known to honour
+   * it. macOS leaves the data in the drive's cache, so other platforms call `sync`.
    */
   async createDurable(path: string): Promise<DurableFile> {
     if (process.platform === 'linux') {
@@ -137,7 +141,7 @@ class OpenFile implements AppendFile {
   }
 
   async sync(): Promise<void> {
-    // The length of the file is metadata that is needed to read it back: fdatasync covers it.
+    // fdatasync is enough, because it also flushes the file length.
     await told(this.#path, this.#handle.datasync());
   }
 

@@ -1,6 +1,7 @@
 /**
- * The bytes of accepted evidence, in `evidence/` of the log's directory: a line `DIGEST BASE64URL` for each. They are not in
- * entries, because a token may say more about a person than `record` lists. An entry `evidence` names the file.
+ * Stores accepted evidence in the log's `evidence/` directory, one `DIGEST BASE64URL` line each. An `evidence` entry
+ * names the file. The raw bytes stay out of entries because a JWT may reveal more about a person than the claims listed
+ * in `record`.
  */
 
 import { hash, randomBytes } from 'node:crypto';
@@ -11,12 +12,12 @@ import { type AppendFile, readIfPresent, type Storage } from './storage.ts';
 
 export const EVIDENCE = 'evidence';
 export const EVIDENCE_FILE: RegExp = /^evidence\/[0-9a-f-]+$/;
-/** A file is read whole to find one line. */
+/** Files stay small because a lookup reads the whole file. */
 const FILE_BYTES = 4 << 20;
-/** Digests that are known to be kept. One that is shown again after so many others, or after a restart, is written again. */
+/** Size of the cache of stored digests. Evidence is stored again if it is presented after eviction or a restart. */
 const REMEMBERED = 65_536;
 
-/** With `credential`, the digest, this finds the entry of a piece of evidence. */
+/** A filter for `evidence` entries. Add the digest as `credential` to find a specific one. */
 export const KEPT = { kind: 'attestation', operation: 'evidence' } as const;
 
 export class KeptEvidence {
@@ -25,7 +26,10 @@ export class KeptEvidence {
   readonly #kept = new Map<string, Promise<void>>();
   readonly #append = groupCommit((lines: readonly string[]) => this.#write(lines));
   #open: { readonly path: string; readonly file: AppendFile; bytes: number } | undefined;
-  /** UTC. Retention goes by days: each has files and entries of its own, also for evidence that was shown before. */
+  /**
+   * The current UTC day. Retention works by day, so each day gets its own files and entries, even for evidence seen
+   * before.
+   */
   #day = today();
 
   constructor(storage: Storage, audit: Pick<AuditLog, 'append'>) {
@@ -33,7 +37,7 @@ export class KeptEvidence {
     this.#audit = audit;
   }
 
-  /** Resolves when the bytes and their entry are durable. @throws AuditError */
+  /** Stores the evidence. Resolves once the bytes and their entry are durable. @throws AuditError */
   keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> {
     const digest = hash('sha256', bytes);
     if (this.#day !== today()) {
@@ -50,7 +54,7 @@ export class KeptEvidence {
     return kept;
   }
 
-  /** The bytes that an entry `evidence` tells of. @throws AuditError when they are gone or changed */
+  /** Returns the bytes that an `evidence` entry refers to. @throws AuditError if they are missing or modified */
   async read({ credential: digest, detail }: Entry): Promise<Buffer> {
     const path = String(detail?.['file']);
     const file = EVIDENCE_FILE.test(path) ? await readIfPresent(this.#storage, path) : undefined;
@@ -66,7 +70,7 @@ export class KeptEvidence {
     );
   }
 
-  /** Ends the file that is being written. */
+  /** Closes the current file. */
   async close(): Promise<void> {
     const open = this.#open;
     this.#open = undefined;
@@ -106,7 +110,7 @@ export class KeptEvidence {
       if (open.bytes >= FILE_BYTES) await this.close();
       return lines.map(() => open.path);
     } catch (cause) {
-      // A file whose write or sync failed is never written again. One of which no entry tells is not left behind either.
+      // Never write to a file again after a failed write or sync. Delete it if no entry refers to it yet.
       const failed = this.#open;
       await Promise.allSettled([this.close(), failed?.bytes === 0 && this.#storage.remove(failed.path)]);
       throw new AuditError('AUDIT_UNAVAILABLE', `evidence cannot be kept: ${String(cause)}`, cause);

@@ -1,42 +1,47 @@
-/** Counts repeated refusals, so that one `refusals` entry stands for many and nobody can flood the log. */
+/** Coalesces repeated denials into `refusals` entries, so that a caller cannot flood the log. */
 
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import type { Clock } from './clock.ts';
 
 export interface RefusalLimits {
-  /** Repeats are counted for so long and then become one entry. */
+  /** Repeats are counted for this long and then written as one entry. */
   readonly windowMs: number;
-  /** Kinds counted at a time for one subject; beyond, all its further kinds are one. */
+  /** Maximum distinct kinds (operation, key and reason) counted at once per subject. Further kinds share one count. */
   readonly kindsPerSubject: number;
-  /** Subjects that are counted at a time; beyond, refusals wait for a window to close. */
+  /**
+   * Maximum subjects tracked at once. Denials for further subjects fail with AUDIT_UNAVAILABLE until a subject expires.
+   */
   readonly maxSubjects: number;
-  /** Log bytes that the refusals of one subject may take in an hour. */
+  /** Log bytes that one subject's denials may use per hour. */
   readonly quotaBytesPerHour: number;
 }
 
 interface RefusalCounterOptions {
   readonly limits: RefusalLimits;
   readonly clock: Clock;
-  /** Appends an entry; `bytes` is what it takes in the log. */
+  /** Appends an entry. `bytes` is its size in the log. */
   readonly append: (draft: EntryDraft) => { readonly bytes: number; readonly appended: Promise<Appended> };
-  /** True while what is left of the disk is kept for allowed operations. */
+  /** True while the remaining disk space is reserved for allowed operations. */
   readonly isSpaceLow: () => boolean;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
 const HOUR_MS = 3_600_000;
-/** Kinds of one subject that are another's but for the certificate: a fleet that is refused must not use up its quota with them. */
+/**
+ * Maximum extra kinds per subject that differ only by certificate. This keeps a fleet of denied replicas from
+ * exhausting its quota.
+ */
 const MOST_OTHERS = 4;
 const OTHER = '+';
 
 interface Kind {
-  /** The first of it; undefined when even that was only counted. */
+  /** The first denial of this kind. */
   readonly draft: EntryDraft;
-  /** Resolves when the first's entry is durable. */
+  /** Resolves when the first denial's entry is durable. */
   first: Promise<Appended | undefined>;
   firstLeaf: number | undefined;
   count: number;
-  /** Of all that are counted; undefined: they have several. */
+  /** The credential shared by all counted denials, or undefined if they differ. */
   credential: string | undefined;
   readonly from: number;
   to: number;
@@ -49,10 +54,10 @@ interface Subject {
 }
 
 /**
- * Keeps refusals from flooding the log: the first of a kind has its own entry before it is answered, repeats are counted,
- * and a count becomes one `refusals` entry when its window closes.
+ * The first denial of each kind gets its own entry before the caller gets a response. Repeats are counted, and the
+ * count becomes one `refusals` entry when its window closes.
  *
- * A crash loses the open counts; the entry that the log writes about itself at the next start says so.
+ * A crash loses the open counts. The next `log.open` entry records that.
  */
 export class RefusalCounter {
   readonly #options: RefusalCounterOptions;
@@ -63,7 +68,7 @@ export class RefusalCounter {
     this.#options = options;
   }
 
-  /** Refusals counted in open windows. */
+  /** Number of denials counted in open windows. */
   get openCount(): number {
     let sum = 0;
     for (const { kinds } of this.#subjects.values()) for (const kind of kinds.values()) sum += kind.count;
@@ -86,7 +91,7 @@ export class RefusalCounter {
     if (known !== undefined) {
       count(known, 1, draft.credential);
       known.to = clock.now();
-      // A repeat that comes before the first is durable is not answered before it either.
+      // A repeat must also wait until the first entry is durable.
       await known.first;
       return undefined;
     }
@@ -98,18 +103,22 @@ export class RefusalCounter {
       kind.firstLeaf = appended?.leafIndex;
       return appended;
     } catch (error) {
-      // Without its first entry the kind is not begun: the next one tries again.
+      // The first entry was not written, so forget this kind and let the next denial retry.
       subject.kinds.delete(name);
       throw error;
     }
   }
 
-  /** Beyond its share of kinds or bytes a subject has one kind left, `*`, whatever else it tries. */
+  /**
+   * Returns the name of the counter for this denial. A subject over its limit of kinds or bytes gets `*` for every new
+   * kind.
+   */
   #nameOf(draft: EntryDraft, kinds: ReadonlyMap<string, Kind>, hasRoom: boolean): string {
     const name = kindOf(draft);
     const alike = kinds.get(name);
     if (alike === undefined) return hasRoom ? name : '*';
-    // Whoever has stolen a key is refused as its owner is, and is looked for by the certificate.
+    // Count other certificates separately. A thief's denials look like the owner's, and investigators search by
+    // certificate.
     if (alike.draft.credential === draft.credential) return name;
     const own = `${OTHER}${draft.credential}${name}`;
     if (kinds.has(own)) return own;
@@ -117,7 +126,7 @@ export class RefusalCounter {
     return hasRoom && others < MOST_OTHERS && !this.#options.isSpaceLow() ? own : name;
   }
 
-  /** Writes every open count, as at shutdown. */
+  /** Writes all open counts. Called at shutdown. */
   async close(): Promise<void> {
     this.#callOff?.();
     await this.#closeWindows(Number.POSITIVE_INFINITY);
@@ -225,7 +234,7 @@ export class RefusalCounter {
     try {
       await appended;
     } catch (error) {
-      // The count is not lost: it goes on with whatever was refused meanwhile.
+      // Keep the count, and merge it with any denials counted in the meantime.
       const again = subject.kinds.get(name);
       if (again === undefined) subject.kinds.set(name, kind);
       else count(again, kind.count, kind.credential);

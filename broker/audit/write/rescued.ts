@@ -1,7 +1,7 @@
 /**
- * Entries that were acknowledged and not yet published when a log halted. Their segment may be gone with its directory, so they
- * are saved elsewhere, as one segment, and the next start puts them back or refuses the log.
+ * Names the file that saves acknowledged but unpublished entries when a log halts. Their segment may have been deleted
+ * with the log directory, so they are saved elsewhere as one segment. The next start restores them or rejects the log.
  */
 
-/** In the broker's state directory. */
+/** Located in the broker's state directory. */
 export const RESCUED = 'audit-rescued';

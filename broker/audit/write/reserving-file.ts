@@ -1,4 +1,4 @@
-/** A file that is written through to the disk into room that was filled with zeros ahead. */
+/** Implements a synchronously written file that preallocates its space with zeros. */
 
 import { type Handle, told, writeWhole } from './file-handle.ts';
 import { type DurableFile, StorageError } from './storage.ts';
@@ -7,31 +7,33 @@ const RESERVE_BYTES = 1 << 20;
 const ZEROS = new Uint8Array(RESERVE_BYTES);
 
 /**
- * A file that is written through to the disk, a little ahead of itself with zeros: where a block is on disk already, a
- * write is one write. Where it is new, the file's length and the block's place are written as well, through the file
- * system's journal, and a group commit takes half as long again.
+ * Overwriting an allocated block takes one disk write. Extending the file also writes its length and block map through
+ * the file system's journal, which makes a group commit about 50% slower.
  *
- * Owns both handles. The system tells of a page that did not reach the disk once for each of them (errseq_t): on one,
- * the sync of the zeros could take the error that an append beside it has to hear of.
+ * This class owns both handles. Linux reports a writeback error once per open file (errseq_t), so with one handle the
+ * sync of the zeros could consume an error that a concurrent append must see.
  *
- * Appends come one after the other. After a crash the zeros stay.
+ * Appends must not overlap. After a crash, the zeros remain in the file.
  */
 export class ReservingFile implements DurableFile {
   readonly #path: string;
-  /** Each write through to the disk. */
+  /** The O_DSYNC handle. */
   readonly #appends: Handle;
   readonly #zeros: Handle;
-  /** Where the next append goes. */
+  /** Offset of the next append. */
   #end = 0;
-  /** To here the file is on disk. */
+  /** The file is allocated on disk up to this offset. */
   #reserved = 0;
   #isAppending = false;
   #reserving: Promise<void> | undefined;
-  /** The disk has no room for what may never be needed. */
+  /** Set when the disk is too full to preallocate. */
   #isTight = false;
   #failure: Error | undefined;
 
-  /** @param appends opened with O_DSYNC @param zeros of the same file, opened without */
+  /**
+   * @param appends a handle opened with O_DSYNC
+   * @param zeros a handle for the same file, opened without O_DSYNC
+   */
   constructor(path: string, appends: Handle, zeros: Handle) {
     this.#path = path;
     this.#appends = appends;
@@ -53,12 +55,12 @@ export class ReservingFile implements DurableFile {
     }
     this.#end = end;
     this.#reserved = Math.max(this.#reserved, end);
-    // Beside the appends that still fit in; what goes wrong there is the next one's to tell.
+    // Preallocate in the background while appends still fit. The next append reports any error.
     if (this.#reserved - end < RESERVE_BYTES / 2)
       this.#reserve().catch((error: unknown) => this.#fail(error));
   }
 
-  /** What an append may have left that failed, or was not over, stays as it is. */
+  /** Truncates the unused zeros, unless an append failed or is still in progress. */
   async close(): Promise<void> {
     try {
       await this.#reserving;
@@ -89,7 +91,7 @@ export class ReservingFile implements DurableFile {
       this.#isTight = true;
       return;
     }
-    // Too little room that is found out only now is a page that was lost, and perhaps not one of these.
+    // ENOSPC here is fatal: it means that a page was lost, and that page may have held appended data.
     await told(this.#path, this.#zeros.datasync());
     this.#reserved += ZEROS.length;
   }

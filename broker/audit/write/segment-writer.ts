@@ -1,4 +1,4 @@
-/** Writes batches to segments, all that wait in one write, and starts a new segment after every failure. */
+/** Writes batches to write-ahead segments with group commit, and starts a new segment after any failure. */
 
 import { TlogError } from '../tlog/hash.ts';
 import type { Batch } from './batch.ts';
@@ -8,58 +8,58 @@ import { type DurableFile, type Storage, StorageError } from './storage.ts';
 
 const FIRST_RETRY_MS = 50;
 const LAST_RETRY_MS = 1000;
-/** More than another writer can begin before it looks: it does so before each. */
+/** More generations than another writer can create unnoticed, since it checks the directory before each new segment. */
 const GENERATIONS_AHEAD = 2;
 
 interface SegmentWriterOptions {
   readonly storage: Storage;
   readonly clock: Clock;
-  /** Larger than that of any segment there is. */
+  /** Must exceed the generation of every existing segment. */
   readonly firstGeneration: number;
-  /** A new segment is begun when the current one has more bytes. */
+  /** A new segment starts once the current one exceeds this size. */
   readonly segmentBytes: number;
-  /** So long without progress, and those who wait are sent away. */
+  /** `onGivingUp` is called after this long without progress. */
   readonly giveUpMs: number;
-  /** What was added since the last call. */
+  /** Returns the entries added since the last call. */
   readonly take: () => Batch | undefined;
-  /** What a write has to wait for before it may go on; undefined: nothing. */
+  /** Applies backpressure: returns a promise to await before writing, or undefined to proceed. */
   readonly room: () => Promise<void> | undefined;
-  /** Rejects when no segment may be begun in the directory as it is. */
+  /** Rejects if the directory is no longer safe for a new segment. */
   readonly checkDirectory: () => Promise<void>;
-  /** These, and all before them, are on disk. */
+  /** Called when these batches and all earlier ones are durable. */
   readonly onDurable: (batches: readonly Batch[]) => void;
-  /** Writing failed; it is tried again until it works. */
+  /** Called when a write fails. The writer retries until it succeeds. */
   readonly onFailure: (error: unknown) => void;
-  /** There was no progress for `giveUpMs`: nobody should wait for what is `pending`. */
+  /** Called after `giveUpMs` without progress. The appends waiting for `pending` should be rejected. */
   readonly onGivingUp: (pending: readonly Batch[]) => void;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
 interface Segment {
   readonly path: string;
-  /** One past its last acknowledged entry. */
+  /** One past the leaf index of its last acknowledged entry. */
   readonly endLeaf: number;
 }
 
 /**
- * Makes batches durable, all that wait with one write and one sync (group commit).
+ * Makes all pending batches durable with one write and one sync (group commit).
  *
- * A segment whose write or sync failed is never touched again: what it may hold is written again, from memory,
- * to a new one, which is synced, whose name is synced, and which is read back before anybody is told. Proven by
- * test/fault/audit.
+ * A segment is never written again after a failed write or sync. The writer copies the unacknowledged entries from
+ * memory to a new segment, syncs the file and its directory, and reads it back before acknowledging them.
+ * test/fault/audit checks this.
  */
 export class SegmentWriter {
   readonly #options: SegmentWriterOptions;
   #generation: number;
   #current: { readonly file: DurableFile; readonly path: string; bytes: number; endLeaf: number } | undefined;
-  /** The newest segment that was begun, and `Storage.identify` of it; undefined once this writer has removed it. */
+  /** The most recently created segment and its `Storage.identify` value. Undefined once this writer has removed it. */
   #newest: { readonly path: string; readonly identity: string | undefined } | undefined;
   readonly #pending: Batch[] = [];
   #retired: Segment[] = [];
   #isScheduled = false;
-  /** Something was added that may not wait, or no longer. */
+  /** True if a buffered entry must be written now. */
   #isDue = false;
-  /** What may wait is due by then, `performance.now()`. */
+  /** The deadline for delayed entries, as a `performance.now()` value. */
   #latest: { readonly at: number; readonly callOff: () => void } | undefined;
   #running: Promise<void> | undefined;
   #isStopped = false;
@@ -71,13 +71,13 @@ export class SegmentWriter {
     this.#generation = options.firstGeneration;
   }
 
-  /** Entries found in segments of an earlier run: they are written again before anything else is acknowledged. */
+  /** Queues the entries from a previous run's segments. They are rewritten before any new entry is acknowledged. */
   recover(batches: readonly Batch[], segments: readonly Segment[]): void {
     this.#pending.push(...batches);
     this.#retired.push(...segments);
   }
 
-  /** Writes what there is, soon: everything of this turn of the event loop goes together. */
+  /** Schedules a write. All entries added in this event loop turn share it. */
   kick(): void {
     this.#isDue = true;
     if (this.#isScheduled || this.#running !== undefined || this.#isStopped) return;
@@ -88,7 +88,7 @@ export class SegmentWriter {
     });
   }
 
-  /** As `kick`, for what may wait for others: it goes with the next that may not, or after `milliseconds`. */
+  /** Like `kick`, for entries that may be delayed. They join the next write, which happens within `milliseconds`. */
   kickWithin(milliseconds: number): void {
     const at = performance.now() + milliseconds;
     if (this.#isDue || this.#isStopped || (this.#latest !== undefined && this.#latest.at <= at)) return;
@@ -96,34 +96,35 @@ export class SegmentWriter {
     this.#latest = { at, callOff: this.#options.clock.after(milliseconds, () => this.kick()) };
   }
 
-  /** Ends after the attempt under way; what is pending stays so. */
+  /** Stops after the current attempt. Pending batches stay unwritten. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#stopped.resolve();
     this.#latest?.callOff();
     this.#callOffWatch?.();
-    // A storage that does not answer does not keep the process.
+    // Unresponsive storage must not block shutdown.
     await Promise.race([this.#running, sleep(this.#options.clock, this.#options.giveUpMs)]);
     const { file } = this.#current ?? {};
     this.#current = undefined;
     if (file !== undefined) await this.#release(file);
   }
 
-  /** Taken and not acknowledged. */
+  /** Batches that were taken but are not yet acknowledged. */
   get pending(): readonly Batch[] {
     return this.#pending;
   }
 
-  /** @throws TlogError when another writer has begun a segment, or the newest one is not where it was */
+  /** @throws TlogError if another writer has created a segment, or the latest segment was deleted or replaced */
   async requireOwnSegments(): Promise<void> {
     const { storage } = this.#options;
     const newest = this.#newest;
     const identity = newest && (await storage.identify(newest.path));
     const highest = Math.max(...(await storage.list(SEGMENTS)).map((name) => segmentGeneration(name) ?? 0));
-    // The next broker may have the log by now.
+    // Another broker process may own the log by now.
     if (this.#isStopped) return;
     if (highest >= this.#generation) {
-      // An empty segment ahead of its own tells the other writer the same: its log may lack what this one has acknowledged.
+      // Create an empty segment with a higher generation, so that the other writer halts too. Its log may lack entries
+      // acknowledged here.
       const sign = storage.create(segmentPath(0, highest + GENERATIONS_AHEAD)).then((file) => file.close());
       await this.#attempt('cannot tell the other writer to stop', sign);
       throw new TlogError('another process writes its directory, although that is locked');
@@ -134,12 +135,12 @@ export class SegmentWriter {
       );
   }
 
-  /** The next batch goes into a new segment. */
+  /** Makes the next batch start a new segment. */
   endSegment(): void {
     if (this.#current !== undefined) this.#current.bytes = Number.POSITIVE_INFINITY;
   }
 
-  /** Removes segments of which every entry is below `treeSize`, being published. */
+  /** Removes the old segments whose entries are all published, that is, below `treeSize`. */
   async removePublished(treeSize: number): Promise<void> {
     const removable = this.#retired.filter((segment) => segment.endLeaf <= treeSize);
     if (removable.some(({ path }) => path === this.#newest?.path)) this.#newest = undefined;
@@ -178,13 +179,13 @@ export class SegmentWriter {
       this.#pending.splice(0, batches.length);
       this.#options.onDurable(batches);
     }
-    // Synchronous with the check above: a kick that comes now starts another run.
+    // No await separates this from the loop condition, so any later kick starts a new run.
     this.#running = undefined;
   }
 
   async #write(batches: readonly Batch[]): Promise<void> {
-    // One batch under one hash, whatever waits: after a loss of power a write is there or it is not, even if the disk
-    // had begun with its end.
+    // Encode everything as one batch under one hash. After a power loss the write is then all or nothing, even if the
+    // disk reordered its blocks.
     const bytes = encodeBatch(
       batches[0]!.firstLeaf,
       batches.reduce((sum, { rows }) => sum + rows.length, 0),
@@ -218,7 +219,7 @@ export class SegmentWriter {
       this.#newest = { path, identity };
     } catch (error) {
       if (error instanceof StorageError && error.reason === 'exists') throw error;
-      // Nothing in it was acknowledged, and all of it is still in memory.
+      // Deleting the file is safe: nothing in it was acknowledged, and its entries are still in memory.
       if (file !== undefined) await this.#release(file);
       await this.#attempt(`cannot remove ${path}`, storage.remove(path));
       throw error;

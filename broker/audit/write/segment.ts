@@ -1,4 +1,4 @@
-/** The format of segments: the write-ahead files that hold entries until they are published. */
+/** Encodes and decodes segments, the write-ahead files that hold entries until they are published. */
 
 import { hash } from 'node:crypto';
 import { HASH_BYTES, TlogError } from '../tlog/hash.ts';
@@ -20,7 +20,10 @@ const BATCH_HEADER_BYTES = FIXED_BYTES + HASH_BYTES;
 
 export const SEGMENTS = 'segments';
 
-/** `segments/0000000000001234-00000007`: first leaf index, and a generation that only grows. */
+/**
+ * Returns a path such as `segments/0000000000001234-00000007`: the first leaf index, then an increasing generation
+ * number.
+ */
 export function segmentPath(firstLeaf: number, generation: number): string {
   return `${SEGMENTS}/${String(firstLeaf).padStart(16, '0')}-${String(generation).padStart(8, '0')}`;
 }
@@ -46,7 +49,7 @@ export function encodeBatch(firstLeaf: number, entries: number, body: readonly U
   return bytes;
 }
 
-// Hashing in place: the 32 bytes that will hold the hash are zero meanwhile.
+// Hashes the batch in place, after zeroing its 32-byte hash field.
 function batchHash(batch: Buffer): Uint8Array {
   batch.fill(0, FIXED_BYTES, BATCH_HEADER_BYTES);
   return hash('sha256', batch, 'buffer');
@@ -59,11 +62,11 @@ interface StoredBatch {
 
 interface ReadSegment {
   readonly batches: readonly StoredBatch[];
-  /** Bytes at the end that are no whole batch, without the zeros at their own end. */
+  /** Length of the incomplete batch at the end of the file, excluding trailing zeros. */
   readonly tornBytes: number;
 }
 
-/** @throws TlogError when a batch that was synced is damaged */
+/** @throws TlogError if a batch that was already synced is damaged */
 export function readSegment(bytes: Uint8Array): ReadSegment {
   const file = Buffer.from(bytes);
   const batches: StoredBatch[] = [];

@@ -1,38 +1,38 @@
 /**
- * The few file operations the log is built on, and what each of them promises after a loss of power.
+ * Defines the file operations that the log uses, and their durability guarantees after a power loss.
  *
- * - What `append` wrote survives only once `sync` of that file resolved; what the `append` of a file made by
- *   `createDurable` wrote survives once that `append` resolved.
- * - A name that `create`, `rename`, `makeDirectory` or `remove` made or took away survives only once `syncDirectory` of
- *   the directory that holds it resolved. `rename` is atomic: after a crash there is the old file or the new one.
- * - After a failed `append` or `sync` the file may hold any part of what was written, and a later `sync` of it may
- *   report success for pages that the kernel has already dropped. Such a file is never appended to or synced again.
+ * - Appended data is durable only after `sync` resolves. For a file from `createDurable`, it is durable when `append`
+ *   resolves.
+ * - A directory change by `create`, `rename`, `makeDirectory` or `remove` is durable only after `syncDirectory` on the
+ *   parent resolves. `rename` is atomic: a crash leaves either the old file or the new one.
+ * - After a failed `append` or `sync`, the file may hold any part of the data, and a later `sync` may report success
+ *   for pages that the kernel has dropped. Never append to or sync such a file again.
  *
- * What `read` finds in a file made by `createDurable` may have zero bytes behind what was appended, until the file is
- * closed; after a crash, or a failed `append`, for good.
+ * A file from `createDurable` may have trailing zeros until it is closed. After a crash or a failed `append`, they
+ * remain.
  *
- * Paths are relative to the log's directory, with `/`. `test/fakes/fake-storage.ts` is the same contract with
- * everything not promised taken away, and fails a caller that breaks the last rule.
+ * Paths are relative to the log directory and use `/`. test/fakes/fake-storage.ts provides only these guarantees, and
+ * fails any caller that breaks the third rule.
  */
 export interface Storage {
-  /** A new empty file. Rejects with `exists` when the name is taken. */
+  /** Creates an empty file. Rejects with `exists` if the path exists. */
   create(path: string): Promise<AppendFile>;
-  /** Likewise. */
+  /** Like `create`, but every append is durable. */
   createDurable(path: string): Promise<DurableFile>;
-  /** Rejects with `not-found`. */
+  /** Rejects with `not-found` if the file does not exist. */
   read(path: string): Promise<Uint8Array>;
-  /** Replaces what is at `to`. */
+  /** Replaces any existing file at `to`. */
   rename(from: string, to: string): Promise<void>;
-  /** Resolves also when there is nothing to remove. */
+  /** Succeeds if the file does not exist. */
   remove(path: string): Promise<void>;
-  /** Resolves also when it is there already. Its parent must be there. */
+  /** Succeeds if the directory already exists. Its parent must exist. */
   makeDirectory(path: string): Promise<void>;
   syncDirectory(path: string): Promise<void>;
-  /** Names in a directory; none when there is no such directory. */
+  /** Returns the names in a directory, or an empty list if it does not exist. */
   list(path: string): Promise<string[]>;
-  /** What tells a file or directory from another that took its name; undefined when there is none. */
+  /** Returns an identity that changes if the file or directory is replaced, or undefined if it does not exist. */
   identify(path: string): Promise<string | undefined>;
-  /** Bytes that this process may still write. */
+  /** Returns the disk space available to this process. */
   freeBytes(): Promise<number>;
 }
 
@@ -56,7 +56,7 @@ export class StorageError extends Error {
   }
 }
 
-/** The same files, as verifiers read them. */
+/** Adapts a `Storage` to the read-only interface that verifiers use. */
 export function filesIn(storage: Storage): {
   readonly read: (path: string) => Promise<Uint8Array | undefined>;
   readonly list: Storage['list'];
@@ -64,7 +64,7 @@ export function filesIn(storage: Storage): {
   return { read: (path) => readIfPresent(storage, path), list: (path) => storage.list(path) };
 }
 
-/** The file's bytes, or undefined when there is none. */
+/** Returns the file's bytes, or undefined if it does not exist. */
 export async function readIfPresent(storage: Storage, path: string): Promise<Uint8Array | undefined> {
   try {
     return await storage.read(path);

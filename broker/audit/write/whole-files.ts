@@ -1,9 +1,9 @@
-/** Writes files so that a crash leaves the old one or the new one: under another name, synced, then renamed. */
+/** Writes files atomically (temporary file, sync, rename), so that a crash leaves either the old or the new version. */
 
 import { type Storage, StorageError } from './storage.ts';
 
 export const INCOMING = 'incoming';
-// Half of libuv's threads: the other half is for the segment that everybody waits for.
+// Half of libuv's threads. The rest stay free for segment writes, which requests wait for.
 const FILES_AT_A_TIME = 2;
 
 export interface WholeFile {
@@ -11,28 +11,28 @@ export interface WholeFile {
   readonly bytes: Uint8Array;
 }
 
-/** Of this process, so that several writers can share a directory. */
+/** The counter is process-wide, so that several writers can share a directory. */
 let temporaries = 0;
 
-/** The directory `incoming` must exist, and have been emptied by `removeIncoming`. */
+/** The `incoming` directory must exist and must have been cleared with `removeIncoming`. */
 export class WholeFiles {
   readonly #storage: Storage;
   readonly #requireRunning: () => void;
   readonly #directories = new Set(['.', INCOMING]);
 
-  /** @param requireRunning throws once no file may be made or replaced any more */
+  /** @param requireRunning throws once writes are no longer allowed */
   constructor(storage: Storage, requireRunning: () => void = () => undefined) {
     this.#storage = storage;
     this.#requireRunning = requireRunning;
   }
 
-  /** All of them are durable under their names when it resolves; missing directories are made. */
+  /** Resolves when all files are durable at their final paths. Creates missing directories. */
   async write(files: readonly WholeFile[]): Promise<void> {
     const queue = files.values();
     const lanes = Array.from({ length: Math.min(FILES_AT_A_TIME, files.length) }, async () => {
       for (const file of queue) await this.#writeFile(file);
     });
-    // All lanes end before anything is done about a failure in one of them.
+    // Wait for all concurrent writes to settle before reporting a failure.
     const failed = (await Promise.allSettled(lanes)).find((lane) => lane.status === 'rejected');
     if (failed !== undefined) throw failed.reason;
     const directories = new Set(files.map(({ path }) => parentOf(path)));
@@ -48,7 +48,7 @@ export class WholeFiles {
       await file.append(bytes);
       await file.sync();
     } catch (error) {
-      // On a full disk every attempt would leave one more. What cannot be removed now, the next start removes.
+      // Clean up, or each retry on a full disk would leave another file. The next start removes any leftovers.
       if (error instanceof StorageError) await Promise.allSettled([this.#storage.remove(temporary)]);
       throw error;
     } finally {
@@ -68,7 +68,7 @@ export class WholeFiles {
   }
 }
 
-/** Removes what a crash left half written. Only ours: their names are numbers. */
+/** Removes temporary files left by a crash. Only numeric names are ours. */
 export async function removeIncoming(storage: Storage): Promise<void> {
   for (const name of await storage.list(INCOMING))
     if (/^\d+$/.test(name)) await storage.remove(`${INCOMING}/${name}`);

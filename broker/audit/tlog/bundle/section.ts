@@ -1,4 +1,7 @@
-/** Checks one log's section of a bundle: the subject's chain between two proven heads, and what its entries refer to. */
+/**
+ * Verifies one log's section of a bundle: the subject's hash chain between two proven heads, and the entries'
+ * attachments.
+ */
 
 import type { TreeHead } from '../checkpoint.ts';
 import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
@@ -17,43 +20,46 @@ export interface BundledEntry {
 
 export interface EntryChecks {
   /**
-   * Holds a use against the approval that it cites, whose entries are all there.
-   * @returns false when a part of it could not be compared
-   * @throws BundleError when the approval does not cover the use
+   * Checks a key use against the approval that it cites. Called only if all of the approval's entries are present.
+   * @returns false if part of it could not be compared
+   * @throws BundleError if the approval does not cover the use
    */
   checkApproval(use: BundledEntry, attachments: Pick<Attachments, 'cited' | 'policy'>): Promise<boolean>;
-  /** Each entry of the period, once it is proven to be in its log. Whether they are all is known only at the end. */
+  /**
+   * Called for each entry in the period once its inclusion is proven. Completeness is known only at the end of the
+   * section.
+   */
   onEntry?(entry: BundledEntry): void;
 }
 
-/** Numbers of the subject's entries. */
+/** Counts of the subject's entries. */
 interface SectionCounts {
   inPeriod: number;
-  /** Between an end of the period and the nearest `log.heads`: the chain needs them. */
+  /** Entries between a period boundary and the nearest `log.heads`, which are needed to verify the chain. */
   outsidePeriod: number;
-  /** Only their leaf hashes are there. */
+  /** Entries present only as a leaf hash. */
   withheld: number;
-  /** Used an approval, which was checked. */
+  /** Entries whose approval was verified. */
   approved: number;
-  /** Of those, how many were asked for at another broker; absent: none. */
+  /** Approved entries whose approval was requested at another broker. Absent if 0. */
   askedElsewhere?: number;
-  /** Of those, how many have the first record format, which says less; absent: none. */
+  /** Approved entries in the original record format, which has fewer details. Absent if 0. */
   legacyApproved?: number;
-  /** Refer to something of this kind that the bundle does not have. */
+  /** Entries that refer to a missing attachment, by kind. */
   readonly lacking: { policy: number; evidence: number; approval: number; software: number };
 }
 
-/** An entry `log.heads`. */
+/** A `log.heads` entry at one end of the section. */
 interface Bound {
   readonly leafIndex: number;
   readonly time: string;
 }
 
 export interface SectionReport extends Readonly<SectionCounts> {
-  /** Undefined: the beginning of the log. */
+  /** Undefined if the section starts at the beginning of the log. */
   readonly from: Bound | undefined;
   readonly to: Bound;
-  /** Time of the earliest proven entry: the log is known to have existed since then. */
+  /** Time of the earliest proven entry. The log is known to have existed since then. */
   readonly provenSince: string;
 }
 
@@ -77,7 +83,7 @@ export class Section {
   #head = NO_HEAD;
   #provenSince = '';
 
-  /** @param tree whose checkpoint is verified */
+  /** @param tree the tree head of a verified checkpoint */
   constructor(records: RecordReader, claim: Claim, tree: TreeHead, checks: EntryChecks) {
     this.#records = records;
     this.#claim = claim;
@@ -86,7 +92,7 @@ export class Section {
     this.#path = new ProvenPath(tree);
   }
 
-  /** Reads up to the next section or the last line. @throws BundleError */
+  /** Reads and verifies records up to the next section or the trailer. @throws BundleError */
   async verify(): Promise<SectionReport> {
     const records = this.#records;
     const from = (await records.peek()) === 'from' ? await this.#readBound('from') : undefined;

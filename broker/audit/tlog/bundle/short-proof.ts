@@ -1,6 +1,7 @@
 /**
- * Inclusion proofs (RFC 6962, section 2.1.1) in a series, each without the upper hashes that it shares with the one before.
- * Neighbouring entries take two hashes on average instead of twenty, and each is still proven as soon as it is read.
+ * Compresses a series of inclusion proofs (RFC 9162, section 2.1.3) by omitting the upper hashes that each shares with
+ * the previous one. Adjacent entries need two hashes on average instead of twenty, and each can still be verified as
+ * soon as it is read.
  */
 
 import type { TreeHead } from '../checkpoint.ts';
@@ -10,7 +11,9 @@ import type { ReadNode } from '../tile.ts';
 
 const siblingOf = (index: number): number => (index % 2 === 0 ? index + 1 : index - 1);
 
-/** Lowest hash first. @param previous leaf index of the proof before; undefined gives the whole proof */
+/**
+ * Returns the proof, lowest hash first. @param previous leaf index of the previous proof, or undefined for a full proof
+ */
 export async function shortProof(
   leafIndex: number,
   previous: number | undefined,
@@ -32,10 +35,10 @@ interface TreeNode {
   readonly hash: Uint8Array;
 }
 
-/** The nodes between the root and the leaf that was proven last. */
+/** The verified nodes on the path from the root to the most recently proven leaf. */
 export class ProvenPath {
   readonly #treeSize: number;
-  /** By level, leaves first. */
+  /** Indexed by level, starting at the leaves. */
   readonly #nodes: (TreeNode | undefined)[] = [];
 
   constructor({ treeSize, rootHash }: Pick<TreeHead, 'treeSize' | 'rootHash'>) {
@@ -44,7 +47,7 @@ export class ProvenPath {
     this.#nodes.push({ index: 0, hash: rootHash });
   }
 
-  /** Whether the proof leads from the leaf to a node of the path. If so, the path goes to this leaf from now on. */
+  /** True if the proof connects the leaf to a node on the path. On success, the path is updated to end at this leaf. */
   includes(leafIndex: number, leafHash: Uint8Array, proof: readonly Uint8Array[]): boolean {
     if (leafIndex >= this.#treeSize) return false;
     const below: TreeNode[] = [];

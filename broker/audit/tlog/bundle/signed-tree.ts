@@ -1,4 +1,4 @@
-/** The beginning of a log's section in a bundle: checkpoint, key lists and cosignatures. */
+/** Verifies the start of a log's section in a bundle: its checkpoint, key lists and cosignatures. */
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
 import { CLOCK_SKEW_MS } from '../heads/commitment.ts';
@@ -12,7 +12,7 @@ import { BundleError, decodeText, inPart, parseHashes, type RecordReader } from 
 export interface SignedTree extends TreeHead, Pick<Witnessing, 'isWitnessed' | 'cosigners'> {}
 
 /**
- * @param keysOf the pinned keys of a log
+ * @param keysOf returns the pinned keys for an origin
  * @param to the end of the bundle's period
  * @throws BundleError
  */
@@ -39,7 +39,7 @@ export async function readSignedTree(
   if (keys.current.length === 0)
     throw new BundleError('checkpoint', `none of the given keys is of the log ${head.origin}`);
   inPart('checkpoint', () => verifyCheckpoint(note, keys.current));
-  // After the signature, so that a changed checkpoint is not blamed on a key list.
+  // Report this after the signature check, so that a modified checkpoint is not blamed on a key list.
   if (!isContinued)
     throw new BundleError('key-list', 'the log does not go on from the tree that a key list was signed over');
   if (policy === undefined) return { ...head, isWitnessed: false, cosigners: [] };
@@ -47,7 +47,8 @@ export async function readSignedTree(
   const witnessing = inPart('cosignature', () => checkWitnesses(note, policy));
   const { isMet, isWitnessed, cosigners } = witnessing;
   if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeWitnessing(witnessing)}`);
-  // Otherwise a `log.heads` with a future time would close a period before its entries are written.
+  // Require cosignatures from after the period. Otherwise a future-dated `log.heads` could close it before its entries
+  // are written.
   const timely = cosigners.filter(({ time }) => Date.parse(time) + CLOCK_SKEW_MS >= Date.parse(to));
   if (isWitnessed && !isQuorum(policy.quorum, (witness) => timely.some(({ name }) => name === witness.name)))
     throw new BundleError('period', 'the witnesses cosigned before the period was over');

@@ -1,4 +1,7 @@
-/** Verifies an audit bundle in one pass, in memory that does not grow with its entries. README.md lists the checks. */
+/**
+ * Verifies an audit bundle in one pass, with memory use independent of its entry count (see
+ * docs/reference/bundle-format.md).
+ */
 
 import { encodeBase64 } from '../hash.ts';
 import { logsServing, type OriginList, verifyOriginList } from '../heads/origins.ts';
@@ -16,11 +19,11 @@ import {
 import { type EntryChecks, Section, type SectionReport } from './section.ts';
 import { readSignedTree, type SignedTree } from './signed-tree.ts';
 
-/** What the verifier believes. None of it comes from the bundle. */
+/** The verifier's trust anchors. None of them comes from the bundle. */
 export interface BundleTrust {
-  /** Vkeys of logs. A log that has none here is verified with its key in the list of origins. */
+  /** Verifier keys of logs. A log without a key here is verified with its key from the list of origins. */
   readonly verifierKeys?: readonly string[] | undefined;
-  /** Vkeys that sign the list of origins. Without them a list in the bundle is ignored. */
+  /** Verifier keys for the list of origins. If omitted, a list in the bundle is ignored. */
   readonly originsKeys?: readonly string[] | undefined;
   readonly witnessPolicy?: WitnessPolicy | undefined;
 }
@@ -30,26 +33,29 @@ export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport 
   readonly rootHash: string;
 }
 
-/** Everything in the bundle holds. It is `incomplete` when it lacks a log, an entry's content or an attachment. */
+/** A bundle whose contents all verified. It is `incomplete` if it lacks a log, an entry's content or an attachment. */
 export interface ProvenBundle extends Claim {
   readonly verdict: 'sound' | 'incomplete';
   readonly logs: readonly BundledLog[];
-  /** Of a verified list of origins; `missing`: listed for the period, and not in the bundle. */
+  /**
+   * Set if a list of origins was verified. `missing` names the logs that are listed for the period but absent from the
+   * bundle.
+   */
   readonly origins: (Omit<OriginList, 'logs'> & { readonly missing: readonly string[] }) | undefined;
 }
 
-/** The first thing that does not hold. */
+/** The first verification failure. */
 interface RefusedBundle {
   readonly verdict: 'changed';
   readonly part: BundlePart;
-  /** Where it was noticed, from 1. */
+  /** The 1-based line at which it was detected. */
   readonly line: number;
   readonly message: string;
 }
 
 export type BundleReport = ProvenBundle | RefusedBundle;
 
-/** @throws what reading `chunks` throws */
+/** Returns verification failures in the report. Propagates errors from reading `chunks`. */
 export async function verifyBundle(
   chunks: Chunks,
   trust: BundleTrust,
@@ -103,7 +109,7 @@ async function readClaim(records: RecordReader): Promise<Claim> {
   const [version] = await records.take('lastmile-audit-bundle');
   if (version !== 'v1') throw new BundleError('file', 'this verifier knows bundles of version 1 only');
   const [subject = ''] = await records.take('subject');
-  // The absence of a look-alike of a name can be proven as well as any other.
+  // Reject non-ASCII subjects. A bundle could validly prove that a look-alike name has no entries.
   if (!/^[!-~]{1,2048}$/.test(subject)) throw new BundleError('file', 'a subject is printable ASCII');
   const [from = '', to = ''] = await records.take('period');
   if (![from, to].every((time) => /^[1-9]/.test(time) && new Date(time).toJSON() === time) || from >= to)

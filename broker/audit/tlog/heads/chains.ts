@@ -1,4 +1,7 @@
-/** Checks that the entries of every subject are numbered without a gap, linked by their hashes, and end where `log.heads` says. */
+/**
+ * Verifies each subject's hash chain: consecutive sequence numbers, correct `prev` hashes, and heads that match
+ * `log.heads`.
+ */
 
 import type { Findings } from '../findings.ts';
 import { isCount, TlogError } from '../hash.ts';
@@ -7,7 +10,7 @@ import type { SubjectHead } from './heads-map.ts';
 import { parseSnapshot } from './snapshot.ts';
 import { SubjectHeads } from './subject-heads.ts';
 
-/** What places an entry in the log and among those of its subject. */
+/** The fields that position an entry in the log and in its subject's chain. */
 interface EntryFields {
   readonly leaf: number;
   readonly seq: number;
@@ -18,7 +21,7 @@ interface EntryFields {
   readonly operation?: unknown;
 }
 
-/** Plain JSON. */
+/** JSON-serializable. */
 export interface ChainsState {
   readonly heads: readonly SubjectHead[];
   readonly lastUnread: number;
@@ -26,27 +29,29 @@ export interface ChainsState {
 }
 
 export class Chains {
-  /** How many `log.heads` were recomputed and agree, and the last of them. */
+  /** The number of verified `log.heads` entries, and the latest one. */
   readonly commitments: { count: number; newest: Commitment | undefined } = { count: 0, newest: undefined };
   #heads = new SubjectHeads();
-  /** Leaf index of the last entry that was passed over; -1: none. */
+  /** Leaf index of the last skipped entry, or -1 if none was skipped. */
   #lastUnread = -1;
 
   get subjects(): number {
     return this.#heads.subjects;
   }
 
-  /** Whether the entry before this leaf index was passed over. */
+  /** True if the entry just before this leaf index was skipped. */
   isAfterGap(leafIndex: number): boolean {
     return leafIndex > 0 && this.#lastUnread === leafIndex - 1;
   }
 
-  /** Entries before `end` are passed over that nobody has read: of each subject there may have been some. */
+  /** Records that the entries before `end` were skipped. Any subject may have had entries among them. */
   passOver(end: number): void {
     this.#lastUnread = end - 1;
   }
 
-  /** Goes on from a snapshot, which later entries and commitments are held against. @throws TlogError when it is damaged */
+  /**
+   * Resumes from a snapshot. Later entries and commitments are checked against it. @throws TlogError if it is damaged
+   */
   resume(size: number, snapshot: Uint8Array): void {
     const heads = new SubjectHeads();
     for (const line of parseSnapshot(size, snapshot)) for (const head of line) heads.set(head);
@@ -72,7 +77,7 @@ export class Chains {
     return chains;
   }
 
-  /** @param hash leaf hash of the entry, base64url */
+  /** @param hash the entry's leaf hash, base64url */
   check(entry: EntryFields, hash: string, leafIndex: number, findings: Findings): void {
     const { subject, seq, prev } = entry;
     if (entry.operation === HEADS_OPERATION) this.#checkCommitment(entry, leafIndex, findings);
@@ -113,7 +118,7 @@ export class Chains {
   }
 }
 
-/** The whole entry, parsed. Undefined: not an entry of version 1. */
+/** Returns the whole parsed entry, or undefined if it is not a version 1 entry. */
 export function readFields(bytes: Uint8Array): EntryFields | undefined {
   let value: unknown;
   try {
@@ -126,6 +131,6 @@ export function readFields(bytes: Uint8Array): EntryFields | undefined {
   const { v, leaf, seq, prev, subject, time } = value as Partial<Record<keyof EntryFields | 'v', unknown>>;
   if (v !== 1 || !isCount(leaf) || !isCount(seq)) return undefined;
   if (typeof prev !== 'string' || typeof subject !== 'string' || typeof time !== 'string') return undefined;
-  // Two subjects with lone surrogates could have one UTF-8 form, and so one key in the map.
+  // Two subjects with lone surrogates could have the same UTF-8 encoding, and therefore the same map key.
   return subject.isWellFormed() ? (value as EntryFields) : undefined;
 }

@@ -1,29 +1,32 @@
-/** The entry `log.heads`, which commits to the head of every subject among the entries before it. */
+/** Parses `log.heads` entries, which commit to every subject's chain head as of the preceding entry. */
 
 import { isCount, TlogError } from '../hash.ts';
 import { isHashText } from './heads-map.ts';
 
 export const HEADS_OPERATION = 'log.heads';
-/** After `log.open`, whatever the interval is: until then, a monitor does not know it. */
+/**
+ * Deadline for the first commitment after `log.open`. It is fixed, because a monitor learns the interval only from that
+ * commitment.
+ */
 export const FIRST_COMMITMENT_WITHIN_MS = 300_000;
-/** How far a broker's clock may be from that of a witness, a monitor or an auditor. */
+/** The allowed clock skew between a broker and a witness, monitor or auditor. */
 export const CLOCK_SKEW_MS = 300_000;
 
 export interface Commitment {
-  /** Leaf index of the entry. The map is of all entries before it. */
+  /** Leaf index of the entry. The map covers all earlier entries. */
   readonly leaf: number;
   /** RFC 3339, UTC, milliseconds. */
   readonly time: string;
-  /** Of the map, base64url. */
+  /** Root hash of the Merkle map, base64url. */
   readonly root: string;
   readonly subjects: number;
-  /** A running broker commits again within so many milliseconds; undefined: it made no such promise. */
+  /** The interval within which a running broker promises to commit again. Undefined if it made no promise. */
   readonly intervalMs: number | undefined;
 }
 
 /**
  * @param entry parsed JSON
- * @returns undefined for any other entry
+ * @returns undefined if the entry is not a `log.heads`
  * @throws TlogError for a malformed `log.heads`
  */
 export function commitmentOf(entry: object): Commitment | undefined {

@@ -1,9 +1,12 @@
-/** The Merkle map from each subject to the end of its chain, with proofs of presence and absence. README.md has the format. */
+/**
+ * Implements the Merkle map from subject to chain head, with inclusion and non-inclusion proofs (see
+ * docs/reference/audit-formats.md).
+ */
 
 import { hash } from 'node:crypto';
 import { HASH_BYTES, isCount, TlogError } from '../hash.ts';
 
-/** The newest entry of a subject. */
+/** A subject's latest entry. */
 interface Head {
   readonly seq: number;
   /** Its leaf hash, base64url. */
@@ -16,16 +19,16 @@ export interface SubjectHead extends Head {
   readonly subject: string;
 }
 
-/** Plain JSON; hashes are base64url. Without `head`, it proves that the subject has no entry. */
+/** A JSON-serializable proof with base64url hashes. Without `head`, it proves that the subject has no entries. */
 export interface HeadProof {
-  /** From the root down. */
+  /** Sibling hashes from the root downwards. */
   readonly siblings: readonly string[];
   readonly head?: Head;
-  /** The leaf of another subject, which stands where this one's would. */
+  /** In a non-inclusion proof, the leaf of another subject that occupies this subject's position. */
   readonly other?: { readonly key: string; readonly value: string };
 }
 
-// Hashes are latin1 strings in this file: a Buffer takes twice as long to make and several times the memory.
+// This file stores hashes as latin1 strings. A Buffer takes twice as long to create and several times the memory.
 type Digest = string;
 
 interface Leaf {
@@ -42,12 +45,12 @@ interface Branch {
 
 type Node = Leaf | Branch | undefined;
 
-// 0 and 1 are the log's own (RFC 6962).
+// Domain separation prefixes. 0 and 1 belong to the log's own tree (RFC 9162).
 const PREFIX = { key: '\x02', value: 3, leaf: 4, branch: 5 } as const;
 const EMPTY: Digest = '\0'.repeat(HASH_BYTES);
 const KEY_BITS = 8 * HASH_BYTES;
 
-/** Immutable: a changed map shares with the one before it all that did not change. */
+/** An immutable map. Each update shares all unchanged nodes with the previous version. */
 export class HeadsMap {
   #root: Node;
   #subjects = 0;
@@ -61,7 +64,7 @@ export class HeadsMap {
     return encode(this.#root?.digest ?? EMPTY);
   }
 
-  /** Hashes the paths to these heads, each node once. @param heads at most one for each subject */
+  /** Returns a new map with these heads, hashing each changed node once. @param heads at most one per subject */
   with(heads: readonly SubjectHead[]): HeadsMap {
     const next = new HeadsMap();
     next.#subjects = this.#subjects + heads.length;
@@ -103,10 +106,10 @@ export class HeadsMap {
 }
 
 /**
- * @param root of the map, base64url
- * @param proof a `HeadProof` as parsed from a stranger's JSON
- * @returns the subject's head in that map; undefined when it is proven to have none
- * @throws TlogError when the proof is malformed or does not lead to the root
+ * @param root the map's root hash, base64url
+ * @param proof a `HeadProof` parsed from untrusted JSON
+ * @returns the subject's head, or undefined if the proof shows that it has none
+ * @throws TlogError if the proof is malformed or does not match the root
  */
 export function verifyHeadProof(root: string, subject: string, proof: unknown): Head | undefined {
   const { siblings, head, other } = membersOf(proof, 'siblings', 'head', 'other');
@@ -131,7 +134,7 @@ export function verifyHeadProof(root: string, subject: string, proof: unknown): 
   return proven;
 }
 
-/** Whether it is 32 bytes in base64url, in their one spelling. */
+/** True for the canonical base64url encoding of 32 bytes. */
 export function isHashText(text: unknown): text is string {
   return typeof text === 'string' && /^[\w-]{42}[AEIMQUYcgkosw048]$/.test(text);
 }
@@ -165,7 +168,7 @@ function isSet(key: Digest, bit: number): boolean {
   return (key.charCodeAt(bit >> 3) & (0x80 >> (bit & 7))) !== 0;
 }
 
-// Scratch blocks: they never leave this module and nothing here awaits.
+// Scratch buffers. Reuse is safe because they never leave this module and all its code is synchronous.
 const valueBlock = Buffer.alloc(1 + 8 + HASH_BYTES + 8, PREFIX.value);
 const pairBlock = Buffer.alloc(1 + 2 * HASH_BYTES);
 

@@ -1,30 +1,33 @@
-/** The signed list of origins: which logs there are, so that "all brokers" is not a broker's own word. README.md has the format. */
+/**
+ * Formats and verifies the signed list of origins, so that a verifier need not trust a broker to name all logs (see
+ * docs/reference/audit-formats.md).
+ */
 
 import { TlogError } from '../hash.ts';
 import { parseNote, parseVerifierKey, type VerifierKey, verifyNote } from '../note.ts';
 
-/** Times are RFC 3339, UTC, with milliseconds, as in entries: they compare as text. */
+/** Times are RFC 3339 in UTC with milliseconds, as in entries, so they can be compared as strings. */
 export interface OriginList {
   readonly issued: string;
-  /** The list says nothing about brokers after this time. */
+  /** The list makes no claim about brokers after this time. */
   readonly expires: string;
   readonly logs: readonly ListedLog[];
 }
 
 export interface ListedLog {
   readonly origin: string;
-  /** Vkey from which the log's key lists are followed. */
+  /** The verifier key from which to follow the log's key lists. */
   readonly verifierKey: string;
-  /** Its broker served no earlier than this; undefined: no bound. */
+  /** The broker served no requests before this time. Undefined if there is no lower bound. */
   readonly from?: string | undefined;
-  /** Its broker served only before this; undefined: it still does. */
+  /** The broker served requests only before this time. Undefined if it is still in service. */
   readonly until?: string | undefined;
 }
 
-// The second line is no number, so that a list is never read as a checkpoint.
+// The second line is not a number, so a list can never be parsed as a checkpoint.
 const TEXT = /^lastmile-origins-v1\nissued (\S+)\nexpires (\S+)\n((?:log \S+ \S+ \S+\n)+)$/;
 
-/** The text that is signed. @throws TlogError for a list that `verifyOriginList` would refuse */
+/** Returns the text to sign. @throws TlogError for a list that `verifyOriginList` would reject */
 export function formatOriginList({ issued, expires, logs }: OriginList): string {
   const lines = logs.map(
     ({ verifierKey, from = '-', until = '-' }) => `log ${verifierKey} ${from} ${until}\n`,
@@ -35,8 +38,8 @@ export function formatOriginList({ issued, expires, logs }: OriginList): string 
 }
 
 /**
- * Whether it has expired is for the caller to judge, by the period in question.
- * @throws TlogError when none of the keys signed the note, or it is no list of origins
+ * Verifies and parses a signed list. The caller must check its expiry against the period of interest.
+ * @throws TlogError if none of the keys signed the note, or it is not a list of origins
  */
 export function verifyOriginList(note: string, keys: readonly VerifierKey[]): OriginList {
   const parsed = parseNote(note);
@@ -44,7 +47,7 @@ export function verifyOriginList(note: string, keys: readonly VerifierKey[]): Or
   return parse(parsed.text);
 }
 
-/** The logs whose brokers may have served at any moment from `from` to `to`, both included. */
+/** Returns the logs whose brokers may have been in service at any time from `from` to `to`, inclusive. */
 export function logsServing({ logs }: OriginList, from: string, to: string): ListedLog[] {
   return logs.filter((log) => (log.from ?? '') <= to && (log.until === undefined || log.until > from));
 }

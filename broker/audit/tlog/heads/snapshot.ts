@@ -1,10 +1,13 @@
-/** A snapshot: the heads of all subjects at one size of the log, from which a reader goes on without the entries before. */
+/**
+ * Formats and parses snapshots of all chain heads at one tree size, which let a reader start without the earlier
+ * entries.
+ */
 
 import { createHash, hash } from 'node:crypto';
 import { isCount, TlogError } from '../hash.ts';
 import { isHashText, type SubjectHead } from './heads-map.ts';
 
-/** Directory of a log; each snapshot in it is named by its size, in decimal. */
+/** The log's snapshot directory. Each file is named by its tree size, in decimal. */
 export const SNAPSHOTS = 'heads';
 const HEADS_PER_LINE = 1024;
 const CHECKSUM_BYTES = 65;
@@ -13,13 +16,13 @@ export function snapshotPath(size: number): string {
   return `${SNAPSHOTS}/${size}`;
 }
 
-/** The inverse of snapshotPath: undefined for anything that it would not have written. */
+/** The inverse of `snapshotPath`. Returns undefined for any path that it would not produce. */
 export function parseSnapshotPath(path: string): number | undefined {
   const size = Number(path.slice(SNAPSHOTS.length + 1));
   return isCount(size) && snapshotPath(size) === path ? size : undefined;
 }
 
-/** Line by line, so that a broker can serve in between. */
+/** Yields one line at a time, so that the broker can serve requests in between. */
 export function* formatSnapshot(size: number, heads: readonly SubjectHead[]): Generator<Buffer> {
   const checksum = createHash('sha256').update(headerOf(size));
   yield Buffer.from(headerOf(size));
@@ -35,8 +38,8 @@ export function* formatSnapshot(size: number, heads: readonly SubjectHead[]): Ge
 }
 
 /**
- * Line by line. What it yields counts only once it has ended.
- * @throws TlogError when it is damaged, or its chains do not add up to `size` entries
+ * Yields the heads one line at a time. They are valid only if the generator finishes without throwing.
+ * @throws TlogError if the file is damaged, or its chains do not add up to `size` entries
  */
 export function* parseSnapshot(size: number, file: Uint8Array): Generator<SubjectHead[]> {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);

@@ -1,8 +1,8 @@
-/** The head of every subject of a growing log, and the Merkle map that is brought up to them when it is needed. */
+/** Tracks every subject's chain head in a growing log, and updates the Merkle map lazily. */
 
 import { HeadsMap, type SubjectHead } from './heads-map.ts';
 
-/** `set` hashes nothing: it stands in the path of every key use. */
+/** `set` does no hashing, because it runs for every key use. */
 export class SubjectHeads {
   #heads = new Map<string, SubjectHead>();
   #changed = new Set<string>();
@@ -12,7 +12,7 @@ export class SubjectHeads {
     return this.#heads.size;
   }
 
-  /** Subjects whose head is not in the map yet. */
+  /** Number of subjects whose current head is not yet in the map. */
   get unhashed(): number {
     return this.#changed.size;
   }
@@ -34,12 +34,12 @@ export class SubjectHeads {
     return copy;
   }
 
-  /** As they are now; later entries do not change the result. */
+  /** Returns a snapshot that later entries do not affect. */
   all(): SubjectHead[] {
     return [...this.#heads.values()];
   }
 
-  /** Takes so many changed heads into the map. The result is the map of all heads when `unhashed` is 0 afterwards. */
+  /** Adds up to `atMost` changed heads to the map and returns it. The map is complete if `unhashed` is then 0. */
   hash(atMost: number = Number.POSITIVE_INFINITY): HeadsMap {
     const heads: SubjectHead[] = [];
     for (const subject of this.#changed) {

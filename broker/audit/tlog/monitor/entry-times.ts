@@ -1,25 +1,25 @@
 /**
- * Follows the times of a log's entries. A bundle takes the stretch between two `log.heads` for the period between their times, so one
- * misdated entry keeps a use out of a bundle whose proofs all hold.
+ * Detects misdated entries. A bundle assumes that the entries between two `log.heads` are those of the period between
+ * their times, so a misdated entry can hide a key use from a bundle that still verifies.
  */
 
 import { CLOCK_SKEW_MS } from '../heads/commitment.ts';
 
-/** A leap second. */
+/** Tolerates a leap second. */
 const STEP_BACK_MS = 1000;
 
-/** Of the entries of one check. Times are compared as text, as verifiers of bundles compare them. */
+/** Tracks entry times during one check. Compares them as strings, as bundle verifiers do. */
 export class EntryTimes {
   #latest: string;
   #steps = 0;
   #largest = { ms: 0, text: '' };
 
-  /** @param latest of the check before */
+  /** @param latest the value of `latest` from the previous check */
   constructor(latest: string) {
     this.#latest = latest;
   }
 
-  /** The latest time since the last step back that was reported. */
+  /** The latest entry time since the last reported backward jump. */
   get latest(): string {
     return this.#latest;
   }
@@ -37,13 +37,13 @@ export class EntryTimes {
     this.#latest = time;
   }
 
-  /** Undefined: the time never went back. */
+  /** Describes the backward jumps, or is undefined if there were none. */
   get stepsBack(): string | undefined {
     if (this.#steps === 0) return undefined;
     return `the time goes back ${this.#steps === 1 ? '' : `${this.#steps} times, furthest `}${this.#largest.text}`;
   }
 
-  /** @param now milliseconds of the Unix epoch */
+  /** @param now Unix milliseconds */
   isAhead(now: number): boolean {
     return this.#latest > new Date(now + CLOCK_SKEW_MS).toISOString();
   }

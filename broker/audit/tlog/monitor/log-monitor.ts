@@ -1,4 +1,4 @@
-/** Follows one log from checkpoint to checkpoint, and says what is wrong with it. */
+/** Monitors one log from checkpoint to checkpoint and raises alarms when it misbehaves. */
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
 import { Findings } from '../findings.ts';
@@ -16,56 +16,56 @@ import { RecomputedLog, type RecomputedState } from './recomputed-log.ts';
 
 export interface MonitorOptions {
   readonly origin: string;
-  /** Pinned; the log's key lists are followed from them. */
+  /** The pinned keys, from which the monitor follows the log's key lists. */
   readonly keys: readonly VerifierKey[];
   readonly witnessPolicy?: WitnessPolicy | undefined;
-  /** What the list of origins says of this log. */
+  /** This log's record in the list of origins. */
   readonly listed?:
     | { readonly from?: string | undefined; readonly until?: string | undefined; readonly expires: string }
     | undefined;
-  /** How long a checkpoint may wait for its cosignatures, and an entry for its checkpoint. */
+  /** How long a checkpoint may lack cosignatures, and how long an entry may lack a checkpoint. */
   readonly graceMs: number;
-  /** Undefined: the interval that the log has promised for `log.heads`. */
+  /** Defaults to the `log.heads` interval that the log announced. */
   readonly maxSilenceMs?: number | undefined;
-  /** Milliseconds of the Unix epoch. */
+  /** Returns Unix milliseconds. */
   readonly now: () => number;
 }
 
-/** Plain JSON, from which another run goes on. */
+/** JSON-serializable state from which a later run resumes. */
 export interface MonitorState {
   readonly recomputed: RecomputedState;
   readonly checkpoint: string;
   readonly grownAt: number;
   readonly witnessedSize: number;
-  /** The lasting ones. */
+  /** Only the persistent alarms. */
   readonly alarms: readonly Alarm[];
 }
 
 export interface MonitorSummary {
   readonly entries: number;
-  /** Of them, pruned before they could be read. */
+  /** Entries that were pruned before the monitor could read them. */
   readonly unread: number;
   readonly subjects: number;
-  /** Entries `log.heads` that were recomputed and agree. */
+  /** Number of verified `log.heads` entries. */
   readonly commitments: number;
-  /** Entries that a quorum of witnesses has cosigned. */
+  /** Number of entries that a quorum of witnesses has cosigned. */
   readonly witnessed: number;
 }
 
 type Tree = Pick<TreeHead, 'treeSize' | 'rootHash'>;
 
-// The longest `audit.heads_interval`: a broker cannot excuse itself for longer.
+// The maximum `audit.heads_interval`. A broker cannot justify a longer silence by announcing a longer interval.
 const LONGEST_PROMISE_MS = 86_400_000;
 
-/** It moves on only to a tree that is signed, and that it has computed itself from the one before. */
+/** The monitor advances only to a signed tree that it has recomputed from the previous one. */
 export class LogMonitor {
   readonly #options: MonitorOptions;
   #recomputed: RecomputedLog;
-  /** The signed note of `#recomputed`; empty before the first. */
+  /** The signed checkpoint for `#recomputed`. Empty before the first one. */
   #checkpoint: string;
   #grownAt: number;
   #witnessedSize: number;
-  /** The oldest checkpoint that witnesses are waited for. */
+  /** The oldest checkpoint that still awaits cosignatures. */
   #awaited: { readonly size: number; readonly seenAt: number } | undefined;
   #alarms: readonly Alarm[];
 
@@ -78,12 +78,12 @@ export class LogMonitor {
     this.#alarms = state?.alarms ?? [];
   }
 
-  /** Oldest first, as `withAlarm` keeps them. */
+  /** Oldest first. */
   get alarms(): readonly Alarm[] {
     return this.#alarms;
   }
 
-  /** Whether only a check after the grace can tell if the newest checkpoint gets its witnesses. */
+  /** True if a checkpoint still awaits its quorum, which only a check after the grace period can resolve. */
   get awaitsWitnesses(): boolean {
     return this.#awaited !== undefined;
   }
@@ -109,14 +109,15 @@ export class LogMonitor {
     };
   }
 
-  /** Reads what is new, and brings `alarms` up to date. @throws what `log` throws: see `unreachable` */
+  /** Reads new entries and updates `alarms`. Propagates errors from `log`; report those with `unreachable`. */
   async check(log: PublishedLog): Promise<void> {
     const { witnessPolicy, now } = this.#options;
     const askedAt = now();
-    // First: it is then never newer than the checkpoint.
+    // Read this first, so that it is never newer than the checkpoint.
     const witnessed = witnessPolicy && (await textOf(log, 'witnessed'));
     const found = [await alarmOf(this.#follow(log))];
-    // Tiles of a tree that was not followed say nothing about the witnessed one.
+    // If the new tree failed verification, its tiles cannot be used to check the witnessed tree. Keep the existing
+    // alarm.
     if (found[0] !== undefined) found.push(this.#alarms.find(({ kind }) => kind === 'unwitnessed'));
     else if (witnessPolicy?.quorum !== undefined)
       found.push(
@@ -126,7 +127,7 @@ export class LogMonitor {
     this.#raise(...found, this.#silence(askedAt), this.#unlisted(askedAt));
   }
 
-  /** In place of a check that could not be made. Other alarms stand: nothing shows that their cause has ended. */
+  /** Records a check that could not read the log. Existing alarms stay, because their causes may persist. */
   unreachable(why: string): void {
     const now = this.#options.now();
     const kind = this.#isInService(now) ? 'silent' : 'missing';
@@ -144,7 +145,7 @@ export class LogMonitor {
     const known = this.#recomputed;
     const { size } = known.edge;
     const trusted = new TrustedKeys(this.#options.keys, known.facts.keyLists);
-    // A key that is not known yet may be brought in by a key list among the new entries.
+    // An unknown key may be introduced by a key list among the new entries, so its signature is verified later.
     if (head.treeSize <= size || namesAny(note, trusted.current)) {
       verifyCheckpoint(note, trusted.keysFor(note));
       await this.#requireSameHistory(log, head, note);
@@ -166,7 +167,10 @@ export class LogMonitor {
     this.#raiseOfEntries(known, findings);
   }
 
-  /** Of those that were read since `known`. Of one kind the graver comes last, so that it is kept. */
+  /**
+   * Raises alarms for the entries read since `known`. Within a kind, the more serious alarm comes last so that it is
+   * kept.
+   */
   #raiseOfEntries(known: RecomputedLog, findings: Findings): void {
     const { facts, times } = this.#recomputed;
     const raise = (kind: Alarm['kind'], message: string): void =>
@@ -182,12 +186,12 @@ export class LogMonitor {
       const { leafIndex, message } = findings.shown[0]!;
       raise('omission', `first at entry ${leafIndex}: ${message}`);
     }
-    // Without the time in it, this is one alarm for as long as the clock is wrong.
+    // The message omits the time, so a wrong clock raises only one alarm.
     if (times.isAhead(this.#grownAt)) raise('misdated', "entries are dated ahead of this monitor's clock");
     if (times.stepsBack !== undefined) raise('misdated', times.stepsBack);
   }
 
-  /** Tells a fork from damaged files. What it lets pass is still held against the entries. */
+  /** Distinguishes a fork from damaged files. A tree that passes is still verified against the entries. */
   async #requireSameHistory(log: PublishedLog, { treeSize, rootHash }: Tree, note: string): Promise<void> {
     const { edge } = this.#recomputed;
     const checkpoints = [this.#checkpoint, note];
@@ -243,9 +247,9 @@ export class LogMonitor {
     const { leaf = -1, intervalMs } = this.#recomputed.chains.commitments.newest ?? {};
     const promisedMs = (leaf > openedAt ? intervalMs : undefined) ?? FIRST_COMMITMENT_WITHIN_MS;
     const allowedMs = maxSilenceMs ?? (isClosed ? 0 : Math.min(promisedMs, LONGEST_PROMISE_MS));
-    // An entry that is dated ahead buys no time.
+    // A future-dated entry must not extend the deadline.
     const heardAt = Math.min(this.#grownAt, Date.parse(newestTime) || this.#grownAt);
-    // Once for the next entry's checkpoint, once for the clocks of two machines.
+    // Allow the grace period twice: once for the next checkpoint and once for clock skew.
     if (askedAt - heardAt <= allowedMs + 2 * graceMs) return undefined;
     const since = new Date(heardAt).toISOString();
     return {
@@ -260,7 +264,7 @@ export class LogMonitor {
     return from <= time && (until === undefined || time < until);
   }
 
-  /** Bundles leave a log out for a period in which the list does not have it. */
+  /** Detects key use outside the log's listed service period, for which bundles would omit this log. */
   #unlisted(at: number): Alarm | undefined {
     if (this.#options.listed === undefined) return undefined;
     const { firstUse, lastUse } = this.#recomputed.facts;
@@ -301,7 +305,9 @@ async function textOf(log: PublishedLog, path: string): Promise<string | undefin
   return bytes && Buffer.from(bytes).toString();
 }
 
-/** @throws TlogError when the tiles prove neither yes nor no */
+/**
+ * True if `beginning` is a prefix of `tree`. @throws TlogError if the tiles do not match `tree`, and so prove nothing
+ */
 async function beginsWith(log: PublishedLog, tree: Tree, beginning: Tree): Promise<boolean> {
   const { treeSize: size, rootHash } = beginning;
   if (size >= tree.treeSize) return size === tree.treeSize && equalHashes(rootHash, tree.rootHash);

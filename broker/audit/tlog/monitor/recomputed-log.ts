@@ -1,4 +1,7 @@
-/** What a monitor has computed from a log's entries: enough to go on from there, and nothing that grows with their number. */
+/**
+ * Holds the state that a monitor computes from a log's entries. It is enough to resume from, and does not grow with the
+ * entry count.
+ */
 
 import type { Findings } from '../findings.ts';
 import { decodeBase64, encodeBase64, leafHash } from '../hash.ts';
@@ -11,10 +14,10 @@ import { splitBundle, splitTile, TILE_WIDTH, tileWidth } from '../tile.ts';
 import { TreeEdge } from '../tree-edge.ts';
 import { EntryTimes } from './entry-times.ts';
 
-/** Times are as entries have them. */
+/** Times are in the entry format. */
 interface Facts {
   keyLists: readonly string[];
-  /** Entries that were pruned before they could be read. */
+  /** Entries that were pruned before the monitor could read them. */
   unread: number;
   /** `EntryTimes.latest`. */
   newestTime: string;
@@ -25,16 +28,16 @@ interface Facts {
   lastUse?: string;
 }
 
-/** Plain JSON. */
+/** JSON-serializable. */
 export interface RecomputedState {
   readonly size: number;
-  /** The unfinished tiles, base64. */
+  /** The partial tiles, base64. */
   readonly edge: readonly { readonly level: number; readonly bytes: string }[];
   readonly chains: ChainsState;
   readonly facts: Facts;
 }
 
-/** Files asked for before they are needed. */
+/** Number of files to prefetch. */
 const AHEAD = 8;
 const dropTile = (): void => undefined;
 
@@ -42,7 +45,7 @@ export class RecomputedLog {
   readonly edge: TreeEdge;
   readonly chains: Chains;
   readonly facts: Facts;
-  /** Of the entries that this copy has read itself. */
+  /** Covers only the entries that this instance has read. */
   readonly times: EntryTimes;
 
   constructor(
@@ -68,7 +71,8 @@ export class RecomputedLog {
   }
 
   /**
-   * A copy that has also read the entries up to `size`. It and the findings count only if its root is a signed one.
+   * Returns a copy that has also read the entries up to `size`. Trust it and the findings only if its root matches a
+   * signed checkpoint.
    * @throws MissingError, TlogError
    */
   async extendedTo(size: number, log: PublishedLog, findings: Findings): Promise<RecomputedLog> {
@@ -132,7 +136,7 @@ export class RecomputedLog {
   }
 }
 
-/** The tiles or entry bundles that have the leaves from `from` up to `size`, in order. */
+/** Yields the tiles or entry bundles that cover the leaves [`from`, `size`), in order. */
 async function* tilesBetween(
   log: PublishedLog,
   level: 0 | 'entries',

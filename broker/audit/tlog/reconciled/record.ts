@@ -1,13 +1,13 @@
-/** What reconciliation writes into the log. broker/noticing/README.md has the format. */
+/** Defines the entries and findings that reconciliation writes to the log (see docs/reference/audit-formats.md). */
 
-/** Operations of entries of the kind `token`. */
+/** Both operations appear in entries of kind `token`. */
 export const RECORD_OPERATION = 'reconcile';
 export const FINDING_OPERATION = 'reconcile-finding';
 
 export const AROUND = 'uses around the broker';
 export const BETWEEN = 'faults between broker and worker';
 
-/** Each kind of finding, with the comparison that it comes from and what its number counts. */
+/** Maps each kind of finding to its category and a description of what it counts. */
 export const FINDINGS = {
   'around-the-broker': [AROUND, 'counted by the token and not asked for by the broker'],
   undecided: [AROUND, 'without an entry after a crash or a failed upgrade, which may be the broker’s own'],
@@ -17,7 +17,7 @@ export const FINDINGS = {
 } as const;
 export type FindingKind = keyof typeof FINDINGS;
 
-/** One line for people. `key` is empty for a finding about the whole token. */
+/** Returns a one-line description for display. `key` is empty for a finding about the whole token. */
 export function describeFinding(kind: FindingKind, count: number, token: string, key: string): string {
   const [comparison, what] = FINDINGS[kind];
   const unit = `${kind === 'count-broken' ? 'break' : 'call'}${count === 1 ? '' : 's'}`;

@@ -1,4 +1,4 @@
-/** What the entries of a log or a bundle say about reconciliation, for `audit verify`. */
+/** Summarizes the reconciliation entries of a log or bundle for `audit verify`. */
 
 import {
   AROUND,
@@ -10,28 +10,34 @@ import {
   RECORD_OPERATION,
 } from './record.ts';
 
-/** Both operations begin so. */
+/** The common prefix of both operations. */
 const MARK = Buffer.from(`"operation":"${RECORD_OPERATION}`);
 const SHOWN_FINDINGS = 20;
 
-/** Repeats the broker's word: the token's count is not in the log, so nobody can count again from it. */
+/**
+ * Reports the broker's own claims. They cannot be verified independently, because the log does not contain the token's
+ * raw count.
+ */
 export class ReconciliationSummary {
   #entries = 0;
-  /** Token, key and kind of the findings that have an entry here. */
+  /** The token, key and kind of each finding whose entry was seen. */
   readonly #entered = new Set<string>();
-  /** Open by the newest record, and without an entry here: that is pruned, or of an earlier time. */
+  /**
+   * Findings that are open in the latest record but whose entry was not seen, because it is pruned or precedes the
+   * period.
+   */
   #earlier: string[] = [];
   readonly #shown: string[] = [];
-  /** By serial: what its newest record says. */
+  /** Maps a token's serial to a description of its latest record. */
   readonly #tokens = new Map<string, string>();
   #workersUntil: string | undefined;
 
-  /** Entries of findings, acknowledged or not, and earlier findings that are still open. */
+  /** The number of finding entries, acknowledged or not, plus earlier findings that are still open. */
   get findings(): number {
     return this.#entries + this.#earlier.length;
   }
 
-  /** Takes any entry, oldest first; what is not JSON is the verifier's to report. */
+  /** Adds any raw entry, oldest first. Ignores invalid JSON, which the verifier reports. */
   addBytes(entry: Uint8Array): void {
     const bytes = Buffer.from(entry.buffer, entry.byteOffset, entry.length);
     if (!bytes.includes(MARK)) return;
@@ -42,7 +48,7 @@ export class ReconciliationSummary {
     }
   }
 
-  /** Takes any parsed entry, oldest first. */
+  /** Adds any parsed entry, oldest first. */
   add(entry: unknown): void {
     const { kind, operation, time, leaf, key, version, detail } = membersOf(entry);
     if (kind !== 'token') return;
@@ -76,7 +82,7 @@ export class ReconciliationSummary {
       }
   }
 
-  /** Text from the log is in them: escape it for a terminal. */
+  /** The lines contain untrusted log content, so escape them for terminals. */
   lines(): readonly string[] {
     const tokens = this.#tokens.size === 0 ? ['not observable'] : [...this.#tokens.values()];
     const shown = [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];

@@ -1,4 +1,4 @@
-/** One walk through a log from its first entry to its last, in which everything that it claims is computed again. */
+/** Recomputes a log's tree, tiles and chains in one pass over its entries. */
 
 import type { TreeHead } from '../checkpoint.ts';
 import type { Findings } from '../findings.ts';
@@ -10,7 +10,7 @@ import { type PublishedLog, readTile } from '../published.ts';
 import { splitBundle, splitTile, TILE_WIDTH, tilePath, tileWidth } from '../tile.ts';
 import { type HashTile, TreeEdge } from '../tree-edge.ts';
 
-/** A tree that somebody says the log has as its beginning. */
+/** A tree head that is claimed to be a prefix of the log. */
 export interface Held {
   readonly head: TreeHead;
   readonly kind: 'root' | 'kept-checkpoint' | 'witness';
@@ -19,15 +19,14 @@ export interface Held {
   isRefuted?: true;
 }
 
-/** The files of a log, and what a check of the files themselves adds to a walk. */
+/** A log's files, with optional hooks for fsck. */
 export interface WalkedLog extends PublishedLog {
-  /** A pruned entry bundle. Where there is one, its tile of hashes is derived again instead of believed. */
+  /** Reads a pruned entry bundle. If it exists, its hash tile is recomputed instead of trusted. */
   readonly readArchived?: ((index: number) => Promise<Uint8Array | undefined>) | undefined;
-  /** Called with each tile as the entries make it, and whether the log has it so. */
+  /** Called with each recomputed tile and whether the published tile matches it. */
   readonly onTile?: ((tile: HashTile, isPublished: boolean) => Promise<void>) | undefined;
 }
 
-/** One way through the log, from its first entry to its last. */
 export class LogWalk {
   entries = 0;
   readonly #log: WalkedLog;
@@ -45,9 +44,9 @@ export class LogWalk {
     readonly log: WalkedLog;
     readonly pruned: Pruned | undefined;
     readonly findings: Findings;
-    /** What the log has to have as its beginning. */
+    /** The tree heads that must be prefixes of the log. */
     readonly held: readonly Held[];
-    /** Where it ends, by its own word. */
+    /** The size that the log claims to have. */
     readonly treeSize: number;
     readonly onEntry: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
   }) {
@@ -71,7 +70,7 @@ export class LogWalk {
     return this.#chains.subjects;
   }
 
-  /** @throws TlogError where an entry bundle cannot be read as one */
+  /** @throws TlogError if an entry bundle is malformed */
   async run(): Promise<void> {
     const treeSize = this.#treeSize;
     const sizes = [...new Set([treeSize, ...this.#held.map(({ head }) => head.treeSize)])]
@@ -89,12 +88,12 @@ export class LogWalk {
         'missing-entries',
         `entries ${this.size} to ${treeSize - 1} cannot be checked without it`,
       );
-    // Of a size that no tree head names, nobody published partial tiles.
+    // Partial tiles are published only for sizes that have a tree head.
     if (!sizes.includes(this.size)) return;
     for (const tile of this.#edge.partialTiles()) await this.#checkTile(tile);
   }
 
-  /** @returns whether the next bundle goes on from it */
+  /** @returns whether the walk can continue with the next bundle */
   async #bundle(index: number, sizes: readonly number[]): Promise<boolean> {
     const firstLeaf = this.size;
     const [wanted = 0, ...narrower] = sizes
@@ -110,7 +109,7 @@ export class LogWalk {
       return false;
     }
     this.#miss(firstLeaf, firstLeaf + wanted);
-    // Their hashes are enough to go on, though not to know whose entries they were.
+    // The leaf hashes are enough to continue the tree, but not the subjects' chains.
     const leaves = await readTile(this.#log, { level: 0, index, width: wanted });
     if (leaves === undefined) return false;
     this.#chains.passOver(firstLeaf + wanted);
@@ -118,7 +117,7 @@ export class LogWalk {
     return true;
   }
 
-  /** Goes by its hashes, and holds the entries that were kept of it against them. @returns as `#bundle` */
+  /** Uses the leaf hashes of a pruned bundle, and checks its retained entries against them. @returns like `#bundle` */
   async #prunedBundle(index: number): Promise<boolean> {
     const name = { level: 0, index, width: TILE_WIDTH };
     const archived = await this.#log.readArchived?.(index);
@@ -159,7 +158,7 @@ export class LogWalk {
     }
   }
 
-  /** Where entries begin again, a pruned log has a snapshot of the heads. */
+  /** Resumes the chains after a gap. A pruned log has a snapshot of the heads at its first retained entry. */
   async #resume(): Promise<void> {
     const snapshot = await this.#log.read(snapshotPath(this.size));
     if (snapshot === undefined && this.size === this.#pruned?.size)

@@ -1,4 +1,4 @@
-/** Verifies a whole log from its published files, its public keys and checkpoints that were kept elsewhere. */
+/** Verifies a whole log from its published files, its public keys and externally stored checkpoints. */
 
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
 import { type Finding, type FindingKind, Findings } from '../findings.ts';
@@ -16,72 +16,80 @@ import { readWitnessedTree, reportWitnessedTree, type WitnessReport } from './wi
 
 export interface VerifyLogOptions extends WalkedLog {
   /**
-   * C2SP vkeys of the log, from which its key lists are followed. Without any, signatures prove nothing, and the report says so.
+   * The log's C2SP verifier keys, from which its key lists are followed. Without any, signatures are not checked and
+   * the report says so.
    */
   readonly verifierKeys?: readonly string[] | undefined;
   /**
-   * C2SP vkeys that the log had before, and that were lost. They vouch for kept checkpoints alone, and each has to vouch
-   * for one: another key makes nothing of before believable, and a lost one may be somebody else's now.
+   * Verifier keys that the log used before and then lost. They are trusted only for kept checkpoints, because an
+   * attacker may now hold them. Each must have signed a kept checkpoint, since the new key cannot authenticate earlier
+   * history.
    */
   readonly earlierKeys?: readonly string[] | undefined;
-  /** Signed notes that were kept elsewhere: whatever is there has to have begun with what each of them says. */
+  /** Signed checkpoints that were stored outside the log. The log must be consistent with each. */
   readonly keptCheckpoints?: readonly KeptCheckpoint[] | undefined;
-  /** Whose cosignatures the log must have. Without it none is looked at, and the report says so. */
+  /** The cosignatures that the log must have. Without a policy, none are checked and the report says so. */
   readonly witnessPolicy?: WitnessPolicy | undefined;
   /** Called with each entry, in order. */
   readonly onEntry?: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
 }
 
 interface KeptCheckpoint {
-  /** What findings call it. */
+  /** The name used in findings. */
   readonly name: string;
   readonly note: string;
 }
 
 /**
- * `changed`: something is not what it should be. `incomplete`: nothing that is there is wrong, and something is not there:
- * a copy that was made while the log grew, or was not made to its end.
+ * `changed`: some data failed verification. `incomplete`: the data present is valid but some is missing, as in an
+ * unfinished copy or one taken while the log grew.
  */
 export type Verdict = 'sound' | 'incomplete' | 'changed';
 
 export interface LogReport extends WitnessReport {
   readonly origin: string;
-  /** Published entries, pruned ones included. */
+  /** Number of published entries, including pruned ones. */
   readonly treeSize: number;
-  /** Of entries before this leaf index the hashes alone were checked. */
+  /** Before this leaf index, only hashes were checked. */
   readonly prunedBefore: number;
   /** Entries read and checked. */
   readonly entries: number;
   /** Subjects whose chains were checked. */
   readonly subjects: number;
-  /** The entries `log.heads` that were recomputed and agree. */
+  /** The verified `log.heads` entries. */
   readonly commitments: LogWalk['commitments'];
   /** Entries covered by the signed checkpoint. */
   readonly checkpointSize: number;
   /** Root hash at that size, base64. */
   readonly rootHash: string;
   readonly isSignatureVerified: boolean;
-  /** The vkeys to pin from now on: the given ones, as changed by the log's key lists. None unless the log is sound. */
+  /**
+   * The verifier keys to pin from now on: the given keys, updated by the log's key lists. Empty unless the verdict is
+   * `sound`.
+   */
   readonly currentKeys: readonly string[];
-  /** Checkpoints that were kept elsewhere and that the log agrees with: what they cover was not changed since. */
+  /** The kept checkpoints that the log is consistent with. The entries that they cover are unchanged. */
   readonly kept: readonly { readonly name: string; readonly treeSize: number }[];
-  /** By all that was found, however little of it `findings` has room for. */
+  /** Based on all findings, including those omitted from `findings`. */
   readonly verdict: Verdict;
   readonly isSound: boolean;
-  /** What the entries say of uses that the log does not have. No part of the verdict, which is about the log itself. */
+  /**
+   * Unaudited key use that reconciliation reported. It does not affect the verdict, which concerns only the log's
+   * integrity.
+   */
   readonly reconciliation: { readonly findings: number; readonly lines: readonly string[] };
-  /** For people: of each kind the first ones. */
+  /** The first findings of each kind, for display. */
   readonly findings: readonly Finding[];
-  /** How many more there were of each kind. */
+  /** The number of omitted findings of each kind. */
   readonly leftOut: Partial<Record<FindingKind, number>>;
 }
 
 /**
- * Recomputes a whole log from its entries and holds everything that was published against it: tiles, tree head,
- * signed checkpoint, and of every subject that its entries are numbered without a gap and linked by their hashes.
+ * Recomputes a log from its entries and checks the tiles, the tree head, the signed checkpoint and each subject's hash
+ * chain.
  *
- * Needs no broker: `read` may read a directory, also one that grows meanwhile. Entries that are durable but not published
- * yet are not in it.
+ * It needs no broker: `read` may read a directory, even while the log grows. Durable entries that are not yet published
+ * are not checked.
  */
 export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const { verifierKeys = [], earlierKeys = [], keptCheckpoints = [], onEntry, ...log } = options;
@@ -91,13 +99,14 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const prunedFile = await log.read(PRUNED);
   let pruned = prunedFile && attempt(findings, 'pruned-file', 'retention', () => parsePruned(prunedFile));
   const witnessed = await readWitnessedTree(log, options.witnessPolicy, findings);
-  // The checkpoint first: where the log grows, the tree head that is read after it is never older.
+  // Read the checkpoint first, so that the tree head of a growing log is never older than it.
   const signed = await readSigned(log, keys, findings);
   const head = await readTreeHead(log, findings);
   const origin = (head ?? signed.head)?.origin;
   if (signed.head !== undefined && signed.head.origin !== origin)
     findings.add('other-log', 'the checkpoint is of another log than the tree head');
-  // Whoever can write the directory can add entries beyond the checkpoint, and so excuse any that they took away.
+  // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
+  // entries.
   if (pruned !== undefined && pruned.recordedAt >= (signed.head?.treeSize ?? 0)) {
     findings.add(
       'missing-checkpoint',
@@ -117,7 +126,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     const head = attempt(findings, 'kept-checkpoint', name, () => {
       const said = parseTreeHead(parseNote(note).text);
       const isOfOther = origin !== undefined && said.origin !== origin;
-      // Which other keys of this log count is known after the walk.
+      // The log's other valid keys are known only after the walk.
       if (isOfOther || namesAny(note, given)) verifyCheckpoint(note, given);
       if (isOfOther) throw new TlogError('it is of another log');
       return said;
@@ -153,7 +162,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     if (!(error instanceof TlogError)) throw error;
     findings.add('bundle', error.message, walk.size);
   }
-  // Signatures come after the entries: the key lists among those say which keys count.
+  // Verify signatures after the walk, because key lists among the entries determine which keys are valid.
   const trusted = new TrustedKeys(keys);
   for (const { list } of lists) await followList(list, trusted, { log, size: walk.size, findings });
   const currentKeys = trusted.current.map(formatVerifierKey);
@@ -168,7 +177,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     }) !== undefined;
   const isVerified =
     keys.length > 0 && signed.head !== undefined && isVouched('checkpoint', 'the checkpoint', signed.note);
-  // Keys from before the pinned one are believed for kept checkpoints alone, which can only speak against the log.
+  // Keys older than the pinned one are trusted only for kept checkpoints, which can only make verification fail.
   if (isVerified && !findings.has('problem'))
     for (const { leafIndex, list } of lists) if (leafIndex < signed.head!.treeSize) trusted.addEarlier(list);
   const kept = claimed.filter(({ name, note }) => isVouched('kept-checkpoint', name, note, earlier));
@@ -232,7 +241,7 @@ function parseKeys(verifierKeys: readonly string[], findings: Findings): readonl
   });
 }
 
-/** Undefined, and a finding about `name`, when `step` throws a TlogError. */
+/** Runs `step`. On TlogError, records a finding about `name` and returns undefined. */
 function attempt<T>(findings: Findings, kind: FindingKind, name: string, step: () => T): T | undefined {
   try {
     return step();
@@ -243,7 +252,10 @@ function attempt<T>(findings: Findings, kind: FindingKind, name: string, step: (
   }
 }
 
-/** A list that is believed has to be of this very log: the new key goes on from what the old one signed. */
+/**
+ * Applies a key list and checks that its tree is a prefix of this log, so that the new key continues the old key's
+ * history.
+ */
 async function followList(
   note: string,
   trusted: TrustedKeys,
@@ -252,7 +264,7 @@ async function followList(
   try {
     const list = trusted.follow(note);
     if (list === undefined) return;
-    // The walk has compared these tiles with the entries.
+    // The walk has already checked these tiles against the entries.
     const nodes = nodesFromTiles((level, index) =>
       requireTile(log, { level, index, width: tileWidth(size, level, index) }),
     );
@@ -264,7 +276,7 @@ async function followList(
   }
 }
 
-/** The checkpoint and what it says; its signature is not looked at here. */
+/** Reads and parses the checkpoint without verifying its signature. */
 async function readSigned(
   { read }: PublishedLog,
   keys: readonly VerifierKey[],

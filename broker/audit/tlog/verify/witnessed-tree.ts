@@ -1,4 +1,4 @@
-/** The witnesses' part in verifying a whole log: which of its trees they vouch for. */
+/** Checks witness cosignatures as part of verifying a whole log. */
 
 import { parseTreeHead } from '../checkpoint.ts';
 import type { Findings } from '../findings.ts';
@@ -11,15 +11,15 @@ import { checkWitnesses, describeWitnessing, type Witnessing } from '../witness/
 import type { Held } from './log-walk.ts';
 
 export interface WitnessReport {
-  /** Without a quorum of witnesses the log proves nothing against the holder of its key. */
+  /** True if a quorum cosigned. Without one, verification cannot detect a rewrite by the holder of the log key. */
   readonly witnessed: boolean;
-  /** Entries that the quorum vouches for. */
+  /** Number of entries that the quorum cosigned. */
   readonly witnessedSize: number;
   readonly cosigners: Witnessing['cosigners'];
 }
 
 interface WitnessedTree {
-  /** For the walk to compare with the entries. */
+  /** The tree head that the walk compares with the entries. */
   readonly held: Held;
   readonly cosigners: Witnessing['cosigners'];
 }
@@ -27,8 +27,8 @@ interface WitnessedTree {
 const UNPROVEN = 'it proves nothing against the holder of its key';
 
 /**
- * The tree that a quorum has cosigned; undefined, and a finding, when there is none. To be called before `checkpoint` is
- * read: where the log grows, that one is then never the older.
+ * Returns the tree that a quorum cosigned. If there is none, records a finding and returns undefined. Call this before
+ * reading `checkpoint`, so that the checkpoint of a growing log is never the older of the two.
  */
 export async function readWitnessedTree(
   { read }: PublishedLog,
@@ -44,7 +44,7 @@ export async function readWitnessedTree(
     findings.add('unwitnessed', `${why}: ${UNPROVEN}`);
     return undefined;
   }
-  // A mirror of what is served over HTTPS has the cosignatures in `checkpoint`.
+  // A mirror of the HTTPS endpoint has the cosignatures in `checkpoint`.
   const bytes = kept ?? (await read('checkpoint'));
   try {
     if (bytes === undefined) throw new TlogError('there is none');
@@ -64,7 +64,10 @@ export async function readWitnessedTree(
   }
 }
 
-/** After the walk. The log's own signature on that tree is not needed: the signed checkpoint covers the same entries. */
+/**
+ * Call this after the walk. The witnessed tree needs no log signature of its own, because the signed checkpoint covers
+ * the same entries.
+ */
 export function reportWitnessedTree(
   tree: WitnessedTree | undefined,
   log: { readonly origin: string | undefined; readonly treeSize: number },

@@ -1,26 +1,29 @@
-/** Cosignatures (c2sp.org/tlog-cosignature, Ed25519): a witness says that a checkpoint extends all that it has seen of a log. */
+/**
+ * Verifies Ed25519 cosignatures (c2sp.org/tlog-cosignature), by which a witness attests that a checkpoint is consistent
+ * with all earlier ones it saw.
+ */
 
 import { equalHashes, TlogError } from '../hash.ts';
 import { type parseNote, type VerifierKey, verifySignature } from '../note.ts';
 
-/** Path, beside `checkpoint`, of the newest checkpoint that a quorum of witnesses has cosigned. */
+/** The file next to `checkpoint` that holds the latest checkpoint cosigned by a quorum. */
 export const WITNESSED = 'witnessed';
 
 type Note = ReturnType<typeof parseNote>;
 
 export interface Cosignature {
-  /** By the witness's clock: RFC 3339, UTC. */
+  /** The witness's timestamp: RFC 3339, UTC. */
   readonly time: string;
   readonly line: Note['signatures'][number];
 }
 
 const TIME_BYTES = 8;
-/** The end of the year 9999, and of RFC 3339. */
+/** The end of the year 9999, the latest time that RFC 3339 can express. */
 const MAX_SECONDS = 253_402_300_799n;
 
 /**
- * The cosignature that a witness has on a checkpoint; undefined when no line names its key.
- * @throws TlogError when a line names its key and does not verify
+ * Returns the witness's verified cosignature, or undefined if no signature line names its key.
+ * @throws TlogError if a line names its key but does not verify
  */
 export function findCosignature({ text, signatures }: Note, key: VerifierKey): Cosignature | undefined {
   const lines = signatures.filter(

@@ -1,32 +1,32 @@
-/** Reads witness policies (c2sp.org/tlog-policy): known logs, known witnesses, and which of them make a quorum. */
+/** Parses witness policies (c2sp.org/tlog-policy), which list logs and witnesses and define the quorum. */
 
 import { equalHashes, TlogError } from '../hash.ts';
 import { ED25519_COSIGNATURE, parseKeyOfType, parseVerifierKey, type VerifierKey } from '../note.ts';
 
 export interface Witness {
-  /** Within the policy; cosignatures bear the name of the key. */
+  /** The name within the policy. Cosignatures carry the key's name instead. */
   readonly name: string;
   readonly key: VerifierKey;
-  /** Submission prefix (c2sp.org/tlog-witness). Verifiers need none. */
+  /** The submission prefix (c2sp.org/tlog-witness). Verifiers do not need it. */
   readonly url: string | undefined;
 }
 
-/** A witness, or a group that counts when `threshold` of its members do. */
+/** A witness, or a group that is satisfied when `threshold` of its members are. */
 export type Quorum = Witness | { readonly threshold: number; readonly members: readonly Quorum[] };
 
 export interface WitnessPolicy {
-  /** The vkeys of its `log` lines; there may be none. */
+  /** The verifier keys from the `log` lines. May be empty. */
   readonly logs: readonly string[];
   readonly witnesses: readonly Witness[];
-  /** Undefined: `quorum none`. */
+  /** Undefined for `quorum none`. */
   readonly quorum: Quorum | undefined;
 }
 
 export const MAX_WITNESS_POLICY_BYTES = 65_536;
-/** What the specification asks implementations to take. */
+/** The number that the specification asks implementations to support. */
 const MAX_WITNESSES = 32;
 
-/** @throws TlogError that names the line */
+/** @throws TlogError that includes the line number */
 export function parseWitnessPolicy(text: string): WitnessPolicy {
   if (Buffer.byteLength(text) > MAX_WITNESS_POLICY_BYTES) throw new TlogError('it is larger than 64 KiB');
   const lines = new PolicyLines();
@@ -79,7 +79,7 @@ class PolicyLines {
     if (name === undefined || vkey === undefined || rest.length > 0)
       throw new TlogError('expected witness NAME VKEY [URL]');
     const witness = { name, key: parseKeyOfType(vkey, ED25519_COSIGNATURE), url };
-    // A cosignature does not cover its key's name: one key under two names would count twice.
+    // A cosignature does not cover its key's name, so one key under two names would count twice.
     if (this.#witnesses.some(({ key }) => equalHashes(key.publicKey, witness.key.publicKey)))
       throw new TlogError('another witness has the same public key');
     if (this.#witnesses.length === MAX_WITNESSES) throw new TlogError(`more than ${MAX_WITNESSES} witnesses`);

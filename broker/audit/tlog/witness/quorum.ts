@@ -1,23 +1,26 @@
-/** Judges the cosignatures of a checkpoint by a witness policy. */
+/** Evaluates a checkpoint's cosignatures against a witness policy. */
 
 import { parseNote } from '../note.ts';
 import { findCosignature } from './cosignature.ts';
 import type { Quorum, Witness, WitnessPolicy } from './policy.ts';
 
 export interface Witnessing {
-  /** The policy accepts the checkpoint. Always so under `quorum none`. */
+  /** True if the policy accepts the checkpoint. Always true for `quorum none`. */
   readonly isMet: boolean;
-  /** A quorum has cosigned, so the checkpoint binds the holder of the log's key too. Never so under `quorum none`. */
+  /**
+   * True if a quorum cosigned, so that the log key's holder cannot rewrite this history. Always false for `quorum
+   * none`.
+   */
   readonly isWitnessed: boolean;
-  /** By their names in the policy; `time` is RFC 3339, by the witness's clock. */
+  /** `name` is the witness's name in the policy, and `time` is its timestamp (RFC 3339). */
   readonly cosigners: readonly { readonly name: string; readonly time: string }[];
-  /** The policy's other witnesses. */
+  /** The policy's witnesses that did not cosign. */
   readonly missing: readonly string[];
 }
 
 /**
- * Does not look at the log's own signature: `verifyCheckpoint` does. Lines of unknown keys are ignored.
- * @throws TlogError when it is no note, or the line of a known witness does not verify
+ * Checks only cosignatures, and ignores unknown keys. Use `verifyCheckpoint` for the log's own signature.
+ * @throws TlogError if the note is malformed, or a known witness's cosignature is invalid
  */
 export function checkWitnesses(checkpoint: string, { witnesses, quorum }: WitnessPolicy): Witnessing {
   const note = parseNote(checkpoint);
@@ -31,14 +34,14 @@ export function checkWitnesses(checkpoint: string, { witnesses, quorum }: Witnes
   return { isMet: isWitnessed || quorum === undefined, isWitnessed, cosigners, missing };
 }
 
-/** Whether the witnesses that `counts` picks are enough. Nobody is under `quorum none`. */
+/** True if the witnesses selected by `counts` form a quorum. Always false for `quorum none`. */
 export function isQuorum(quorum: Quorum | undefined, counts: (witness: Witness) => boolean): boolean {
   if (quorum === undefined) return false;
   if ('key' in quorum) return counts(quorum);
   return quorum.members.filter((member) => isQuorum(member, counts)).length >= quorum.threshold;
 }
 
-/** For people: `cosigned by a (2026-03-01T12:00:00.000Z); not by b, c`. */
+/** Returns a description such as `cosigned by a (2026-03-01T12:00:00.000Z); not by b, c`. */
 export function describeWitnessing({ cosigners, missing }: Witnessing): string {
   if (cosigners.length === 0) return 'cosigned by no witness of the policy';
   const by = cosigners.map(({ name, time }) => `${name} (${time})`).join(', ');
