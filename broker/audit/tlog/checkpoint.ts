@@ -11,7 +11,8 @@ export interface TreeHead {
 }
 
 export function formatTreeHead(head: TreeHead): string {
-  if (head.origin === '' || /[\n\r]/.test(head.origin)) throw new TlogError('an origin is one line');
+  if (head.origin === '' || /[\n\r]/.test(head.origin))
+    throw new TlogError('an origin must be one non-empty line');
   if (!isCount(head.treeSize) || head.rootHash.length !== HASH_BYTES) throw new TlogError('not a tree head');
   return `${head.origin}\n${head.treeSize}\n${encodeBase64(head.rootHash)}\n`;
 }
@@ -26,11 +27,11 @@ export function parseTreeHead(text: string): TreeHead {
     root === undefined ||
     rest.at(-1) !== ''
   ) {
-    throw new TlogError('a checkpoint has three lines');
+    throw new TlogError('a checkpoint must have three lines');
   }
-  if (rest.slice(0, -1).includes('')) throw new TlogError('a checkpoint has no empty line');
+  if (rest.slice(0, -1).includes('')) throw new TlogError('a checkpoint must not have an empty line');
   const rootHash = decodeBase64(root);
-  if (rootHash.length !== HASH_BYTES) throw new TlogError('a root hash has 32 bytes');
+  if (rootHash.length !== HASH_BYTES) throw new TlogError('a root hash must be 32 bytes');
   return { origin, treeSize: parseCount(size), rootHash };
 }
 
@@ -42,6 +43,6 @@ export function verifyCheckpoint(note: string, keys: readonly VerifierKey[]): Tr
   const parsed = parseNote(note);
   const [key] = verifyNote(parsed, keys);
   const head = parseTreeHead(parsed.text);
-  if (head.origin !== key?.name) throw new TlogError('the checkpoint is of another log than the key');
+  if (head.origin !== key?.name) throw new TlogError('the checkpoint and the key belong to different logs');
   return head;
 }

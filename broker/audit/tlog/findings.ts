@@ -43,7 +43,7 @@ export interface Finding {
 }
 
 /** The limit is per kind, so that many findings of one kind cannot crowd out the others. */
-const SHOWN_OF_A_KIND = 20;
+const MAX_SHOWN_PER_KIND = 20;
 
 /**
  * Counts every finding, but lists only the first few of each kind. A verdict must use `has`, never the truncated
@@ -56,7 +56,8 @@ export class Findings {
   add(kind: FindingKind, message: string, leafIndex?: number): void {
     const count = (this.#counts.get(kind) ?? 0) + 1;
     this.#counts.set(kind, count);
-    if (count <= SHOWN_OF_A_KIND) this.#shown.push({ kind, severity: SEVERITIES[kind], message, leafIndex });
+    if (count <= MAX_SHOWN_PER_KIND)
+      this.#shown.push({ kind, severity: SEVERITIES[kind], message, leafIndex });
   }
 
   has(severity: Severity): boolean {
@@ -73,8 +74,8 @@ export class Findings {
   get leftOut(): Partial<Record<FindingKind, number>> {
     return Object.fromEntries(
       [...this.#counts]
-        .filter(([, count]) => count > SHOWN_OF_A_KIND)
-        .map(([kind, count]) => [kind, count - SHOWN_OF_A_KIND]),
+        .filter(([, count]) => count > MAX_SHOWN_PER_KIND)
+        .map(([kind, count]) => [kind, count - MAX_SHOWN_PER_KIND]),
     );
   }
 }

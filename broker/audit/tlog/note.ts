@@ -53,8 +53,10 @@ export function makeVerifierKey(
   type: SignatureType = ED25519,
 ): VerifierKey {
   if (!isKeyName(name))
-    throw new TlogError('a key name is not empty and has no space, no plus sign and no control character');
-  if (publicKey.length !== 32) throw new TlogError('an Ed25519 public key has 32 bytes');
+    throw new TlogError(
+      'a key name must not be empty or contain a space, a plus sign or a control character',
+    );
+  if (publicKey.length !== 32) throw new TlogError('an Ed25519 public key must be 32 bytes');
   return { name, noteKeyId: noteKeyIdOf(name, publicKey, type), publicKey };
 }
 
@@ -74,7 +76,7 @@ export function parseVerifierKey(vkey: string): VerifierKey {
 
 export function parseKeyOfType(vkey: string, type: SignatureType): VerifierKey {
   const match = /^([^+]+)\+([0-9a-f]{8})\+(.+)$/su.exec(vkey);
-  if (match === null) throw new TlogError('a verifier key is name+id+base64');
+  if (match === null) throw new TlogError('a verifier key must have the form name+id+base64');
   const [, name, id, encoded] = match;
   const typed = decodeBase64(encoded!);
   if (typed[0] !== type || typed.length !== 33)
@@ -83,12 +85,12 @@ export function parseKeyOfType(vkey: string, type: SignatureType): VerifierKey {
     );
   const key = makeVerifierKey(name!, typed.subarray(1), type);
   if (Buffer.from(key.noteKeyId).toString('hex') !== id)
-    throw new TlogError('the id of the verifier key is not its hash');
+    throw new TlogError('the id of the verifier key does not match its hash');
   return key;
 }
 
 export function formatNote(note: Note): string {
-  if (!note.text.endsWith('\n')) throw new TlogError('the text of a note ends with a newline');
+  if (!note.text.endsWith('\n')) throw new TlogError('the text of a note must end with a newline');
   let text = `${note.text}\n`;
   for (const { name, noteKeyId, signature } of note.signatures) {
     text += `${DASH} ${name} ${encodeBase64(Buffer.concat([noteKeyId, signature]))}\n`;

@@ -44,14 +44,14 @@ const MAX_ROUNDS = 20;
  * @throws TlogError if a file's length does not match its name
  */
 export async function readTile(log: PublishedLog, name: TileName): Promise<Uint8Array | undefined> {
-  // A wide enough tile always exists under some name, but it can move to a name that was already tried. Give up after
+  // A wide enough tile always exists under some name, but it can move to a name that was already tried. Stop after
   // two rounds without any candidate, or after many rounds in which every listed file had disappeared.
   let quietRounds = 0;
   for (let round = 0; round < MAX_ROUNDS && quietRounds < 2; round++) {
     let hasMoved = false;
     for await (const width of widthsFor(log, name)) {
       const bytes = await log.read(tilePath({ ...name, width }));
-      if (bytes !== undefined) return cut(bytes, { ...name, width }, name.width);
+      if (bytes !== undefined) return sliceTile(bytes, { ...name, width }, name.width);
       hasMoved ||= width !== name.width && width !== TILE_WIDTH;
     }
     if (!hasMoved) quietRounds++;
@@ -82,7 +82,7 @@ async function* widthsFor(log: PublishedLog, name: TileName): AsyncGenerator<num
  * Slices a narrower tile from a wider one. The wider file must have its exact length, because trailing bytes are
  * unauthenticated.
  */
-function cut(bytes: Uint8Array, found: TileName, width: number): Uint8Array {
+function sliceTile(bytes: Uint8Array, found: TileName, width: number): Uint8Array {
   const path = tilePath(found);
   if (found.level === 'entries') {
     const entries = splitBundle(bytes).length;

@@ -36,7 +36,7 @@ export function parseTlogProof(text: string): TlogProof {
   if (lines.length > MAX_HASHES) throw new TlogError('proof has more than 64 hashes');
   const hashes = lines.map((line) => {
     const hash = decodeBase64(line);
-    if (hash.length !== HASH_BYTES) throw new TlogError('a hash of the proof has not 32 bytes');
+    if (hash.length !== HASH_BYTES) throw new TlogError('a hash in the proof is not 32 bytes');
     return hash;
   });
   return {

@@ -24,7 +24,7 @@ export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
   const policy = parseWitnessPolicy(decodeText(bytes, 'it'));
   for (const { name, url } of policy.witnesses) {
     if (Buffer.byteLength(name) > MAX_NAME_BYTES)
-      throw new Error(`the name of a witness has at most ${MAX_NAME_BYTES} bytes`);
+      throw new Error(`the name of a witness must be at most ${MAX_NAME_BYTES} bytes`);
     if (url === undefined || !isSubmissionPrefix(url))
       throw new Error(
         `the witness ${name} needs an https:// URL (http:// on a loopback address) without user, query or fragment`,

@@ -64,7 +64,7 @@ export class WitnessClient {
       if (this.#size > 0 && (status === 422 || (size === this.#size && size === checkpoint.treeSize)))
         return { kind: 'objected', why: `it has cosigned ${this.#size} entries that are not this log's` };
       if (size === undefined)
-        throw new Error(`${REFUSALS[status] ?? 'it does not take the checkpoint'} (HTTP ${status})`);
+        throw new Error(`${REFUSALS[status] ?? 'it rejects the checkpoint'} (HTTP ${status})`);
       if (size > checkpoint.treeSize) {
         const why = `it has cosigned ${size} entries, and this log's checkpoint has ${checkpoint.treeSize}`;
         return { kind: size > this.#log.size ? 'objected' : 'ahead', why };
@@ -89,7 +89,8 @@ export class WitnessClient {
     // Use our own text. A response that contains an empty line must not be able to change it.
     const answered = { ...parseNote(note + lines), text: parseNote(note).text };
     const cosignature = findCosignature(answered, this.witness.key);
-    if (cosignature === undefined) throw new Error('it cosigns with another key than the witness policy has');
+    if (cosignature === undefined)
+      throw new Error('its cosignature is not from the key in the witness policy');
     this.#size = treeSize;
     return { kind: 'cosigned', ...cosignature };
   }

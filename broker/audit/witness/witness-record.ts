@@ -14,21 +14,21 @@ export type Objection = {
   readonly isOutvoted: boolean;
 };
 
-type Standing = {
+type WitnessState = {
   /** Hex SHA-256 of the policy file. Empty if there is none. */
   readonly policy: string;
   readonly witnesses: readonly string[];
   readonly objections: readonly Objection[];
 };
 
-export const NO_WITNESSES: Standing = { policy: '', witnesses: [], objections: [] };
+export const NO_WITNESSES: WitnessState = { policy: '', witnesses: [], objections: [] };
 
 /** This state is kept in the log so that rejections survive a restart and the removal of a witness is audited. */
 export class WitnessRecord {
   readonly #log: Pick<Sequencer, 'append'>;
-  #last: Standing;
+  #last: WitnessState;
 
-  private constructor(log: Pick<Sequencer, 'append'>, last: Standing) {
+  private constructor(log: Pick<Sequencer, 'append'>, last: WitnessState) {
     this.#log = log;
     this.#last = last;
   }
@@ -43,7 +43,7 @@ export class WitnessRecord {
   }
 
   /** Appends an entry if the state has changed. @throws AuditError */
-  async put(standing: Standing): Promise<void> {
+  async put(standing: WitnessState): Promise<void> {
     if (isDeepStrictEqual(standing, this.#last)) return;
     const decision = standing.objections.length === 0 ? 'allow' : 'deny';
     await this.#log.append({ ...ENTRY, subject: LOG_SUBJECT, decision, detail: standing });

@@ -26,7 +26,7 @@ const RETRY_MS = 5_000;
  */
 const REFRESH_MS = 60_000;
 /** How long a receipt request waits for a quorum. Shorter than an RPC deadline. */
-const PATIENCE_MS = 3_000;
+const QUORUM_WAIT_MS = 3_000;
 
 interface WitnessRoundsOptions {
   readonly policy: WitnessPolicyFile;
@@ -76,7 +76,7 @@ export class WitnessRounds {
   #queued: Promise<void> | undefined;
   /** Resolves when the next round may start. */
   #ready: Promise<void>;
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
   #lacksQuorum = false;
   #isClosed = false;
 
@@ -140,17 +140,17 @@ export class WitnessRounds {
     const known = await this.#usable(size);
     if (known !== undefined || this.#lacksQuorum || this.#isClosed) return known;
     const late = Promise.withResolvers<void>();
-    const callOff = this.#options.clock.after(PATIENCE_MS, late.resolve);
+    const cancelTimer = this.#options.clock.after(QUORUM_WAIT_MS, late.resolve);
     await Promise.race([this.#running, late.promise]);
     if ((await this.#usable(size)) === undefined) await Promise.race([this.submit(), late.promise]);
-    callOff();
+    cancelTimer();
     return await this.#usable(size);
   }
 
   /** Discards outstanding responses, because another broker process may own the log by the time they arrive. */
   close(): Promise<void> {
     this.#isClosed = true;
-    this.#callOff?.();
+    this.#cancelTimer?.();
     return this.#file.written;
   }
 
@@ -169,29 +169,29 @@ export class WitnessRounds {
   async #run(): Promise<void> {
     const { log, clock } = this.#options;
     const checkpoint = await log.reader.getCheckpoint();
-    if (checkpoint === undefined || this.#isOver) return;
-    this.#callOff?.();
+    if (checkpoint === undefined || this.#isStopped) return;
+    this.#cancelTimer?.();
     const round: Round = { checkpoint, lines: new Map(), quorum: Promise.withResolvers(), hasQuorum: false };
     this.#round = round;
-    for (const member of this.#members) member.turn = member.turn.then(() => this.#ask(member, round));
+    for (const member of this.#members) member.turn = member.turn.then(() => this.#submitTo(member, round));
     await Promise.race([round.quorum.promise, Promise.all(this.#members.map(({ turn }) => turn))]);
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     this.#lacksQuorum = !round.hasQuorum;
     const isWell = this.#members.every((member) => member.outcome !== undefined && problemOf(member) === '');
-    this.#callOff = clock.after(isWell ? REFRESH_MS : RETRY_MS, () => void this.submit());
-    await this.#judge(round);
+    this.#cancelTimer = clock.after(isWell ? REFRESH_MS : RETRY_MS, () => void this.submit());
+    await this.#handleRejections(round);
   }
 
-  get #isOver(): boolean {
+  get #isStopped(): boolean {
     return this.#isClosed || this.#options.log.failure?.reason === 'AUDIT_INCONSISTENT';
   }
 
-  async #ask(member: Member, round: Round): Promise<void> {
+  async #submitTo(member: Member, round: Round): Promise<void> {
     // A slow witness skips to the newest checkpoint.
-    if (round !== this.#round || this.#isOver) return;
+    if (round !== this.#round || this.#isStopped) return;
     const { client, publicKey } = member;
     const outcome = await client.submit(round.checkpoint);
-    if (this.#isOver) return;
+    if (this.#isStopped) return;
     if (outcome.kind !== 'cosigned' && outcome.kind !== member.outcome?.kind)
       this.#options.onWarning(`the witness ${client.witness.name} does not cosign`, outcome.why);
     member.outcome = outcome;
@@ -216,7 +216,7 @@ export class WitnessRounds {
    * Halts the log on a rejection, unless a quorum cosigned. Rejections are unsigned, and halting despite a quorum would
    * let any one of n witnesses veto a k-of-n policy.
    */
-  async #judge({ hasQuorum }: Round): Promise<void> {
+  async #handleRejections({ hasQuorum }: Round): Promise<void> {
     const { log, record, policy, onWarning } = this.#options;
     if (hasQuorum)
       for (const member of this.#members) member.objection &&= { ...member.objection, isOutvoted: true };
@@ -224,7 +224,7 @@ export class WitnessRounds {
     const objections = this.#members.flatMap(({ objection }) => objection ?? []);
     await record
       .put({ policy: policy.sha256, witnesses, objections })
-      .catch((error: unknown) => onWarning('what the witnesses say is not on record', error));
+      .catch((error: unknown) => onWarning("the witnesses' responses could not be audited", error));
     const against = this.#members.find(({ objection }) => objection?.isOutvoted === false);
     if (against !== undefined) log.halt(`the witness ${against.client.witness.name} ${problemOf(against)}`);
   }
@@ -234,6 +234,6 @@ function problemOf({ objection, outcome, client }: Member): string {
   if (objection !== undefined) return `says that the log was rolled back or forked: ${objection.why}`;
   if (outcome !== undefined && outcome.kind !== 'cosigned') return `does not cosign: ${outcome.why}`;
   return client.lacksNextKey
-    ? "does not know the log's next key, and will refuse the log after the hand-over"
+    ? "does not know the log's next key, and will reject the log after the handover"
     : '';
 }

@@ -15,7 +15,7 @@ export const EVIDENCE_FILE: RegExp = /^evidence\/[0-9a-f-]+$/;
 /** Files stay small because a lookup reads the whole file. */
 const FILE_BYTES = 4 << 20;
 /** Size of the cache of stored digests. Evidence is stored again if it is presented after eviction or a restart. */
-const REMEMBERED = 65_536;
+const MAX_CACHED_DIGESTS = 65_536;
 
 /** A filter for `evidence` entries. Add the digest as `credential` to find a specific one. */
 export const KEPT = { kind: 'attestation', operation: 'evidence' } as const;
@@ -46,8 +46,8 @@ export class KeptEvidence {
     }
     let kept = this.#kept.get(digest);
     if (kept === undefined) {
-      if (this.#kept.size >= REMEMBERED)
-        for (const old of [...this.#kept.keys()].slice(0, REMEMBERED / 16)) this.#kept.delete(old);
+      if (this.#kept.size >= MAX_CACHED_DIGESTS)
+        for (const old of [...this.#kept.keys()].slice(0, MAX_CACHED_DIGESTS / 16)) this.#kept.delete(old);
       kept = this.#keepNew(workload, kind, bytes, digest);
       this.#kept.set(digest, kept);
     }
@@ -66,7 +66,7 @@ export class KeptEvidence {
     if (hash('sha256', bytes) === digest) return bytes;
     throw new AuditError(
       'AUDIT_INCONSISTENT',
-      `this evidence ${line === undefined ? 'is missing from' : 'was changed in'} ${path} of the log's directory: bring that file back from a copy`,
+      `this evidence ${line === undefined ? 'is missing from' : 'was changed in'} ${path} of the log's directory: restore that file from a copy`,
     );
   }
 
@@ -113,7 +113,7 @@ export class KeptEvidence {
       // Never write to a file again after a failed write or sync. Delete it if no entry refers to it yet.
       const failed = this.#open;
       await Promise.allSettled([this.close(), failed?.bytes === 0 && this.#storage.remove(failed.path)]);
-      throw new AuditError('AUDIT_UNAVAILABLE', `evidence cannot be kept: ${String(cause)}`, cause);
+      throw new AuditError('AUDIT_UNAVAILABLE', `evidence cannot be stored: ${String(cause)}`, cause);
     }
   }
 }

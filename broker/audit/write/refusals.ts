@@ -31,7 +31,7 @@ const HOUR_MS = 3_600_000;
  * Maximum extra kinds per subject that differ only by certificate. This keeps a fleet of denied replicas from
  * exhausting its quota.
  */
-const MOST_OTHERS = 4;
+const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
 
 interface Kind {
@@ -62,7 +62,7 @@ interface Subject {
 export class RefusalCounter {
   readonly #options: RefusalCounterOptions;
   readonly #subjects = new Map<string, Subject>();
-  #callOff: (() => void) | undefined;
+  #cancelTimer: (() => void) | undefined;
 
   constructor(options: RefusalCounterOptions) {
     this.#options = options;
@@ -78,7 +78,7 @@ export class RefusalCounter {
   isOverQuota(name: string): boolean {
     const subject = this.#subjects.get(name);
     if (subject === undefined) return false;
-    this.#turnHour(subject);
+    this.#resetQuotaIfDue(subject);
     return subject.bytes >= this.#options.limits.quotaBytesPerHour;
   }
 
@@ -96,7 +96,10 @@ export class RefusalCounter {
       return undefined;
     }
     if (isSpaceLow())
-      throw new AuditError('AUDIT_UNAVAILABLE', 'what is left of the disk is kept for allowed operations');
+      throw new AuditError(
+        'AUDIT_UNAVAILABLE',
+        'the remaining disk space is reserved for allowed operations',
+      );
     const kind = this.#begin(subject, name, draft, isOver);
     try {
       const appended = await kind.first;
@@ -123,12 +126,12 @@ export class RefusalCounter {
     const own = `${OTHER}${draft.credential}${name}`;
     if (kinds.has(own)) return own;
     const others = [...kinds.keys()].filter((kind) => kind.startsWith(OTHER)).length;
-    return hasRoom && others < MOST_OTHERS && !this.#options.isSpaceLow() ? own : name;
+    return hasRoom && others < MAX_EXTRA_CREDENTIALS && !this.#options.isSpaceLow() ? own : name;
   }
 
   /** Writes all open counts. Called at shutdown. */
   async close(): Promise<void> {
-    this.#callOff?.();
+    this.#cancelTimer?.();
     await this.#closeWindows(Number.POSITIVE_INFINITY);
   }
 
@@ -168,7 +171,7 @@ export class RefusalCounter {
     return subject;
   }
 
-  #turnHour(subject: Subject): void {
+  #resetQuotaIfDue(subject: Subject): void {
     const now = this.#options.clock.now();
     if (now - subject.hourStart < HOUR_MS && now >= subject.hourStart) return;
     subject.hourStart = now;
@@ -177,14 +180,14 @@ export class RefusalCounter {
 
   #forgetIdle(): void {
     for (const [name, subject] of this.#subjects) {
-      this.#turnHour(subject);
+      this.#resetQuotaIfDue(subject);
       if (subject.kinds.size === 0 && subject.bytes === 0) this.#subjects.delete(name);
     }
   }
 
   #schedule(): void {
-    this.#callOff ??= this.#options.clock.after(this.#options.limits.windowMs, () => {
-      this.#callOff = undefined;
+    this.#cancelTimer ??= this.#options.clock.after(this.#options.limits.windowMs, () => {
+      this.#cancelTimer = undefined;
       const { clock, limits, onWarning } = this.#options;
       this.#closeWindows(clock.now() - limits.windowMs)
         .catch((error: unknown) => onWarning('counts of refusals could not be written; they are kept', error))

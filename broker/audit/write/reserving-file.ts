@@ -27,7 +27,7 @@ export class ReservingFile implements DurableFile {
   #isAppending = false;
   #reserving: Promise<void> | undefined;
   /** Set when the disk is too full to preallocate. */
-  #isTight = false;
+  #isDiskFull = false;
   #failure: Error | undefined;
 
   /**
@@ -76,7 +76,7 @@ export class ReservingFile implements DurableFile {
   }
 
   #reserve(): Promise<void> {
-    if (this.#isTight) return Promise.resolve();
+    if (this.#isDiskFull) return Promise.resolve();
     this.#reserving ??= this.#writeZeros().finally(() => {
       this.#reserving = undefined;
     });
@@ -88,7 +88,7 @@ export class ReservingFile implements DurableFile {
       await told(this.#path, writeWhole(this.#zeros, ZEROS, this.#reserved));
     } catch (error) {
       if (!(error instanceof StorageError && error.reason === 'no-space')) throw error;
-      this.#isTight = true;
+      this.#isDiskFull = true;
       return;
     }
     // ENOSPC here is fatal: it means that a page was lost, and that page may have held appended data.

@@ -60,11 +60,11 @@ export class SegmentWriter {
   /** True if a buffered entry must be written now. */
   #isDue = false;
   /** The deadline for delayed entries, as a `performance.now()` value. */
-  #latest: { readonly at: number; readonly callOff: () => void } | undefined;
+  #deadline: { readonly at: number; readonly cancel: () => void } | undefined;
   #running: Promise<void> | undefined;
   #isStopped = false;
   readonly #stopped = Promise.withResolvers<void>();
-  #callOffWatch: (() => void) | undefined;
+  #cancelWatchdog: (() => void) | undefined;
 
   constructor(options: SegmentWriterOptions) {
     this.#options = options;
@@ -91,17 +91,17 @@ export class SegmentWriter {
   /** Like `kick`, for entries that may be delayed. They join the next write, which happens within `milliseconds`. */
   kickWithin(milliseconds: number): void {
     const at = performance.now() + milliseconds;
-    if (this.#isDue || this.#isStopped || (this.#latest !== undefined && this.#latest.at <= at)) return;
-    this.#latest?.callOff();
-    this.#latest = { at, callOff: this.#options.clock.after(milliseconds, () => this.kick()) };
+    if (this.#isDue || this.#isStopped || (this.#deadline !== undefined && this.#deadline.at <= at)) return;
+    this.#deadline?.cancel();
+    this.#deadline = { at, cancel: this.#options.clock.after(milliseconds, () => this.kick()) };
   }
 
   /** Stops after the current attempt. Pending batches stay unwritten. */
   async stop(): Promise<void> {
     this.#isStopped = true;
     this.#stopped.resolve();
-    this.#latest?.callOff();
-    this.#callOffWatch?.();
+    this.#deadline?.cancel();
+    this.#cancelWatchdog?.();
     // Unresponsive storage must not block shutdown.
     await Promise.race([this.#running, sleep(this.#options.clock, this.#options.giveUpMs)]);
     const { file } = this.#current ?? {};
@@ -127,7 +127,7 @@ export class SegmentWriter {
       // acknowledged here.
       const sign = storage.create(segmentPath(0, highest + GENERATIONS_AHEAD)).then((file) => file.close());
       await this.#attempt('cannot tell the other writer to stop', sign);
-      throw new TlogError('another process writes its directory, although that is locked');
+      throw new TlogError('another process writes its directory despite the lock');
     }
     if (newest === this.#newest && identity !== newest?.identity)
       throw new TlogError(
@@ -152,13 +152,13 @@ export class SegmentWriter {
     let retryMs = FIRST_RETRY_MS;
     while (!this.#isStopped && (this.#isDue || this.#pending.length > 0)) {
       this.#isDue = false;
-      this.#latest?.callOff();
-      this.#latest = undefined;
+      this.#deadline?.cancel();
+      this.#deadline = undefined;
       const fresh = this.#options.take();
       if (fresh !== undefined) this.#pending.push(fresh);
       if (this.#pending.length === 0) break;
       const batches = [...this.#pending];
-      this.#watch();
+      this.#startWatchdog();
       const room = this.#options.room();
       if (room !== undefined) {
         await Promise.race([room, this.#stopped.promise]);
@@ -174,8 +174,8 @@ export class SegmentWriter {
         continue;
       }
       retryMs = FIRST_RETRY_MS;
-      this.#callOffWatch?.();
-      this.#callOffWatch = undefined;
+      this.#cancelWatchdog?.();
+      this.#cancelWatchdog = undefined;
       this.#pending.splice(0, batches.length);
       this.#options.onDurable(batches);
     }
@@ -247,8 +247,8 @@ export class SegmentWriter {
     }
   }
 
-  #watch(): void {
-    this.#callOffWatch ??= this.#options.clock.after(this.#options.giveUpMs, () => {
+  #startWatchdog(): void {
+    this.#cancelWatchdog ??= this.#options.clock.after(this.#options.giveUpMs, () => {
       this.#options.onGivingUp(this.#pending);
     });
   }

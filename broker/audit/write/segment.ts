@@ -4,15 +4,15 @@ import { hash } from 'node:crypto';
 import { HASH_BYTES, TlogError } from '../tlog/hash.ts';
 
 /**
- * Segments are the write-ahead part of the log: files of batches, in the order in which they were acknowledged.
- * Once their entries are in published tiles they are removed.
+ * A segment is a sequence of batches in the order in which they were acknowledged.
+ * It is deleted once its entries are in published tiles.
  *
  *     batch = "LASTMLOG" · u32be bytes of body · u32be entries · u64be first leaf index · SHA-256 · body
  *     body  = (u16be length · entry)*, as in an entry bundle
  *
- * The hash is over the 24 bytes before it and the body. Every batch is on disk before the next one is written: what
- * does not check out at the end of a file was never acknowledged, and a batch that does after one that does not is
- * damage. Zeros may stand behind the last batch: room for the next.
+ * The hash covers the header, with the hash field zeroed, and the body. Each batch is durable before the next is written.
+ * Invalid data at the end of a file was therefore never acknowledged, while a valid batch after an invalid one
+ * indicates corruption. Preallocated zeros may follow the last batch.
  */
 const MAGIC = Buffer.from('LASTMLOG');
 const FIXED_BYTES = 24;
@@ -95,7 +95,7 @@ function batchAt(file: Buffer, at: number): (StoredBatch & { readonly bytes: num
   const stated = Buffer.from(batch.subarray(FIXED_BYTES, BATCH_HEADER_BYTES));
   if (!stated.equals(batchHash(batch))) return undefined;
   const entries = splitEntries(batch.subarray(BATCH_HEADER_BYTES));
-  if (entries.length !== batch.readUInt32BE(12)) throw new TlogError('a batch counts its entries wrongly');
+  if (entries.length !== batch.readUInt32BE(12)) throw new TlogError('a batch has the wrong entry count');
   return { firstLeaf: Number(batch.readBigUInt64BE(16)), entries, bytes };
 }
 

@@ -122,10 +122,10 @@ export class Section {
     if (seq !== to.head.seq)
       throw new BundleError(
         'chain',
-        `the chain ends after ${seq + 1} entries, and the log has ${to.head.seq + 1}`,
+        `the chain ends after ${seq + 1} entries, but the log has ${to.head.seq + 1}`,
       );
     if (head !== to.head.head || leaf !== to.head.leaf)
-      throw new BundleError('chain', 'the chain ends with another entry than the log committed to');
+      throw new BundleError('chain', 'the last entry of the chain is not the head that the log committed to');
     this.#attachments.requireClaimed();
     return { from: from?.bound, to: to.bound, provenSince: this.#provenSince, ...this.#counts };
   }
@@ -136,7 +136,7 @@ export class Section {
     return inPart('map-proof', () => {
       const commitment = commitmentOf(entry);
       if (commitment === undefined)
-        throw new BundleError('map-proof', `entry ${leafIndex} is no \`log.heads\``);
+        throw new BundleError('map-proof', `entry ${leafIndex} is not a \`log.heads\` entry`);
       const head = verifyHeadProof(commitment.root, this.#claim.subject, JSON.parse(decodeText(mapProof)));
       return { bound: { leafIndex, time: commitment.time }, head: head ?? NO_HEAD };
     });
@@ -147,7 +147,7 @@ export class Section {
     const { subject, from, to } = this.#claim;
     const counts = this.#counts;
     if (entry['subject'] !== subject)
-      throw new BundleError('chain', `entry ${leafIndex} is of another subject`);
+      throw new BundleError('chain', `entry ${leafIndex} belongs to another subject`);
     if (entry['seq'] !== this.#head.seq + 1 || entry['prev'] !== this.#head.head)
       throw new BundleError(
         'chain',
@@ -196,10 +196,7 @@ export class Section {
     const leafIndex = this.#prove(leaf, proof, hash);
     const entry = membersOf(inPart('chain', () => JSON.parse(text)));
     if (entry['v'] !== 1 || entry['leaf'] !== leafIndex || typeof entry['time'] !== 'string')
-      throw new BundleError(
-        'chain',
-        `what the log has at ${leafIndex} is no entry of version 1 for that place`,
-      );
+      throw new BundleError('chain', `leaf ${leafIndex} is not a version 1 entry with that leaf index`);
     if (this.#provenSince === '' || entry['time'] < this.#provenSince) this.#provenSince = entry['time'];
     return { leafIndex, hash, entry };
   }

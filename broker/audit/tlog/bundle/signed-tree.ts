@@ -37,11 +37,14 @@ export async function readSignedTree(
     });
   }
   if (keys.current.length === 0)
-    throw new BundleError('checkpoint', `none of the given keys is of the log ${head.origin}`);
+    throw new BundleError('checkpoint', `none of the given keys belongs to the log ${head.origin}`);
   inPart('checkpoint', () => verifyCheckpoint(note, keys.current));
   // Report this after the signature check, so that a modified checkpoint is not blamed on a key list.
   if (!isContinued)
-    throw new BundleError('key-list', 'the log does not go on from the tree that a key list was signed over');
+    throw new BundleError(
+      'key-list',
+      'the log is not consistent with the tree that a key list was signed over',
+    );
   if (policy === undefined) return { ...head, isWitnessed: false, cosigners: [] };
 
   const witnessing = inPart('cosignature', () => checkWitnesses(note, policy));

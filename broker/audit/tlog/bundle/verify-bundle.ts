@@ -45,7 +45,7 @@ export interface ProvenBundle extends Claim {
 }
 
 /** The first verification failure. */
-interface RefusedBundle {
+interface RejectedBundle {
   readonly verdict: 'changed';
   readonly part: BundlePart;
   /** The 1-based line at which it was detected. */
@@ -53,7 +53,7 @@ interface RefusedBundle {
   readonly message: string;
 }
 
-export type BundleReport = ProvenBundle | RefusedBundle;
+export type BundleReport = ProvenBundle | RejectedBundle;
 
 /** Returns verification failures in the report. Propagates errors from reading `chunks`. */
 export async function verifyBundle(
@@ -107,13 +107,16 @@ async function verifyRecords(
 
 async function readClaim(records: RecordReader): Promise<Claim> {
   const [version] = await records.take('lastmile-audit-bundle');
-  if (version !== 'v1') throw new BundleError('file', 'this verifier knows bundles of version 1 only');
+  if (version !== 'v1') throw new BundleError('file', 'this verifier supports only version 1 bundles');
   const [subject = ''] = await records.take('subject');
   // Reject non-ASCII subjects. A bundle could validly prove that a look-alike name has no entries.
-  if (!/^[!-~]{1,2048}$/.test(subject)) throw new BundleError('file', 'a subject is printable ASCII');
+  if (!/^[!-~]{1,2048}$/.test(subject)) throw new BundleError('file', 'the subject must be printable ASCII');
   const [from = '', to = ''] = await records.take('period');
   if (![from, to].every((time) => /^[1-9]/.test(time) && new Date(time).toJSON() === time) || from >= to)
-    throw new BundleError('period', 'a period is two times like 2026-03-01T12:00:00.000Z, the earlier first');
+    throw new BundleError(
+      'period',
+      'the period must be two times like 2026-03-01T12:00:00.000Z, the earlier first',
+    );
   return { subject, from, to };
 }
 

@@ -85,10 +85,10 @@ export class Chains {
     const due = head === undefined ? 0 : head.seq + 1;
     const mayHaveMissed = (head?.leaf ?? -1) < this.#lastUnread;
     if (mayHaveMissed ? seq < due : seq !== due)
-      findings.add('chain', `entry number ${seq} of ${subject}, where number ${due} is due`, leafIndex);
+      findings.add('chain', `entry number ${seq} of ${subject}, where number ${due} is expected`, leafIndex);
     const isNext = seq === due || !mayHaveMissed;
     if (isNext ? prev !== (head?.head ?? '') : prev === '')
-      findings.add('chain', `the entry does not go on from the previous one of ${subject}`, leafIndex);
+      findings.add('chain', `the entry is not linked to the previous entry of ${subject}`, leafIndex);
     this.#heads.set({ subject: head?.subject ?? subject, seq, head: hash, leaf: leafIndex });
   }
 
@@ -107,7 +107,7 @@ export class Chains {
       const { root, subjects } = this.#heads.hash();
       if (root !== commitment.root || subjects !== commitment.subjects)
         throw new TlogError(
-          `${HEADS_OPERATION} commits to other heads than the entries before it have: a bundle that rests on it may leave entries out`,
+          `${HEADS_OPERATION} commits to chain heads that do not match the preceding entries: a bundle that relies on it may omit entries`,
         );
       this.commitments.count++;
       this.commitments.newest = commitment;

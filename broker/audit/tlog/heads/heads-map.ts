@@ -121,7 +121,7 @@ export function verifyHeadProof(root: string, subject: string, proof: unknown): 
   if (other !== undefined) {
     const leaf = membersOf(other, 'key', 'value');
     if (decode(leaf.key) === key)
-      throw new TlogError("the map proof passes the subject's own head off as another's");
+      throw new TlogError("the map proof presents the subject's own head as another subject's");
     digest = pairHash(PREFIX.leaf, decode(leaf.key), decode(leaf.value));
   }
   for (let depth = siblings.length - 1; depth >= 0; depth--) {

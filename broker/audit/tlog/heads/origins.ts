@@ -74,6 +74,6 @@ function parseLog(line: string): ListedLog {
 
 function checkedTime(text: string): string {
   if (text.length !== 24 || new Date(text).toJSON() !== text)
-    throw new TlogError('a time in a list of origins is written like 2026-03-01T12:00:00.000Z');
+    throw new TlogError('a time in a list of origins must be written like 2026-03-01T12:00:00.000Z');
   return text;
 }

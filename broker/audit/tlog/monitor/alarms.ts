@@ -5,11 +5,17 @@ import { TlogError } from '../hash.ts';
 /**
  * These alarms record past events and stay until an operator acknowledges them. Other alarms clear with their cause.
  */
-const LASTING = ['omission', 'misdated', 'fork', 'roll-back'] as const;
-const MAX_OF_A_KIND = 20;
+const PERSISTENT_KINDS = ['omission', 'misdated', 'fork', 'roll-back'] as const;
+const MAX_PER_KIND = 20;
 
 export interface Alarm {
-  readonly kind: (typeof LASTING)[number] | 'silent' | 'unwitnessed' | 'missing' | 'unverified' | 'unlisted';
+  readonly kind:
+    | (typeof PERSISTENT_KINDS)[number]
+    | 'silent'
+    | 'unwitnessed'
+    | 'missing'
+    | 'unverified'
+    | 'unlisted';
   /** May quote untrusted log content, so escape it for terminals. */
   readonly message: string;
   /** The signed checkpoints that prove the alarm to a third party. */
@@ -17,7 +23,7 @@ export interface Alarm {
 }
 
 export function isLasting({ kind }: Alarm): boolean {
-  return (LASTING as readonly string[]).includes(kind);
+  return (PERSISTENT_KINDS as readonly string[]).includes(kind);
 }
 
 /**
@@ -32,7 +38,7 @@ export function isSameAlarm(one: Alarm, other: Alarm): boolean {
 /** Adds an alarm unless it is a duplicate. Above the limit for its kind, keeps the oldest alarms and the newest one. */
 export function withAlarm(alarms: readonly Alarm[], alarm: Alarm): readonly Alarm[] {
   if (alarms.some((other) => isSameAlarm(alarm, other))) return alarms;
-  const dropped = alarms.filter(({ kind }) => kind === alarm.kind)[MAX_OF_A_KIND - 1];
+  const dropped = alarms.filter(({ kind }) => kind === alarm.kind)[MAX_PER_KIND - 1];
   return [...alarms.filter((other) => other !== dropped), alarm];
 }
 

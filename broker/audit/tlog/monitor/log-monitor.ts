@@ -55,7 +55,7 @@ export interface MonitorSummary {
 type Tree = Pick<TreeHead, 'treeSize' | 'rootHash'>;
 
 // The maximum `audit.heads_interval`. A broker cannot justify a longer silence by announcing a longer interval.
-const LONGEST_PROMISE_MS = 86_400_000;
+const MAX_HEADS_INTERVAL_MS = 86_400_000;
 
 /** The monitor advances only to a signed tree that it has recomputed from the previous one. */
 export class LogMonitor {
@@ -154,7 +154,7 @@ export class LogMonitor {
     const findings = new Findings();
     const next = await known.extendedTo(head.treeSize, log, findings);
     if (!equalHashes(next.edge.root(), head.rootHash))
-      throw new TlogError(`entries ${size} to ${head.treeSize - 1} are not what the checkpoint signed`);
+      throw new TlogError(`entries ${size} to ${head.treeSize - 1} do not match the signed checkpoint`);
     for (const text of next.facts.keyLists.slice(known.facts.keyLists.length)) {
       const list = trusted.follow(text);
       if (list !== undefined && !(await beginsWith(log, head, list)))
@@ -164,14 +164,14 @@ export class LogMonitor {
     this.#recomputed = next;
     this.#checkpoint = note;
     this.#grownAt = this.#options.now();
-    this.#raiseOfEntries(known, findings);
+    this.#raiseEntryAlarms(known, findings);
   }
 
   /**
    * Raises alarms for the entries read since `known`. Within a kind, the more serious alarm comes last so that it is
    * kept.
    */
-  #raiseOfEntries(known: RecomputedLog, findings: Findings): void {
+  #raiseEntryAlarms(known: RecomputedLog, findings: Findings): void {
     const { facts, times } = this.#recomputed;
     const raise = (kind: Alarm['kind'], message: string): void =>
       this.#raise({ kind, message, checkpoints: [this.#checkpoint] });
@@ -198,7 +198,7 @@ export class LogMonitor {
     if (treeSize < edge.size)
       throw new AlarmError({
         kind: 'roll-back',
-        message: `the checkpoint is over ${treeSize} entries, and an earlier one was over ${edge.size}`,
+        message: `the checkpoint covers ${treeSize} entries, but an earlier one covered ${edge.size}`,
         checkpoints,
       });
     if (await beginsWith(log, { treeSize, rootHash }, { treeSize: edge.size, rootHash: edge.root() })) return;
@@ -223,7 +223,7 @@ export class LogMonitor {
       if (!(await beginsWith(log, { treeSize: edge.size, rootHash: edge.root() }, head)))
         throw new AlarmError({
           kind: 'fork',
-          message: `the witnesses have cosigned another history of the first ${head.treeSize} entries`,
+          message: `the witnesses have cosigned a different history of the first ${head.treeSize} entries`,
           checkpoints: [this.#checkpoint, note],
         });
       this.#witnessedSize = head.treeSize;
@@ -232,7 +232,7 @@ export class LogMonitor {
       this.#awaited = this.#witnessedSize < edge.size ? { size: edge.size, seenAt: askedAt } : undefined;
     if (this.#awaited === undefined || askedAt - this.#awaited.seenAt < this.#options.graceMs) return;
     const why = witnessing.isWitnessed
-      ? `the one that has is over ${head.treeSize}`
+      ? `the latest checkpoint with a quorum covers ${head.treeSize}`
       : describeWitnessing(witnessing);
     throw new AlarmError({
       kind: 'unwitnessed',
@@ -246,7 +246,7 @@ export class LogMonitor {
     const { newestTime, openedAt, isClosed } = this.#recomputed.facts;
     const { leaf = -1, intervalMs } = this.#recomputed.chains.commitments.newest ?? {};
     const promisedMs = (leaf > openedAt ? intervalMs : undefined) ?? FIRST_COMMITMENT_WITHIN_MS;
-    const allowedMs = maxSilenceMs ?? (isClosed ? 0 : Math.min(promisedMs, LONGEST_PROMISE_MS));
+    const allowedMs = maxSilenceMs ?? (isClosed ? 0 : Math.min(promisedMs, MAX_HEADS_INTERVAL_MS));
     // A future-dated entry must not extend the deadline.
     const heardAt = Math.min(this.#grownAt, Date.parse(newestTime) || this.#grownAt);
     // Allow the grace period twice: once for the next checkpoint and once for clock skew.
@@ -254,7 +254,7 @@ export class LogMonitor {
     const since = new Date(heardAt).toISOString();
     return {
       kind: 'silent',
-      message: isClosed ? `the broker has stopped at ${since}` : `no new signed entry since ${since}`,
+      message: isClosed ? `the broker stopped at ${since}` : `no new signed entry since ${since}`,
     };
   }
 
@@ -275,16 +275,16 @@ export class LogMonitor {
     if (outside !== undefined)
       return {
         kind: 'unlisted',
-        message: `a key was asked for at ${outside}, when by the list of origins this broker did not serve`,
+        message: `a key use was requested at ${outside}, when the list of origins says that this broker was not in service`,
       };
     return at > Date.parse(expires)
-      ? { kind: 'unlisted', message: `the list of origins has expired at ${expires}` }
+      ? { kind: 'unlisted', message: `the list of origins expired at ${expires}` }
       : undefined;
   }
 
   #headOf(note: string): TreeHead {
     const head = parseTreeHead(parseNote(note).text);
-    if (head.origin !== this.#options.origin) throw new TlogError(`the checkpoint is of ${head.origin}`);
+    if (head.origin !== this.#options.origin) throw new TlogError(`the checkpoint belongs to ${head.origin}`);
     return head;
   }
 }
@@ -317,6 +317,6 @@ async function beginsWith(log: PublishedLog, tree: Tree, beginning: Tree): Promi
   const actual = await treeRoot(size, nodes);
   const proof = await consistencyProof(size, tree.treeSize, nodes);
   if (size > 0 && !verifyConsistency(size, tree.treeSize, actual, tree.rootHash, proof))
-    throw new TlogError('the tiles are not what the checkpoint signed');
+    throw new TlogError('the tiles do not match the signed checkpoint');
   return equalHashes(actual, rootHash);
 }

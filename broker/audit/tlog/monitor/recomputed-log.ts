@@ -38,7 +38,7 @@ export interface RecomputedState {
 }
 
 /** Number of files to prefetch. */
-const AHEAD = 8;
+const PREFETCH_FILES = 8;
 const dropTile = (): void => undefined;
 
 export class RecomputedLog {
@@ -82,7 +82,7 @@ export class RecomputedLog {
     } catch (error) {
       const pruned = error instanceof MissingError ? await readPruned(log) : undefined;
       if (pruned === undefined || pruned.size <= next.edge.size || pruned.recordedAt >= size) throw error;
-      await next.#passOver(pruned, log);
+      await next.#skipPruned(pruned, log);
       await next.#read(size, log, findings, pruned);
     }
     return next;
@@ -97,7 +97,7 @@ export class RecomputedLog {
     }
   }
 
-  async #passOver({ size, entries }: Pruned, log: PublishedLog): Promise<void> {
+  async #skipPruned({ size, entries }: Pruned, log: PublishedLog): Promise<void> {
     const from = this.edge.size;
     for await (const tile of tilesBetween(log, 0, from, size))
       for (const hash of splitTile(tile, TILE_WIDTH).slice(this.edge.size % TILE_WIDTH))
@@ -146,7 +146,7 @@ async function* tilesBetween(
   const reading: Promise<[PromiseSettledResult<Uint8Array>]>[] = [];
   let index = Math.floor(from / TILE_WIDTH);
   while (index * TILE_WIDTH < size || reading.length > 0) {
-    for (; index * TILE_WIDTH < size && reading.length < AHEAD; index++)
+    for (; index * TILE_WIDTH < size && reading.length < PREFETCH_FILES; index++)
       reading.push(
         Promise.allSettled([requireTile(log, { level, index, width: tileWidth(size, 0, index) })]),
       );

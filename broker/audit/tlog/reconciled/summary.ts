@@ -88,10 +88,10 @@ export class ReconciliationSummary {
     const shown = [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];
     const more = this.findings - shown.length;
     return [
-      `${BETWEEN}: ${this.#workersUntil === undefined ? 'no comparison on record' : `last compared ${this.#workersUntil}`}`,
+      `${BETWEEN}: ${this.#workersUntil === undefined ? 'no reconciliation recorded' : `last compared ${this.#workersUntil}`}`,
       ...tokens.map((state) => `${AROUND}: ${state}`),
       ...shown,
-      ...(more === 0 ? [] : [`${more} more findings of reconciliation are not shown`]),
+      ...(more === 0 ? [] : [`${more} more reconciliation findings are not shown`]),
     ];
   }
 }

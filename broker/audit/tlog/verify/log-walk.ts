@@ -105,10 +105,10 @@ export class LogWalk {
       if (this.#chains.isAfterGap(firstLeaf)) await this.#resume();
       for (const entry of splitBundle(bytes)) this.#entry(entry);
       if (width === wanted) return true;
-      this.#miss(firstLeaf + width, firstLeaf + wanted);
+      this.#reportMissing(firstLeaf + width, firstLeaf + wanted);
       return false;
     }
-    this.#miss(firstLeaf, firstLeaf + wanted);
+    this.#reportMissing(firstLeaf, firstLeaf + wanted);
     // The leaf hashes are enough to continue the tree, but not the subjects' chains.
     const leaves = await readTile(this.#log, { level: 0, index, width: wanted });
     if (leaves === undefined) return false;
@@ -135,7 +135,7 @@ export class LogWalk {
       else if (kept !== undefined)
         this.#findings.add(
           'pruned-file',
-          `the file ${PRUNED} has another entry than ${tilePath(name)}`,
+          `an entry in the file ${PRUNED} does not match ${tilePath(name)}`,
           this.size,
         );
       this.#append(hash);
@@ -149,7 +149,7 @@ export class LogWalk {
       requireOnRecord(pruned, entry);
       this.#findings.add(
         'pruned',
-        `entries before ${pruned.size} were pruned, on record: their hashes are checked, their contents are not`,
+        `entries before ${pruned.size} were pruned, as the log records: their hashes are checked, their contents are not`,
         this.size,
       );
     } catch (error) {
@@ -171,7 +171,7 @@ export class LogWalk {
     }
   }
 
-  #miss(from: number, end: number): void {
+  #reportMissing(from: number, end: number): void {
     const which = end - from === 1 ? `entry ${from} is` : `entries ${from} to ${end - 1} are`;
     this.#findings.add('missing-entries', `${which} missing`, from);
   }
@@ -184,7 +184,7 @@ export class LogWalk {
     else {
       const { leaf, time } = fields;
       if (leaf !== leafIndex)
-        this.#findings.add('entry-index', `the entry says that it is entry ${leaf}`, leafIndex);
+        this.#findings.add('entry-index', `the entry claims to be entry ${leaf}`, leafIndex);
       this.#chains.check(fields, Buffer.from(hash).toString('base64url'), leafIndex, this.#findings);
       if (time < this.#lastTime)
         this.#findings.add('clock', `the clock went back from ${this.#lastTime} to ${time}`, leafIndex);
@@ -217,7 +217,7 @@ export class LogWalk {
     await this.#log.onTile?.(tile, isPublished);
     if (published === undefined) this.#findings.add('missing-tile', `${tilePath(tile)} is missing`);
     else if (published !== 'malformed' && !isPublished)
-      this.#findings.add('tile', `${tilePath(tile)} is not what its entries make`);
+      this.#findings.add('tile', `${tilePath(tile)} does not match its entries`);
   }
 
   async #published(tile: HashTile): Promise<Uint8Array | 'malformed' | undefined> {

@@ -104,21 +104,21 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const head = await readTreeHead(log, findings);
   const origin = (head ?? signed.head)?.origin;
   if (signed.head !== undefined && signed.head.origin !== origin)
-    findings.add('other-log', 'the checkpoint is of another log than the tree head');
+    findings.add('other-log', 'the checkpoint and the tree head belong to different logs');
   // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
   // entries.
   if (pruned !== undefined && pruned.recordedAt >= (signed.head?.treeSize ?? 0)) {
     findings.add(
       'missing-checkpoint',
-      `no checkpoint covers entry ${pruned.recordedAt}, which the file ${PRUNED} rests on`,
+      `no checkpoint covers entry ${pruned.recordedAt}, which authenticates the file ${PRUNED}`,
     );
     pruned = undefined;
   }
   const prunedBefore = pruned?.size ?? 0;
   const held: Held[] = [];
   if (signed.head !== undefined)
-    held.push({ head: signed.head, kind: 'root', otherwise: 'are not what the checkpoint signed' });
-  if (head !== undefined) held.push({ head, kind: 'root', otherwise: 'are not those of the tree head' });
+    held.push({ head: signed.head, kind: 'root', otherwise: 'do not match the signed checkpoint' });
+  if (head !== undefined) held.push({ head, kind: 'root', otherwise: 'do not match the tree head' });
   const treeSize = Math.max(0, ...held.map((one) => one.head.treeSize));
   if (witnessed !== undefined) held.push(witnessed.held);
   const given = [...keys, ...earlier];
@@ -128,18 +128,18 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
       const isOfOther = origin !== undefined && said.origin !== origin;
       // The log's other valid keys are known only after the walk.
       if (isOfOther || namesAny(note, given)) verifyCheckpoint(note, given);
-      if (isOfOther) throw new TlogError('it is of another log');
+      if (isOfOther) throw new TlogError('it belongs to another log');
       return said;
     });
     if (head === undefined) return [];
-    const held: Held = { head, kind: 'kept-checkpoint', otherwise: `are not what ${name} signed` };
+    const held: Held = { head, kind: 'kept-checkpoint', otherwise: `do not match ${name}` };
     return [{ name, note, held }];
   });
   for (const key of earlier)
     if (!keptCheckpoints.some(({ note }) => isSignedBy(note, key)))
       findings.add(
         'kept-checkpoint',
-        `no checkpoint is given that the earlier key ${key.name}+${Buffer.from(key.noteKeyId).toString('hex')} signed: what the log was before is not shown`,
+        `no given checkpoint is signed by the earlier key ${key.name}+${Buffer.from(key.noteKeyId).toString('hex')}: the log's earlier history is not verified`,
       );
   const lists: { readonly leafIndex: number; readonly list: string }[] = [];
   const reconciled = new ReconciliationSummary();
@@ -184,7 +184,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   if (isVerified && keys.some((key) => !currentKeys.includes(formatVerifierKey(key))))
     findings.add(
       'retired-key',
-      'a given verifier key is retired: pin the current key in its place, or whoever steals the old one can show you a log without that key list',
+      'a given verifier key is retired: pin the current key instead, or an attacker who steals the old key can present a log without that key list',
     );
   for (const {
     name,
@@ -195,7 +195,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     if (size > treeSize)
       findings.add(
         'kept-checkpoint',
-        `the log ends at ${treeSize} entries, and ${name} was signed over ${size}: it was cut off or put back, or is a copy from before`,
+        `the log ends at ${treeSize} entries, but ${name} was signed over ${size}: the log was truncated or rolled back, or is an older copy`,
       );
   const believed = isVerified || keys.length === 0 ? signed.head : undefined;
   const checkpointSize = believed?.treeSize ?? 0;

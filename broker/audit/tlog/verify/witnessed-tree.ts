@@ -24,7 +24,7 @@ interface WitnessedTree {
   readonly cosigners: Witnessing['cosigners'];
 }
 
-const UNPROVEN = 'it proves nothing against the holder of its key';
+const UNPROVEN = 'a rewrite by the holder of the log key cannot be detected';
 
 /**
  * Returns the tree that a quorum cosigned. If there is none, records a finding and returns undefined. Call this before
@@ -54,7 +54,7 @@ export async function readWitnessedTree(
     const head = parseTreeHead(parseNote(note).text);
     if (head.treeSize === 0) throw new TlogError('it covers no entry');
     return {
-      held: { head, kind: 'witness', otherwise: 'are not what the witnesses cosigned' },
+      held: { head, kind: 'witness', otherwise: 'do not match the witnessed checkpoint' },
       cosigners: witnessing.cosigners,
     };
   } catch (error) {
@@ -77,11 +77,11 @@ export function reportWitnessedTree(
   if (tree === undefined) return unwitnessed;
   const { origin, treeSize } = tree.held.head;
   if (log.origin !== undefined && origin !== log.origin)
-    findings.add('witness', 'the witnessed checkpoint is of another log');
+    findings.add('witness', 'the witnessed checkpoint belongs to another log');
   else if (treeSize > log.treeSize)
     findings.add(
       'missing-entries',
-      `the log ends at ${log.treeSize} entries, and witnesses have cosigned ${treeSize}: it was cut off, or \`${WITNESSED}\` was copied after \`checkpoint\``,
+      `the log ends at ${log.treeSize} entries, but witnesses have cosigned ${treeSize}: it was truncated, or \`${WITNESSED}\` was copied after \`checkpoint\``,
     );
   else if (tree.held.isCompared !== true && !findings.has('missing'))
     findings.add(
@@ -92,7 +92,7 @@ export function reportWitnessedTree(
   if (treeSize < log.treeSize)
     findings.add(
       'unwitnessed',
-      `the last ${log.treeSize - treeSize} entries are newer than the witnessed checkpoint: of them ${UNPROVEN}`,
+      `the last ${log.treeSize - treeSize} entries are newer than the witnessed checkpoint: for them, ${UNPROVEN}`,
     );
   return { witnessed: true, witnessedSize: treeSize, cosigners: tree.cosigners };
 }

@@ -92,7 +92,7 @@ class PolicyLines {
       throw new TlogError('expected group NAME any|all|NUMBER MEMBER...');
     const threshold = count === 'any' ? 1 : count === 'all' ? names.length : Number(count);
     if (threshold < 1 || threshold > names.length)
-      throw new TlogError(`the threshold is 1 to ${names.length}, the number of members`);
+      throw new TlogError(`the threshold must be 1 to ${names.length}, the number of members`);
     const members = names.map((member) => {
       if (this.#members.has(member)) throw new TlogError(`${member} is a member of a group already`);
       this.#members.add(member);
