@@ -1,11 +1,11 @@
-/** One encoding for all messages that mean the same, to compare or to hash. */
+/** Encodes messages canonically, so that equivalent messages can be compared or hashed. */
 
 import protobuf from 'protobufjs';
 import { messageType } from './codec.ts';
 
 /**
- * Encodes messages of this type so that what means the same is the same, whichever client made it: fields in their
- * order, those left out that say what their absence says, and those of `without`.
+ * Returns an encoder that gives equivalent messages the same bytes, whichever client built them. It writes fields in a
+ * fixed order, and omits default values and the fields in `without`.
  */
 export function canonicalEncoder(fullName: string, without: readonly string[]): (value: object) => Buffer {
   const type = messageType(fullName);
@@ -16,7 +16,7 @@ export function canonicalEncoder(fullName: string, without: readonly string[]): 
 interface SetField {
   readonly name: string;
   readonly isRepeated: boolean;
-  /** Present or absent, and not only equal to its default: a member of a oneof. */
+  /** True for a member of a oneof, where an explicit default value differs from an absent field. */
   readonly hasPresence: boolean;
   readonly message: readonly SetField[] | undefined;
 }

@@ -1,6 +1,6 @@
-/** What the broker tells the publication gateway of certificates: only what has changed, one bounded piece at a time. */
+/** Defines the incremental, size-limited certificate updates that the broker sends to the publication gateway. */
 
-/** The identifier of RFC 9773, section 4.1; the validity, in milliseconds of the Unix epoch; whether it is revoked. */
+/** `id` is the identifier of RFC 9773, section 4.1. The times are milliseconds since the epoch. */
 export type PublishedCertificate = readonly [
   id: string,
   notBefore: number,
@@ -9,24 +9,24 @@ export type PublishedCertificate = readonly [
 ];
 
 export type CertificateUpdate =
-  /** The next part of a CRL's DER. With the last one it takes the place of what is served at `path`. */
+  /** The next chunk of a DER CRL. After the last chunk, the CRL replaces the one served at `path`. */
   | { readonly kind: 'crl'; readonly path: string; readonly base64: string; readonly isLast: boolean }
   | {
       readonly kind: 'state';
-      /** The broker's time, milliseconds of the Unix epoch. */
+      /** The broker's time, in milliseconds since the epoch. */
       readonly now: number;
-      /** Paths of the CRLs that still hold: all others are withdrawn. */
+      /** Paths of the CRLs that are still valid. The gateway withdraws all others. */
       readonly crls: readonly string[];
-      /** Issued or revoked since the last update. */
+      /** Certificates issued or revoked since the last update. */
       readonly certificates: readonly PublishedCertificate[];
-      /** With these the gateway has all that there are. */
+      /** True if the gateway has every certificate after this update. */
       readonly isComplete: boolean;
-      /** Key identifiers, base64url, of the issuers whose certificates are all to be renewed at once. */
+      /** Base64url key identifiers of the issuers whose certificates should all be renewed immediately. */
       readonly renewNow: readonly string[];
     };
 
 /**
- * The way to one process of the gateway, for one update at a time. Resolves when the update is served, to how many certificates
- * that process has had no room for; to undefined when it has ended.
+ * Sends an update to one gateway process; only one may be in flight. Resolves once the update is served, with the
+ * number of certificates that exceeded the process's capacity, or with undefined if the process has exited.
  */
 export type CertificateOutlet = (update: CertificateUpdate) => Promise<number | undefined>;

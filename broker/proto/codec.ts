@@ -1,11 +1,11 @@
-/** Reads and writes messages of the contract, as its .proto files declare them. */
+/** Encodes and decodes the messages that the .proto files declare. */
 
 import { readdirSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import protobuf from 'protobufjs';
 
-// protobufjs is one for the whole process, and the process may be somebody else's (the client is a library): nothing of
-// it is configured or replaced here. What Lastmile reads otherwise is this reader, and the defaults of its own types.
+// The client is a library, so protobufjs may be shared with the host application. This file therefore never changes its
+// global configuration. It customises only this reader and the defaults of Lastmile's own types.
 
 const EMPTY = new Uint8Array(0);
 
@@ -19,8 +19,8 @@ class WireReader extends protobuf.BufferReader {
   }
 
   /**
-   * @throws RangeError for a string that announces more bytes than there are: protobufjs would cut it short, and a name
-   *   cut short is another name
+   * @throws RangeError if the string's declared length exceeds the remaining bytes. protobufjs would truncate it, which
+   * could turn one name into another.
    */
   override string(): string {
     const start = this.pos;
@@ -32,9 +32,9 @@ class WireReader extends protobuf.BufferReader {
 }
 
 /**
- * A Long, which protobufjs gives where the process has the package of that name, as the number that it gives otherwise and
- * declares as a Long all the same. Tree sizes and counts stay below 2^53 by construction (2^53 entries at 20,000 a second
- * are 14,000 years), and no caller-chosen value is a uint64.
+ * Converts a Long to a number. protobufjs returns a Long only if the `long` package is loaded, although its types
+ * always declare one. No precision is lost: callers choose no uint64 value, and tree sizes and counts stay below 2^53
+ * (14,000 years at 20,000 entries a second).
  */
 function asNumber(value: protobuf.Long | number): protobuf.Long {
   const number =
@@ -44,15 +44,18 @@ function asNumber(value: protobuf.Long | number): protobuf.Long {
 
 /** Encodes and decodes one protobuf message type. */
 export interface Codec<In, Out> {
-  /** @throws Error when `value` has a field of the wrong type */
+  /** @throws Error if `value` has a field of the wrong type */
   encode(value: In): Buffer;
-  /** @throws Error when `bytes` is not a message of this type. Unset scalar fields read as proto3 defaults. */
+  /**
+   * Unset scalar fields decode as their proto3 defaults.
+   * @throws Error if `bytes` is not a message of this type
+   */
   decode(bytes: Uint8Array): Out;
 }
 
 const root = new protobuf.Root();
 const base = fileURLToPath(new URL('./', import.meta.url));
-// google/protobuf/ comes with protobufjs; what else others have published is kept apart from what is ours.
+// protobufjs bundles google/protobuf/. Other external definitions are in third-party/.
 root.resolvePath = (_origin, target) => {
   if (target.startsWith('google/protobuf/')) return target;
   return `${base}${target.startsWith('lastmile/') ? '' : 'third-party/'}${target}`;
@@ -62,7 +65,7 @@ root.loadSync(
     'google/rpc/status.proto',
     'google/rpc/error_details.proto',
     'grpc/health/v1/health.proto',
-    // Those that are there: the client's package has none that only operators and auditors need.
+    // List the directory, because the client package omits the files that only operators and auditors need.
     ...readdirSync(`${base}lastmile/v1`)
       .filter((name) => name.endsWith('.proto'))
       .map((name) => `lastmile/v1/${name}`),
@@ -71,8 +74,8 @@ root.loadSync(
 );
 
 /**
- * An unset uint64 reads as the number 0 and not as a Long; unset `bytes` as no bytes, where protobufjs has an empty *array*,
- * which nothing that takes bytes takes.
+ * Makes an unset uint64 decode as the number 0 instead of a Long, and unset `bytes` as an empty Uint8Array instead of
+ * an empty array, which APIs that expect bytes reject.
  */
 function setDefaults(namespace: protobuf.NamespaceBase): void {
   for (const nested of namespace.nestedArray) {
@@ -92,7 +95,7 @@ function setDefaults(namespace: protobuf.NamespaceBase): void {
 }
 setDefaults(root);
 
-/** The codec of the message with this full name, such as `lastmile.v1.SignRequest`. */
+/** Returns the codec for a fully qualified message name, such as `lastmile.v1.SignRequest`. */
 export function codec<In extends object, Out extends object>(fullName: string): Codec<In, Out> {
   const type = root.lookupType(fullName);
   return {
@@ -105,12 +108,12 @@ function asBuffer(bytes: Uint8Array): Buffer {
   return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** The message with this full name, as the contract declares it. */
+/** Returns the reflection type for a fully qualified message name. */
 export function messageType(fullName: string): protobuf.Type {
   return root.lookupType(fullName);
 }
 
-/** Every method of every service of the public contract, in the order of the .proto files. */
+/** Lists the methods of all public services, in .proto order. */
 export function declaredMethods(): readonly DeclaredMethod[] {
   const methods: DeclaredMethod[] = [];
   for (const name of ['KeyUse', 'Attestation', 'Admin', 'Audit', 'Approvals'] as const) {

@@ -1,4 +1,4 @@
-/** `crypto.hash`, for code that the client shares with the broker: Node has it from 20.12 on, and the client runs on older ones. */
+/** Provides `crypto.hash` with a fallback, because the client also supports Node versions before 20.12. */
 
 import crypto from 'node:crypto';
 

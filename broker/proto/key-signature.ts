@@ -1,9 +1,9 @@
-/** Signatures with a workload's own key, as the SDK makes them and the broker checks them: `key_signature` of Attest. */
+/** Creates and verifies signatures by a workload's own key, such as Attest's `key_signature`. */
 
 import { constants, type KeyObject, type SigningOptions, sign, verify } from 'node:crypto';
 import { hash } from './hash.ts';
 
-/** How a key signs, as in JWS (RFC 7518, section 3; RFC 9864). */
+/** A key's JWS signature parameters (RFC 7518, section 3; RFC 9864). */
 interface KeyAlgorithm {
   readonly alg: 'ES256' | 'ES384' | 'ES512' | 'PS256' | 'Ed25519';
   readonly digest: string | null;
@@ -12,7 +12,7 @@ interface KeyAlgorithm {
 
 const RAW = { dsaEncoding: 'ieee-p1363' } as const;
 const PSS = { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: 32 };
-/** By curve, or by the type of the key. */
+/** Indexed by curve name or key type. */
 const ALGORITHMS: Readonly<Record<string, KeyAlgorithm>> = {
   prime256v1: { alg: 'ES256', digest: 'sha256', options: RAW },
   secp384r1: { alg: 'ES384', digest: 'sha384', options: RAW },
@@ -23,10 +23,10 @@ const ALGORITHMS: Readonly<Record<string, KeyAlgorithm>> = {
 
 export const WORKLOAD_KEYS = 'P-256, P-384, P-521, Ed25519, or RSA of 2048 to 8192 bits';
 
-/** The one algorithm of this public or private key. Undefined: it is not one of `WORKLOAD_KEYS`. */
+/** Returns the algorithm for a public or private key, or undefined if the key is not one of `WORKLOAD_KEYS`. */
 export function algorithmOfKey(key: KeyObject): KeyAlgorithm | undefined {
   const { namedCurve, modulusLength = 2048, publicExponent = 65537n } = key.asymmetricKeyDetails ?? {};
-  // The upper bounds keep a stranger from choosing how long a verification takes.
+  // The upper bounds stop an unauthenticated peer from making verification arbitrarily slow.
   if (modulusLength < 2048 || modulusLength > 8192 || publicExponent < 65537n || publicExponent >= 1n << 32n)
     return undefined;
   return ALGORITHMS[namedCurve ?? key.asymmetricKeyType ?? ''];
@@ -49,7 +49,7 @@ interface Evidence {
   readonly content: Uint8Array;
 }
 
-/** What `key_signature` signs: see AttestRequest in attestation.proto. */
+/** Builds the bytes that `key_signature` signs. See AttestRequest in attestation.proto. */
 export function attestSigningInput(request: {
   readonly challenge: Uint8Array;
   readonly evidence: readonly Evidence[];
@@ -68,7 +68,7 @@ export function attestSigningInput(request: {
   );
 }
 
-/** The JWK thumbprint with SHA-256 (RFC 7638) of a public or private key, base64url: `jkt`. */
+/** Returns the base64url SHA-256 JWK thumbprint (RFC 7638) of a public or private key, as used in `jkt`. */
 export function keyThumbprint(key: KeyObject): string {
   const { crv, e, kty, n, x, y } = key.export({ format: 'jwk' });
   return hash('sha256', JSON.stringify({ crv, e, kty, n, x, y }), 'base64url');

@@ -1,6 +1,6 @@
 /**
- * What the approvers' pages ask of the broker. A page sends JSON to the control gateway (`POST /api/<name>`), which
- * passes the text on unread; the broker alone decides (`console/server/webauthn-pages.ts`).
+ * Defines the calls from the approvers' pages to the broker. A page posts JSON to `/api/<name>` on the control gateway,
+ * which forwards it unparsed. The broker makes every decision, in `api/console/server/webauthn-pages.ts`.
  */
 export const PAGE_CALLS = [
   'sign-in-challenge',
@@ -14,20 +14,20 @@ export const PAGE_CALLS = [
 ] as const;
 export type PageCallName = (typeof PAGE_CALLS)[number];
 
-/** Longer bodies are refused by the gateway. */
+/** The gateway rejects longer bodies. */
 export const MAX_PAGE_BODY_BYTES = 16 * 1024;
 
 export interface PageCall {
   readonly name: PageCallName;
-  /** Address without the port, as the gateway says. */
+  /** The client's address without the port, as reported by the gateway. */
   readonly peer: string;
-  /** What the browser keeps of its sign-in: 32 random bytes, base64url. Undefined: no cookie. */
+  /** The sign-in cookie: 32 random bytes in base64url. Undefined if the browser sent none. */
   readonly signIn: string | undefined;
-  /** JSON, not looked at yet. */
+  /** Unparsed JSON. */
   readonly body: string;
 }
 
-/** Why a call was refused; the page has words for each. */
+/** Why a call was refused. The page has a message for each value. */
 export type PageRefusal =
   | 'signed-out'
   | 'request-invalid'
@@ -40,18 +40,18 @@ export type PageAnswer =
   | {
       readonly ok: true;
       readonly body: object;
-      /** A new secret for the browser to keep, or null: it is to forget the one it has. */
+      /** A new sign-in cookie to set, or null to clear the cookie. */
       readonly signIn?: string | null | undefined;
     }
   | {
       readonly ok: false;
       readonly reason: PageRefusal;
-      /** For the person in front of the page. */
+      /** Shown to the approver. */
       readonly message: string;
       readonly signIn?: null | undefined;
     };
 
-/** A passkey's answer to a challenge (AuthenticatorAssertionResponse, WebAuthn level 3, section 5.2.2): base64url each. */
+/** An AuthenticatorAssertionResponse (WebAuthn level 3, section 5.2.2), with each field in base64url. */
 export interface PasskeyAssertion {
   readonly credentialId: string;
   readonly authenticatorData: string;
@@ -60,16 +60,16 @@ export interface PasskeyAssertion {
 }
 
 export interface SignInChallenge {
-  /** base64url; what `sign-in` must come back with. */
+  /** The base64url challenge that the `sign-in` assertion must sign. */
   readonly challenge: string;
 }
 
-/** Body of `sign-in`: a `PasskeyAssertion`. Its answer, and that of `approvals`: */
+/** The response to `sign-in`, whose request body is a `PasskeyAssertion`. */
 export interface SignedIn {
   readonly approver: string;
-  /** base64url: the passkeys that this person can approve with. */
+  /** Base64url ids of the approver's passkeys. */
   readonly credentialIds: readonly string[];
-  /** RFC 3339: until then at most, and less when nothing is done. */
+  /** When the sign-in expires (RFC 3339). It expires earlier if the approver is idle. */
   readonly signedInUntil: string;
 }
 
@@ -77,50 +77,53 @@ export interface ApprovalSummary {
   readonly id: string;
   readonly operation: string;
   readonly key: string;
-  /** A SPIFFE ID; `<actor> for <subject>` where it acts for somebody. */
+  /** A SPIFFE ID, or `<actor> for <subject>` for a delegated request. */
   readonly requester: string;
   readonly rule: string;
   /** RFC 3339. */
   readonly notAfter: string;
   readonly approvals: number;
   readonly approvalsNeeded: number;
-  /** What this person has said already. */
+  /** This approver's vote so far. */
   readonly vote: 'approve' | 'reject' | 'none';
   readonly isEmergency: boolean;
 }
 
-/** Answer of `approvals`. */
+/** The response to `approvals`. */
 export interface ApprovalList extends SignedIn {
   readonly open: readonly ApprovalSummary[];
 }
 
-/** Answer of `approval` (body: `{ id }`). */
+/** The response to `approval`, whose request body is `{ id }`. */
 export interface ApprovalDetail extends ApprovalSummary {
   readonly state: string;
-  /** Why it is asked for, in the words of who asks; empty: nobody said. */
+  /** The requester's justification. Empty if none was given. */
   readonly why: string;
-  /** For each person who has approved and counts no more: who, and why. */
+  /** Names each approver whose vote no longer counts, with the reason. */
   readonly lostVotes: readonly string[];
-  /** The act as a person reads it, made by the broker from the document. */
+  /** A readable summary, which the broker renders from `document`. */
   readonly text: string;
-  /** The canonical document: the passkey signs the SHA-256 of domain and document. */
+  /** The canonical document. The passkey signs the SHA-256 of the domain separator and this text. */
   readonly document: string;
-  /** The same for people: what does not show is written out. */
+  /** `document` for display, with invisible characters escaped. */
   readonly documentText: string;
   readonly hasAttachment: boolean;
-  /** False: this person is not among those whose approval counts here with a passkey. */
+  /** True if this approver's passkey can approve the request. */
   readonly canApprove: boolean;
 }
 
-/** Answer of `attachment` (body: `{ id }`). */
+/** The response to `attachment`, whose request body is `{ id }`. */
 export interface AttachedContent {
   /** base64. */
   readonly content: string;
-  /** As a person reads it; of what is no text, the first bytes. */
+  /** The content for display. For binary content, only the first bytes. */
   readonly text: string;
 }
 
-/** Body of `approve`: `{ id }`, a `PasskeyAssertion`, and `contentProof` where content is attached; of `reject`: `{ id, reason }`. Answer of both: */
+/**
+ * The response to `approve` and `reject`. The body of `approve` has `id`, a `PasskeyAssertion` and, if there is an
+ * attachment, `contentProof`. The body of `reject` is `{ id, reason }`.
+ */
 export interface VoteTaken {
   readonly state: string;
 }

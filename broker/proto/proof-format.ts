@@ -1,27 +1,31 @@
-/** What the SDK and the broker must agree on about end-to-end proofs: see broker/identity/proof/README.md. */
+/** Defines the proof format that the SDK and the broker share. See docs/reference/credentials-and-proofs.md. */
 
 import { hash } from './hash.ts';
 
 export const PROOF_TYPE = 'dpop+jwt';
 
-/** A stream that was opened with a proof takes messages for so long: no gateway can hold one back for longer. */
+/** How long a stream opened with a proof accepts messages. This limits how long a gateway can delay one. */
 export const PROVEN_STREAM_MS = 120_000;
 
-/** The sequence number, big-endian, with which `SignStreamRequest.proof` begins. */
+/** Length of the big-endian sequence number at the start of `SignStreamRequest.proof`. */
 export const SEQUENCE_BYTES = 8;
 
-/** The methods whose `plaintext` is sealed when the proof has the claim `seal`. */
+/** The methods whose `plaintext` is encrypted to the caller if the proof has a `seal` claim. */
 export const SEALED_PATHS: ReadonlySet<string> = new Set([
   '/lastmile.v1.KeyUse/Decrypt',
   '/lastmile.v1.KeyUse/GenerateDataKey',
 ]);
 
-/** SHA-256, base64url: the form of `ath` and `rqh`. */
+/** Returns the base64url SHA-256, as used in the `ath` and `rqh` claims. */
 export function proofDigest(content: string | Uint8Array): string {
   return hash('sha256', content, 'base64url');
 }
 
-/** What one message of a stream signs. `jti`: of the proof that opened the stream. `message`: its bytes without `proof`. */
+/**
+ * Builds the bytes that one stream message's proof signs.
+ * @param jti the `jti` of the proof that opened the stream
+ * @param message the encoded message without its `proof` field
+ */
 export function streamSigningInput(jti: string, sequence: bigint, message: Uint8Array): Buffer {
   return Buffer.from(`lastmile-stream-v1\n${jti}\n${sequence}\n${proofDigest(message)}`);
 }

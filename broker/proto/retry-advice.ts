@@ -1,11 +1,12 @@
 /**
- * Which refusals may be made again unchanged, and when: the one answer for `google.rpc.RetryInfo`, for gRPC's pushback
- * trailer and for our own client.
+ * Decides which errors can be retried unchanged, and after how long. `google.rpc.RetryInfo`, gRPC's pushback trailer
+ * and the SDK all use these rules.
  *
- * Only what provably did not run is ever advised, because a stock client that retries has no way to ask what became of it.
+ * A retry is suggested only if the request provably did not run, because a generic gRPC client cannot check that
+ * itself.
  */
 
-/** What time alone may cure, and after how long, in milliseconds, another try is worth its while. */
+/** Transient reasons, each with the base retry delay in milliseconds. */
 const TRANSIENT: ReadonlyMap<string, number> = new Map([
   ['BUSY', 100],
   ['TOKEN_UNREACHABLE', 1_000],
@@ -17,7 +18,7 @@ export function isTransient(reason: string): boolean {
   return TRANSIENT.has(reason);
 }
 
-/** What a refusal says of itself. */
+/** The fields of an error that determine its retry delay. */
 interface Refused {
   readonly reason: string;
   readonly performed: string;
@@ -26,7 +27,7 @@ interface Refused {
 
 const RETRY_AFTER = /^(\d{1,9}(?:\.\d{1,9})?)s$/;
 
-/** Milliseconds after which a limit of the policy has room again; undefined: not refused by one, or used up for good. */
+/** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */
 export function limitHasRoomAfterMs({ reason, performed, metadata }: Refused): number | undefined {
   if (reason !== 'RATE_LIMITED' || performed !== 'no') return undefined;
   const [, seconds] = RETRY_AFTER.exec(metadata['retry_after'] ?? '') ?? [];
@@ -34,10 +35,10 @@ export function limitHasRoomAfterMs({ reason, performed, metadata }: Refused): n
 }
 
 /**
- * Milliseconds after which the same call may be made again; undefined: never, or not without asking what was performed.
+ * Returns the retry delay in milliseconds, or undefined if the error is permanent or the key may have been used.
  *
- * @param random from 0 up to 1: whoever is refused together should not come back together, as stock clients wait exactly so
- *   long
+ * @param random returns a number in [0, 1) for jitter. Generic clients wait exactly the suggested time, so without
+ * jitter they would all retry together.
  */
 export function retryAfterMs(refused: Refused, random: () => number = Math.random): number | undefined {
   const limitMs = limitHasRoomAfterMs(refused);

@@ -1,6 +1,6 @@
-/** What `Admin.RevokeCertificates` takes, for the broker and its command line. */
+/** Defines the reason codes and limits of `Admin.RevokeCertificates`, for the broker and the CLI. */
 
-/** CRLReason (RFC 5280, section 5.3.1), but for holds, which can be taken back, and attribute authorities. */
+/** CRLReason values (RFC 5280, section 5.3.1), except those for reversible holds and attribute authorities. */
 export const REASON_CODES: ReadonlyMap<string, number> = new Map([
   ['unspecified', 0],
   ['keyCompromise', 1],
@@ -11,5 +11,5 @@ export const REASON_CODES: ReadonlyMap<string, number> = new Map([
   ['privilegeWithdrawn', 9],
 ]);
 
-/** Of one call: what its entry in the log has room for. */
+/** Limits per call, chosen so that its audit entry fits. */
 export const MAX_REVOKED = { serials: 200, certificates: 8 } as const;

@@ -1,11 +1,11 @@
-/** A document as the broker makes it and the publication gateway serves it: nobody's request changes it. */
+/** Defines a document that the broker builds and the publication gateway serves unchanged for every request. */
 
 export interface StaticDocument {
-  /** From the root, such as `/payments/jwks.json`. */
+  /** An absolute path, such as `/payments/jwks.json`. */
   readonly path: string;
   /** Media type. */
   readonly type: string;
-  /** How long caches may go on with it without asking. */
+  /** How long caches may keep it without revalidating. */
   readonly maxAgeSeconds: number;
   readonly body: string;
 }
