@@ -1,5 +1,4 @@
-// The client of Lastmile for workloads, and all that its package shows. In one file because whoever calls it reads each
-// call beside the types that it takes.
+// The Lastmile client for workloads, and the public API of the `lastmile-client` package.
 
 import type { GetPublicKeyRequest } from '../proto/gen/lastmile/v1/GetPublicKeyRequest.ts';
 import type { KeyUseDefinition } from '../proto/gen/lastmile/v1/KeyUse.ts';
@@ -54,28 +53,28 @@ export type {
   SignJwtInput,
 } from './typed-signing.ts';
 
-/** Where the entry that tells of an operation stands in the audit log. */
+/** The position of an operation's entry in the audit log. Pass `leafIndex` to `getReceipt`. */
 export interface LogPosition {
   readonly origin: string;
   readonly leafIndex: number;
 }
 
-/** A key by its name; `version` pins one, otherwise the active one is used. */
+/** Selects a key by name. `version` pins a version; the default is the active version. */
 export interface KeyRef {
   readonly key: string;
   readonly version?: number;
 }
 
-/** The message itself, up to 1 MiB, or its digest by the algorithm's hash: exactly one of them. A string is UTF-8. */
+/** Either a message of up to 1 MiB or its digest under the algorithm's hash function. A string is encoded as UTF-8. */
 export type Content =
   | { readonly message: Uint8Array | string; readonly digest?: never }
   | { readonly digest: Uint8Array; readonly message?: never };
 
 type SignParameters = KeyRef &
   Content & {
-    /** JOSE name: ES256, ES384, ES512, Ed25519 (or EdDSA), RS256/384/512, PS256/384/512, ML-DSA-44/65/87. */
+    /** The JOSE algorithm: ES256, ES384, ES512, Ed25519 (or EdDSA), RS256/384/512, PS256/384/512 or ML-DSA-44/65/87. */
     readonly algorithm?: string;
-    /** ECDSA only: `raw` is r‖s (RFC 7518, section 3.4) and the default, `der` is RFC 3279, section 2.2.3. */
+    /** For ECDSA only: `raw` (default) is r‖s (RFC 7518, section 3.4), and `der` follows RFC 3279, section 2.2.3. */
     readonly signatureFormat?: 'raw' | 'der';
   };
 
@@ -96,16 +95,16 @@ export interface Verified {
 }
 
 export type EncryptInput = KeyRef & {
-  /** A256GCM or RSA-OAEP-256; needed only where the key has more than one. */
+  /** A256GCM or RSA-OAEP-256. Optional if the key has only one algorithm. */
   readonly algorithm?: string;
-  /** 1 byte to 64 KiB; a string is UTF-8. Larger: `generateDataKey`, and encrypt locally. */
+  /** 1 byte to 64 KiB. A string is encoded as UTF-8. For more data, call `generateDataKey` and encrypt locally. */
   readonly plaintext: Uint8Array | string;
-  /** Bound to the ciphertext, not stored in it; at most 64 KiB. */
+  /** Authenticated with the ciphertext but not stored in it. At most 64 KiB. */
   readonly associatedData?: Uint8Array | string;
 };
 
 export interface Encrypted {
-  /** Names its key, version and IV: it can be decrypted after rotation. */
+  /** Identifies its key, version and IV, so it can be decrypted after a rotation. */
   readonly ciphertext: Uint8Array;
   readonly version: number;
   readonly log: LogPosition;
@@ -124,9 +123,9 @@ export interface Decrypted {
 }
 
 export type MacInput = KeyRef & {
-  /** HS256, HS384 or HS512; needed only where the key has more than one. */
+  /** HS256, HS384 or HS512. Optional if the key has only one algorithm. */
   readonly algorithm?: string;
-  /** 1 byte to 1 MiB; a string is UTF-8. */
+  /** 1 byte to 1 MiB. A string is encoded as UTF-8. */
   readonly message: Uint8Array | string;
 };
 
@@ -149,33 +148,36 @@ export type DataKeyInput = KeyRef & {
 };
 
 export interface DataKey {
-  /** In the clear: use it now, then overwrite it. */
+  /** The unencrypted data key. Overwrite it after use. */
   readonly plaintext: Uint8Array;
-  /** What to keep; `decrypt` with the same associated data opens it. */
+  /** The encrypted data key, for storage. To recover it, call `decrypt` with the same associated data. */
   readonly wrapped: Uint8Array;
   readonly version: number;
   readonly log: LogPosition;
 }
 
 export interface PublicKey {
-  /** SubjectPublicKeyInfo (RFC 7468) of `jwk`. With `all`, followed by one block for each of `otherJwks`. */
+  /** The SubjectPublicKeyInfo of `jwk`, in PEM (RFC 7468). With `all`, one block follows for each of `otherJwks`. */
   readonly pem: string;
-  /** RFC 7517, with `kid` and `alg`. */
+  /** The public key as a JWK (RFC 7517), with `kid` and `alg`. */
   readonly jwk: Readonly<Record<string, unknown>>;
-  /** RFC 7638 thumbprint, SHA-256, base64url. */
+  /** The base64url SHA-256 JWK thumbprint (RFC 7638). */
   readonly kid: string;
   readonly version: number;
   readonly algorithms: readonly string[];
-  /** The other public keys, one per token, where the key cannot be replicated. Any of them may have signed. */
+  /** The other public keys, if each token holds its own key pair. Any of them may have signed. */
   readonly otherJwks: readonly Readonly<Record<string, unknown>>[];
-  /** Where no version was named: the one that will be used next, with all its public keys. Undefined: none is prepared. */
+  /** The upcoming version and its public keys. Undefined if none is prepared or the request pinned a version. */
   readonly next: { readonly version: number; readonly jwks: readonly PublicKey['jwk'][] } | undefined;
 }
 
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
-  /** Puts every public key in `pem`, where the key differs per token. */
+  /** Puts every public key in `pem`, if each token holds its own key pair. */
   readonly all?: boolean;
-  /** Promises that you verify with the keys in `next` too: a rotation then waits for you no longer. Not with `version`. */
+  /**
+   * Declares that your verifier also accepts the keys in `next`, so a rotation need not wait for it. Cannot be combined
+   * with `version`.
+   */
   readonly withNext?: boolean;
 }
 
@@ -188,7 +190,7 @@ export interface UsableKey {
 }
 
 export interface SignedJwt {
-  /** JWS in compact serialization (RFC 7515, section 7.1). */
+  /** The JWT in JWS compact serialization (RFC 7515, section 7.1). */
   readonly jwt: string;
   /** The version that signed. */
   readonly version: number;
@@ -196,7 +198,7 @@ export interface SignedJwt {
 }
 
 export interface SignedCertificate {
-  /** DER. */
+  /** The certificate in DER. */
   readonly certificate: Uint8Array;
   readonly pem: string;
   readonly version: number;
@@ -204,24 +206,27 @@ export interface SignedCertificate {
 }
 
 export interface SignedDsse {
-  /** DSSE v1, JSON. */
+  /** The DSSE v1 envelope, as JSON. */
   readonly envelope: Uint8Array;
   readonly version: number;
   readonly log: LogPosition;
 }
 
 export interface Receipt {
-  /** c2sp.org/tlog-proof@v1. */
+  /** The inclusion proof, in the format c2sp.org/tlog-proof@v1. */
   readonly receipt: string;
-  /** The entry's exact bytes: its leaf hash is SHA-256(0x00 ‖ entry). Empty when it is for auditors only. */
+  /** The entry's exact bytes; the leaf hash is SHA-256(0x00 ‖ entry). Empty if only auditors may read the entry. */
   readonly entry: Uint8Array;
-  /** 32 bytes. */
+  /** The entry's 32-byte leaf hash. */
   readonly leafHash: Uint8Array;
 }
 
-/** Signs many over one stream; `end()` waits for what is in flight. */
+/** Sends concurrent signing requests over one gRPC stream. Create it with `LastmileClient.signStream`. */
 export interface SigningStream extends AsyncDisposable {
-  /** @throws LastmileError; one refused call does not end the stream */
+  /**
+   * Signs a message or a digest. A refused request does not end the stream.
+   * @throws LastmileError
+   */
   sign(input: SignInput, options?: CallOptions): Promise<Signed>;
   end(): Promise<void>;
 }
@@ -252,7 +257,8 @@ const MAX_RESPONSE_BYTES = 4 * 1024 * 1024;
 const DEFAULT_MAX_IN_FLIGHT = 256;
 
 /**
- * Gets the workload's certificate (see `IdentityOptions`) and returns a client; the first call connects and, if need be, attests.
+ * Loads the workload's certificate (see `IdentityOptions`) and returns a client. The client connects, and attests if
+ * necessary, on its first call.
  *
  * ```ts
  * await using lastmile = await connect({
@@ -269,31 +275,35 @@ export async function connect(options: ConnectOptions): Promise<LastmileClient> 
   return new LastmileClient(await openTransport(options, MAX_RESPONSE_BYTES));
 }
 
-/** A workload's connection to the broker. Every call rejects with LastmileError and nothing else. */
+/**
+ * A workload's connection to the broker. Calls retry transient failures until their deadline, and reject only with
+ * `LastmileError`.
+ */
 export class LastmileClient implements AsyncDisposable {
   readonly #transport: Transport;
   readonly #closed = new AbortController();
 
-  /** Use `connect`. */
+  /** Call `connect` to create a client. */
   constructor(transport: Transport) {
     this.#transport = transport;
   }
 
-  /** As whom calls are made now, until when, and what is wrong with a newer SVID in the files, if anything. */
+  /** The SVID in use, its expiry, and the error from a failed renewal, if any. */
   get svid(): SvidState {
     return this.#transport.svid;
   }
 
-  /** What the broker sees of this client, and which rules name it. */
+  /** Returns this client's identity as the broker sees it, and the rules that name it. */
   identity(options: CallOptions = {}): Promise<Identity> {
     return ownIdentity(this.#transport, options);
   }
 
   /**
-   * A client whose calls act for the subject of this token (RFC 8693), with a credential of its own on the same connection.
-   * Keep it for as long as you act for that subject: each new one attests. Closing it leaves this client open.
+   * Returns a client that acts on behalf of the token's subject (RFC 8693). It shares this client's connection but has
+   * its own credential. Reuse it for the same subject, because each new one must attest. Closing it leaves this client
+   * open.
    *
-   * @param subjectToken an OIDC issuer's JWT, or a source that is asked again at each renewal
+   * @param subjectToken a JWT from an OIDC issuer, or a source that is read again at each renewal
    * @throws LastmileError REQUEST_INVALID
    */
   onBehalfOf(subjectToken: string | EvidenceSource): LastmileClient {
@@ -318,7 +328,11 @@ export class LastmileClient implements AsyncDisposable {
     );
   }
 
-  /** @param stream `maxInFlight`: requests with the broker at a time, default 256; further ones wait */
+  /**
+   * Opens a stream for high-throughput signing. Call `end` on it when you finish.
+   *
+   * @param stream `maxInFlight` limits concurrent requests (default 256); further requests wait in a queue
+   */
   signStream(stream: { readonly maxInFlight?: number } = {}): SigningStream {
     const inner = new SignStream(
       this.#transport,
@@ -331,7 +345,7 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /** A signature that does not verify is `valid: false`, not an error. */
+  /** Verifies a signature. An invalid signature resolves to `valid: false` instead of rejecting. */
   async verify(
     input: SignParameters & Pick<VerifyInput, 'signature'>,
     options: CallOptions = {},
@@ -347,13 +361,13 @@ export class LastmileClient implements AsyncDisposable {
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
   }
 
-  /** Every failure of decryption is the same CIPHERTEXT_REJECTED. */
+  /** Decrypts a ciphertext or a wrapped data key. Every decryption failure rejects with CIPHERTEXT_REJECTED. */
   async decrypt(input: DecryptInput, options: CallOptions = {}): Promise<Decrypted> {
     const response = await this.#transport.unary(DECRYPT, input, options);
     return { plaintext: bytes(response.plaintext), version: response.version, log: position(response.log) };
   }
 
-  /** The same under the key's active version; what is in it stays with the broker. */
+  /** Re-encrypts a ciphertext under the key's active version. The plaintext never leaves the broker. */
   async reEncrypt(input: DecryptInput, options: CallOptions = {}): Promise<Encrypted> {
     const response = await this.#transport.unary(RE_ENCRYPT, input, options);
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
@@ -364,7 +378,7 @@ export class LastmileClient implements AsyncDisposable {
     return { mac: bytes(response.mac), version: response.version, log: position(response.log) };
   }
 
-  /** A MAC that does not fit is `valid: false`, not an error. */
+  /** Verifies an HMAC. A mismatch resolves to `valid: false` instead of rejecting. */
   async verifyMac(input: VerifyMacInput, options: CallOptions = {}): Promise<VerifiedMac> {
     const { valid, version, log } = await this.#transport.unary(VERIFY_MAC, input, options);
     return { valid, version, log: position(log) };
@@ -380,7 +394,11 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /** @param length 1 to 1024 bytes */
+  /**
+   * Returns random bytes from a token's generator, mixed with bytes from the broker's operating system.
+   *
+   * @param length 1 to 1024 bytes
+   */
   async generateRandom(
     length: number,
     options: CallOptions = {},
@@ -390,8 +408,8 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * The public key. A key that the tokens cannot replicate differs per token, and each of them signs: a verifier then needs
-   * `jwk` and all of `otherJwks`.
+   * Returns a key's public key. If the tokens cannot replicate the key, each holds its own key pair and any of them may
+   * sign. A verifier then needs `jwk` and all of `otherJwks`.
    */
   async getPublicKey(input: PublicKeyInput, options: CallOptions = {}): Promise<PublicKey> {
     const response = await this.#transport.unary(GET_PUBLIC_KEY, input as GetPublicKeyRequest, options);
@@ -407,7 +425,7 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /** The keys that the caller may use; others do not show. */
+  /** Lists only the keys that this client may use. */
   async listKeys(options: CallOptions = {}): Promise<UsableKey[]> {
     const { keys } = await this.#transport.unary(LIST_KEYS, {}, options);
     return keys.map(({ key, activeVersion, purpose, algorithms, operations }) => ({
@@ -420,8 +438,8 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * The keys that the caller may use, with all their versions: what they are now, and anew whenever something has changed, the
-   * next version before it is used. Goes on over lost connections and restarts of the broker; ends with `signal` or `close`.
+   * Yields the caller's keys with all their versions, immediately and after every change. A new version appears before
+   * it is used. The watch survives lost connections and broker restarts, and ends on `signal` or `close`.
    *
    * ```ts
    * for await (const { keys } of lastmile.watchKeys({ keys: ['payments/jwt'] })) {
@@ -429,7 +447,7 @@ export class LastmileClient implements AsyncDisposable {
    * }
    * ```
    *
-   * @throws LastmileError while it has no first answer, and for what time does not cure
+   * @throws LastmileError if the first request fails, or later on an error that is not transient
    */
   watchKeys(watch: WatchOptions = {}): AsyncGenerator<WatchedKeys, void, undefined> {
     const { signal, ...options } = checkedOptions(watch);
@@ -438,26 +456,33 @@ export class LastmileClient implements AsyncDisposable {
     return watchKeys(this.#transport, options, stopped);
   }
 
-  /** Proof that one of the caller's own entries is in the log. @param leafIndex as in `log` of a result */
+  /**
+   * Returns an inclusion proof for one of the caller's own audit entries.
+   *
+   * @param leafIndex `log.leafIndex` from the operation's result
+   */
   async getReceipt(leafIndex: number, options: CallOptions = {}): Promise<Receipt> {
-    // Unset, it would mean entry 0.
+    // Validate it here, because the broker would read a missing value as entry 0.
     const request = { leafIndex: checkedInteger(leafIndex, 'leafIndex', Number.MAX_SAFE_INTEGER) };
     const { receipt, entry, leafHash } = await this.#transport.unary(GET_RECEIPT, request, options);
     return { receipt, entry: bytes(entry), leafHash: bytes(leafHash) };
   }
 
-  /** A page of the caller's own entries with their proofs, unverified. */
+  /** Returns a page of the caller's own audit entries with their proofs. The client does not verify them. */
   getTrail(question: TrailQuestion, options: CallOptions = {}): Promise<TrailPage> {
     return this.#transport.unary(GET_TRAIL, question, options);
   }
 
-  /** A JWT (RFC 7519) of these claims: the broker writes header, `iat`, `exp` and `jti`, and its rules read the rest. */
+  /**
+   * Builds and signs a JWT (RFC 7519). The broker sets the header, `iat`, `exp` and `jti`; rules can check the other
+   * claims.
+   */
   async signJwt(input: SignJwtInput, options: CallOptions = {}): Promise<SignedJwt> {
     const { jwt, version, log } = await this.#transport.unary(SIGN_JWT, jwtMessage(input), options);
     return { jwt, version, log: position(log) };
   }
 
-  /** An X.509 certificate within a profile of the policy. */
+  /** Issues an X.509 certificate under one of the policy's certificate profiles. */
   async signCertificate(input: SignCertificateInput, options: CallOptions = {}): Promise<SignedCertificate> {
     const request = certificateMessage(input);
     const response = await this.#transport.unary(SIGN_CERTIFICATE, request, options);
@@ -470,20 +495,20 @@ export class LastmileClient implements AsyncDisposable {
     };
   }
 
-  /** A DSSE envelope; of in-toto statements, rules read predicate type and subjects. */
+  /** Signs a DSSE envelope. For an in-toto statement, rules can check the predicate type and subjects. */
   async signDsse(input: SignDsseInput, options: CallOptions = {}): Promise<SignedDsse> {
     const { envelope, version, log } = await this.#transport.unary(SIGN_DSSE, dsseMessage(input), options);
     return { envelope: bytes(envelope), version, log: position(log) };
   }
 
   /**
-   * A JWS in compact serialization (RFC 7515, section 7.1), signed with `header.alg`.
+   * Signs a JWS with `header.alg` and returns its compact serialization (RFC 7515, section 7.1).
    *
-   * The header is signed as given. To name the key in it, take `kid` from `getPublicKey` and pin that `version`
-   * here: otherwise a rotation in between makes the name a wrong one. A key that is another on each of its tokens cannot be
-   * named before it signs: `signJwt` names the one that does.
+   * The header is signed as given. To include a `kid`, take it from `getPublicKey` and pin the same `version` here, so
+   * that a rotation cannot make it wrong. If each token holds its own key pair, the `kid` is not known before signing;
+   * use `signJwt`, which sets the right one.
    *
-   * @param payload bytes as they are, a string as UTF-8, anything else as JSON
+   * @param payload bytes are used unchanged, a string is encoded as UTF-8, and any other value as JSON
    */
   async signJws(
     header: { readonly alg: string } & Readonly<Record<string, unknown>>,
@@ -492,7 +517,7 @@ export class LastmileClient implements AsyncDisposable {
   ): Promise<string> {
     if (typeof checkedObject(header, 'header').alg !== 'string')
       throw invalidRequest('a JWS header needs `alg`');
-    // RFC 7797 changes what is signed; a verifier that does not know it would accept another payload.
+    // RFC 7797 changes the signing input. A verifier that does not support it would accept a different payload.
     if (header.b64 !== undefined) throw invalidRequest('unencoded payloads (`b64`) are not supported');
     const input = `${base64url(checkedPayload(header, 'header'))}.${base64url(checkedPayload(payload, 'payload'))}`;
     const { key, version, ...call } = checkedOptions(options);
@@ -510,8 +535,8 @@ export class LastmileClient implements AsyncDisposable {
   }
 
   /**
-   * Calls in flight come to their end; new ones are refused with CLIENT_CLOSED. A stream of `signStream` keeps its
-   * connection until it is ended itself. What is watched is watched no more.
+   * Closes the client and stops its watches. Calls in flight finish, and new calls reject with CLIENT_CLOSED. A
+   * `SigningStream` keeps its connection until you end it.
    */
   close(): void {
     this.#closed.abort();
@@ -527,7 +552,7 @@ function signRequest(input: SignParameters): SignRequest {
   const { key, version, algorithm, message, digest, signatureFormat } = checkedObject(input, 'input');
   if (!['raw', 'der'].includes(signatureFormat ?? 'raw'))
     throw invalidRequest("`signatureFormat` must be 'raw' or 'der'");
-  // The oneof on the wire would silently take one of the two.
+  // The protobuf oneof would silently drop one of the two.
   if ((message === undefined) === (digest === undefined))
     throw invalidRequest('give either `message` or `digest`');
   return {
@@ -543,7 +568,7 @@ function signed(response: SignResponse__Output): Signed {
   return { signature: bytes(response.signature), version: response.version, log: position(response.log) };
 }
 
-/** A copy: what protobufjs decodes is a view into the whole received message. */
+/** Copies the bytes, because protobufjs returns a view into the whole received message. */
 function bytes(view: Uint8Array): Uint8Array {
   return new Uint8Array(view);
 }

@@ -1,4 +1,4 @@
-/** What operators, auditors and approvers call on the control gateway: every method of Admin, Audit and Approvals. */
+/** The client for the control listener, which serves the Admin, Audit and Approvals services. */
 
 import { codec } from '../proto/codec.ts';
 import type { AdminDefinition } from '../proto/gen/lastmile/v1/Admin.ts';
@@ -16,23 +16,23 @@ import { openTransport } from './identity/open.ts';
 import type { CallOptions, ConnectOptions, Transport } from './transport/transport.ts';
 import { type RequestOf, type ResponseOf, unaryMethod } from './unary-method.ts';
 
-/** A page of the longest query: 1000 entries of at most 65,535 bytes (C2SP tlog-tiles). */
+/** Fits the largest query page: 1000 entries of at most 65,535 bytes (C2SP tlog-tiles). */
 const MAX_RESPONSE_BYTES = 68 * 1024 * 1024;
 
 const confirmed = codec<never, Confirmed__Output>('lastmile.v1.Confirmed');
 
-/** @throws as `connect` of client.ts does */
+/** Returns a client for the control listener. Throws the same errors as `connect` in client.ts. */
 export async function connectControl(options: ConnectOptions): Promise<ControlClient> {
   return new ControlClient(await openTransport(options, MAX_RESPONSE_BYTES));
 }
 
-/** Calls reject with LastmileError and nothing else. */
+/** Calls the control services by method name. Calls reject only with `LastmileError`. */
 export class ControlClient implements AsyncDisposable {
   readonly #transport: Transport;
-  /** In a cluster: hears with each change at which brokers it is in force, before its call resolves. Must not throw. */
+  /** In a cluster, reports which brokers have applied a change, before the call resolves. Must not throw. */
   onConfirmation: ((confirmation: Confirmation__Output) => void) | undefined;
 
-  /** Use `connectControl`. */
+  /** Call `connectControl` to create a client. */
   constructor(transport: Transport) {
     this.#transport = transport;
   }

@@ -1,4 +1,4 @@
-/** Public keys as the broker sends them: JWKs (RFC 7517) in JSON. */
+/** Parses the JWKs (RFC 7517) that the broker returns. */
 
 import { LastmileError } from './transport/errors.ts';
 

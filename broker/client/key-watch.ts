@@ -1,4 +1,4 @@
-/** What a client is told of its keys before they change: one long poll after the other, over lost connections too. */
+/** Watches keys for changes with repeated long polls, and reconnects after failures. */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import type { WatchKeysRequest } from '../proto/gen/lastmile/v1/WatchKeysRequest.ts';
@@ -8,50 +8,53 @@ import { isRetryable, LastmileError } from './transport/errors.ts';
 import type { Transport } from './transport/transport.ts';
 import { unaryMethod } from './unary-method.ts';
 
-/** A version of a key, with what verifiers need of it. */
+/** A key version and its public keys. */
 export interface WatchedVersion {
   readonly version: number;
   /** `pre-activation`, `active`, `suspended`, `deactivated`, `compromised`, `destroy-scheduled`, `destroying` or `destroyed`. */
   readonly state: string;
   readonly algorithms: readonly string[];
-  /** RFC 7638 thumbprints of its public keys: one, several where it is another key on each token, none of secret keys. */
+  /** RFC 7638 thumbprints: usually one, several if each token has its own key pair, and none for a secret key. */
   readonly kids: readonly string[];
-  /** The same as JWKs (RFC 7517). None once it is compromised, or is to be destroyed: forget what has its `kids`. */
+  /**
+   * The public keys as JWKs (RFC 7517). Empty once the version is compromised or scheduled for destruction; discard the
+   * keys in `kids` then.
+   */
   readonly jwks: readonly Readonly<Record<string, unknown>>[];
-  /** In pre-activation: from when on it is used at the earliest; undefined where nobody has planned it. */
+  /** For a version in pre-activation, its earliest activation time. Undefined if none is scheduled. */
   readonly usedFrom: Date | undefined;
 }
 
 export interface WatchedKey {
   readonly key: string;
   readonly purpose: string;
-  /** The oldest first. */
+  /** Oldest first. */
   readonly versions: readonly WatchedVersion[];
 }
 
-/** All keys that are watched, as they are now. */
+/** The current state of all watched keys. */
 export interface WatchedKeys {
   readonly keys: readonly WatchedKey[];
-  /** So many more did not fit: watch them by name. */
+  /** Number of keys that did not fit in the response. Watch them by name. */
   readonly leftOff: number;
 }
 
 export interface WatchOptions {
-  /** At most 100 names; without them, all keys that the caller may use. */
+  /** At most 100 key names. Defaults to all keys that the caller may use. */
   readonly keys?: readonly string[];
-  /** JOSE names of the algorithms that your verifier accepts: operators are refused a change of the key to another. */
+  /** The JOSE algorithms that your verifier supports. The broker then rejects a rotation to any other algorithm. */
   readonly accepts?: readonly string[];
   /** Ends the watch. */
   readonly signal?: AbortSignal;
-  /** For the first answer alone. */
+  /** Deadline for the first response only. */
   readonly deadlineMs?: number;
 }
 
 const WATCH_KEYS = unaryMethod<WatchKeysRequest, WatchKeysResponse__Output>('KeyUse', 'WatchKeys');
-/** The broker answers before that, and is asked again. */
+/** Deadline of each long poll. The broker responds before it passes. */
 const POLL_MS = 30_000;
 
-/** @param stopped fires when the watch is to end: then it does, without an error */
+/** @param stopped ends the watch without an error */
 export async function* watchKeys(
   transport: Transport,
   { keys = [], accepts = [], ...first }: Omit<WatchOptions, 'signal'>,
@@ -71,7 +74,7 @@ export async function* watchKeys(
     } catch (error) {
       if (stopped.aborted) return;
       if (isFirst || !mayPass(error)) throw error;
-      // It rejects for `stopped` alone.
+      // The delay rejects only when `stopped` aborts.
       await delay(transport.retryPolicy.backoff(failures++), undefined, { signal: stopped }).catch(
         () => undefined,
       );
@@ -83,7 +86,7 @@ export async function* watchKeys(
   }
 }
 
-/** Who watches has nobody to tell of an outage: it goes on where the next call would. A renewed SVID or JWT may be late, too. */
+/** True if the watch should retry. It outlasts outages, and also the late renewal of an SVID or JWT. */
 function mayPass(error: unknown): boolean {
   if (!(error instanceof LastmileError)) return false;
   const { reason } = error;

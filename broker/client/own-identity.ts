@@ -1,4 +1,4 @@
-/** What the broker sees of the caller: the answer of `Attestation.GetIdentity`. */
+/** Fetches the caller's identity with `Attestation.GetIdentity`. */
 
 import type { AppraisedEvidence__Output } from '../proto/gen/lastmile/v1/AppraisedEvidence.ts';
 import type { GetIdentityResponse__Output } from '../proto/gen/lastmile/v1/GetIdentityResponse.ts';
@@ -10,27 +10,27 @@ import { unaryMethod } from './unary-method.ts';
 export interface AppraisedEvidence {
   /** `x509-svid`, `jwt-svid` or `oidc`. */
   readonly kind: string;
-  /** `said`, `observed` or `hardware-signed`. */
+  /** From weakest to strongest: `said`, `observed` or `hardware-signed`. */
   readonly strength: string;
-  /** The issuer's name in the broker's configuration; of an SVID, its trust domain. */
+  /** The issuer's name in the broker's configuration or, for an SVID, its trust domain. */
   readonly issuer: string;
   readonly sub: string;
-  /** Those that rules see and entries record. */
+  /** The claims that rules can test and that audit entries record. */
   readonly claims: Readonly<Record<string, string>>;
   readonly issuedAt: Date | undefined;
-  /** It was a bearer token, bound to a key by whoever showed it first. */
+  /** True for a bearer token. The broker binds it to the key that presented it first. */
   readonly bearer: boolean;
-  /** SHA-256, hex, under which auditors find it. */
+  /** Hex SHA-256 by which auditors can fetch the evidence. */
   readonly digest: string;
 }
 
 export interface Identity {
   readonly spiffeId: string;
-  /** SHA-256, hex, of the credential, or of the X.509-SVID where there is none: as entries and freezes name it. */
+  /** Hex SHA-256 of the credential, or else of the X.509-SVID. Audit entries and freezes use this value. */
   readonly credentialSha256: string;
   readonly notAfter: Date;
   readonly evidence: readonly AppraisedEvidence[];
-  /** Undefined: the workload acts for itself. */
+  /** The subject of a delegated client. Undefined if the workload acts for itself. */
   readonly onBehalfOf:
     | {
         readonly subject: string;
@@ -38,9 +38,9 @@ export interface Identity {
         readonly priorActors: readonly string[];
       }
     | undefined;
-  /** The request carried a valid proof. */
+  /** True if the request carried a valid proof. */
   readonly proven: boolean;
-  /** The allow rules that name the workload. `missing`: what a rule asks of an identity and this one lacks. */
+  /** The allow rules that name the workload. `missing` lists a rule's identity requirements that are not met. */
   readonly rules: readonly {
     readonly id: string;
     readonly keys: readonly string[];

@@ -1,4 +1,4 @@
-/** Many signatures over one gRPC stream, which is opened anew when it breaks or its SVID is renewed. */
+/** Multiplexes signing requests over one gRPC stream, and reopens it after a failure or an SVID renewal. */
 
 import type { ClientDuplexStream, ServiceError } from '@grpc/grpc-js';
 import { codec, messageType } from '../proto/codec.ts';
@@ -22,7 +22,7 @@ interface Waiter {
   reject(error: LastmileError): void;
 }
 
-/** One gRPC stream. `waiting` is owned by SignStream; an id leaves it exactly once, with its outcome. */
+/** One gRPC stream. `SignStream` owns `waiting`, and removes each id exactly once, when its request settles. */
 interface Pipe {
   readonly stream: ClientDuplexStream<SignStreamRequest, SignStreamResponse__Output>;
   readonly waiting: Map<string, Waiter>;
@@ -35,10 +35,11 @@ interface Pipe {
 }
 
 /**
- * Many signatures in flight over one stream; each call resolves on its own, in any order.
+ * Sends concurrent signing requests over one stream. They resolve independently, in any order.
  *
- * At most `maxInFlight` requests are with the broker at a time; further calls wait for their turn within their
- * deadline. When the stream breaks, what was in flight is asked again over another, under the same id; when the SVID is renewed, new calls go over a new connection while the old stream drains.
+ * At most `maxInFlight` requests are outstanding; the rest queue until their deadline. If the stream breaks,
+ * outstanding requests are retried on a new one with the same idempotency key. After an SVID renewal, new requests use
+ * a new connection while the old stream drains.
  */
 export class SignStream {
   readonly #transport: Transport;
@@ -47,7 +48,7 @@ export class SignStream {
   #inFlight = 0;
   #nextId = 0;
   #pipe: Promise<Pipe> | undefined;
-  /** What `#pipe` came to, while it can be written to. */
+  /** The resolved value of `#pipe`, cached for the fast path. */
   #ready: Pipe | undefined;
   readonly #pipes = new Set<Pipe>();
   #isEnded = false;
@@ -59,7 +60,7 @@ export class SignStream {
 
   /** Signs one message or digest. @throws LastmileError */
   sign(request: SignRequest, options: CallOptions = {}): Promise<SignResponse__Output> {
-    // Checked before it is queued: a request that cannot be encoded would end the stream for all others.
+    // Validate before queueing, because an encoding failure would end the stream for every request.
     const requestId = requestIdFor(checkedOptions(options));
     const named = checkedMessage(SIGN_REQUEST, { ...request, ...approvalFields(options), requestId });
     return this.#transport.traced(PATH, (traceparent) => {
@@ -72,7 +73,7 @@ export class SignStream {
   async end(): Promise<void> {
     this.#isEnded = true;
     const opening = this.#pipe;
-    // An opening that fails rejects the call that wanted it; there is nothing to end then.
+    // If opening fails, the call that started it gets the error, and there is no stream to end.
     if (opening !== undefined) await Promise.allSettled([opening]);
     for (const pipe of this.#pipes) halfCloseWhenIdle(pipe, true);
     await Promise.all([...this.#pipes].map((pipe) => pipe.over));
@@ -97,7 +98,7 @@ export class SignStream {
     }
   }
 
-  /** A turn is handed on, not given back and taken again: nobody who comes later overtakes the queue. */
+  /** Hands the slot directly to the next waiter, so that a new request cannot jump the queue. */
   #passTurn(): void {
     const next = this.#turns.shift();
     if (next === undefined) this.#inFlight--;
@@ -115,7 +116,7 @@ export class SignStream {
     } catch (error) {
       const at = this.#turns.indexOf(mine!);
       if (at >= 0) this.#turns.splice(at, 1);
-      // It was handed to us in the very moment that we gave up.
+      // The slot arrived just as the wait was abandoned, so pass it on.
       else this.#passTurn();
       throw error;
     }
@@ -137,7 +138,7 @@ export class SignStream {
       try {
         pipe = await within(opening, patience, 'no');
       } catch (error) {
-        // It may have been the deadline of the call that began to open; ours may be later.
+        // The deadline may belong to the call that started opening the stream, and this call's may be later.
         const isOurs = patience.signal?.aborted || performance.now() >= patience.deadlineAt;
         if (error instanceof LastmileError && error.reason === 'DEADLINE_EXCEEDED' && !isOurs) continue;
         throw error;
@@ -153,7 +154,7 @@ export class SignStream {
     }
   }
 
-  /** Calls that come while a stream is being opened share the opening; one that failed is forgotten at once. */
+  /** Starts opening a stream that concurrent calls share. A failed attempt is not cached. */
   #startOpening(patience: Patience): Promise<Pipe> {
     const opening = this.#open(patience).catch((error: unknown) => {
       if (this.#pipe === opening) this.#pipe = undefined;
@@ -210,7 +211,7 @@ export class SignStream {
   }
 
   async #open(patience: Patience): Promise<Pipe> {
-    // The stream outlives the call that opens it: that caller's signal is not the stream's.
+    // The stream outlives the call that opens it, so it must not use that call's signal.
     const opened = await this.#transport.duplex<SignStreamRequest, SignStreamResponse__Output>(
       PATH,
       requestCodec,
@@ -239,7 +240,7 @@ export class SignStream {
     };
     pipe.stream.on('data', (response: SignStreamResponse__Output) => {
       const waiter = pipe.waiting.get(response.requestId);
-      // Given up here meanwhile, by deadline or abort.
+      // The request has already timed out or been aborted.
       if (waiter === undefined) return;
       pipe.waiting.delete(response.requestId);
       if (response.signed) waiter.resolve(response.signed);
@@ -262,8 +263,8 @@ export class SignStream {
 }
 
 /**
- * The end of a stream says nothing of the single requests on it: whatever the status claims, each of them may have
- * been performed. Only a stream that the broker's HTTP/2 never took is sure (`BROKER_UNREACHABLE`).
+ * Sets `performed` to `unknown`, because a stream's final status says nothing about its individual requests. The
+ * exception is `BROKER_UNREACHABLE`, where the broker never accepted the stream.
  */
 function ofWholeStream(error: LastmileError): LastmileError {
   if (error.performed === 'unknown' || error.reason === 'BROKER_UNREACHABLE') return error;
@@ -277,7 +278,7 @@ function ofWholeStream(error: LastmileError): LastmileError {
 
 const retiring = new WeakSet<Pipe>();
 
-/** With `retire`, no more is written: the stream is half-closed as soon as nothing waits on it. */
+/** Half-closes a retired stream once no request is waiting on it. `retire` marks the stream as retired. */
 function halfCloseWhenIdle(pipe: Pipe, retire: boolean): void {
   if (retire) retiring.add(pipe);
   if (retiring.has(pipe) && pipe.waiting.size === 0 && !pipe.isOver && !pipe.stream.writableEnded)

@@ -1,13 +1,16 @@
-/** A workload's own audit trail, in pages. */
+/** Defines the types for paging through a workload's own audit trail. */
 
-/** `since` and `until` (RFC 3339; default: now) for the first page, then `pageToken`. */
+/**
+ * The input of `getTrail`. For the first page, set `since` and `until` (RFC 3339; `until` defaults to now). For later
+ * pages, set `pageToken`.
+ */
 export interface TrailQuestion {
   readonly since?: string;
   readonly until?: string;
   readonly pageToken?: string;
 }
 
-/** See `GetTrailResponse` in key_use.proto. */
+/** One page of an audit trail. `GetTrailResponse` in key_use.proto describes the fields. */
 export interface TrailPage {
   readonly content: Uint8Array;
   readonly nextPageToken: string;

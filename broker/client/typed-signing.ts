@@ -1,4 +1,4 @@
-/** Typed signing: the broker builds what is signed, and rules look at what it says. */
+/** Builds the requests for typed signing, in which the broker constructs the document so that rules can inspect it. */
 
 import { pastedDer } from '../common/text/pem.ts';
 import type { SignCertificateRequest } from '../proto/gen/lastmile/v1/SignCertificateRequest.ts';
@@ -9,33 +9,41 @@ import { invalidRequest } from './transport/errors.ts';
 
 interface TypedKey {
   readonly key: string;
-  /** Pins a version; the active one otherwise. */
+  /** Pins a key version. Defaults to the active version. */
   readonly version?: number;
-  /** JOSE name; needed only where the key has more than one. */
+  /** The JOSE algorithm. Optional if the key has only one. */
   readonly algorithm?: string;
 }
 
 export type SignJwtInput = TypedKey & {
-  /** Without `iat`, `exp` and `jti`, which the broker writes, and `nbf`. At most 16 KiB; bytes are JSON, UTF-8. */
+  /**
+   * The claims, as an object or as UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker
+   * controls.
+   */
   readonly claims: Readonly<Record<string, unknown>> | Uint8Array;
-  /** From `iat` to `exp`: 1 second to 366 days. */
+  /** The time from `iat` to `exp`: 1 second to 366 days. */
   readonly lifetimeSeconds: number;
-  /** Header parameter `typ`, such as `at+jwt`; default `JWT`. */
+  /** The `typ` header parameter, such as `at+jwt`. Defaults to `JWT`. */
   readonly type?: string;
-  /** Whether there is `nbf`, the moment of signing; default: as the rules of the policy say, otherwise none. */
+  /**
+   * `now` sets `nbf` to the signing time, and `none` omits it. Defaults to the policy rule's setting, or else `none`.
+   */
   readonly notBefore?: 'now' | 'none';
 };
 
-/** Whom to certify: a CSR that proves possession of its key, or a bare key where the profile takes one. */
+/**
+ * The key and names to certify: a CSR, which proves possession, or a bare public key if the certificate profile allows
+ * one.
+ */
 export type CertificateApplicant =
   | {
-      /** PKCS#10: DER, or PEM as text. */
+      /** A PKCS#10 request, as DER bytes or a PEM string. */
       readonly csr: Uint8Array | string;
       readonly publicKey?: never;
     }
   | {
       readonly csr?: never;
-      /** SubjectPublicKeyInfo: DER, or PEM as text; `self` for the key that signs. */
+      /** A SubjectPublicKeyInfo, as DER bytes or a PEM string. `self` certifies the signing key. */
       readonly publicKey: Uint8Array | string;
       /** Such as `[{type: 'CN', value: 'api'}]`. */
       readonly subject?: readonly { readonly type: string; readonly value: string }[];
@@ -43,22 +51,22 @@ export type CertificateApplicant =
       readonly uris?: readonly string[];
       readonly emailAddresses?: readonly string[];
       readonly ipAddresses?: readonly string[];
-      /** With `self`, where the key is another on each of its tokens: which of them (RFC 7638 thumbprint). */
+      /** With `self`, selects the signing key by its RFC 7638 thumbprint if each token has its own key pair. */
       readonly kid?: string;
     };
 
 export type SignCertificateInput = TypedKey &
   CertificateApplicant & {
-    /** Of the policy's `certificateProfiles`. */
+    /** The name of one of the policy's `certificateProfiles`. */
     readonly profile: string;
-    /** Default: the profile's. */
+    /** Defaults to the certificate profile's lifetime. */
     readonly lifetimeSeconds?: number;
   };
 
 export type SignDsseInput = TypedKey & {
   /** Such as `application/vnd.in-toto+json`. */
   readonly payloadType: string;
-  /** 1 byte to 512 KiB, signed as it is; anything but bytes and text as JSON. */
+  /** 1 byte to 512 KiB. Bytes and strings are signed unchanged; an object is serialised as JSON. */
   readonly payload: Uint8Array | string | Readonly<Record<string, unknown>>;
 };
 
@@ -67,7 +75,7 @@ export function jwtMessage(input: SignJwtInput): SignJwtRequest {
   return { ...keyOf(input), claims: checkedPayload(claims, 'claims'), lifetimeSeconds, type, notBefore };
 }
 
-/** @throws LastmileError REQUEST_INVALID for text that is not the PEM it should be */
+/** @throws LastmileError REQUEST_INVALID if a string is not PEM of the expected type */
 export function certificateMessage(input: SignCertificateInput): SignCertificateRequest {
   const common = {
     ...keyOf(input),
@@ -76,7 +84,7 @@ export function certificateMessage(input: SignCertificateInput): SignCertificate
   };
   if (input.csr !== undefined) return { ...common, csr: der(input.csr, 'CERTIFICATE REQUEST') };
   const { publicKey, subject, dnsNames, uris, emailAddresses, ipAddresses, kid } = input;
-  // On the wire, an empty key asks the signing key to certify itself: only `self` may mean that.
+  // On the wire, an empty key makes the signing key certify itself. Allow that only for an explicit `self`.
   const spki =
     publicKey === 'self' ? new Uint8Array() : checkedBytes(der(publicKey, 'PUBLIC KEY'), 'publicKey');
   if (spki.length === 0 && publicKey !== 'self') throw invalidRequest('`publicKey` is empty');
@@ -92,7 +100,7 @@ export function dsseMessage(input: SignDsseInput): SignDsseRequest {
   };
 }
 
-/** PEM (RFC 7468) of a certificate. */
+/** Encodes a DER certificate as PEM (RFC 7468). */
 export function certificatePem(certificate: Uint8Array): string {
   const lines = Buffer.from(certificate)
     .toString('base64')
@@ -111,7 +119,7 @@ function keyOf(input: TypedKey): {
 
 function der(content: Uint8Array | string, label: string): Uint8Array {
   if (typeof content !== 'string') return content;
-  // OpenSSL has written `NEW CERTIFICATE REQUEST`, and still reads it.
+  // Older tools write `NEW CERTIFICATE REQUEST`, which OpenSSL still accepts.
   const [first] = pastedDer(content, label, `NEW ${label}`);
   if (first === undefined) throw invalidRequest(`the text is not PEM of a ${label}`);
   return first;

@@ -1,4 +1,4 @@
-/** The workload's X.509-SVID and the broker's trust bundle, as the SPIFFE Workload API streams them. */
+/** Gets the workload's X.509-SVID and the broker's trust bundle from the SPIFFE Workload API. */
 
 import { deferred } from '../transport/deferred.ts';
 import { invalidRequest, LastmileError } from '../transport/errors.ts';
@@ -6,7 +6,7 @@ import type { IdentityOptions } from '../transport/identity-options.ts';
 import type { Pems, SvidOrigin } from '../transport/svid.ts';
 import { WorkloadApi } from '../workload-api/workload-api.ts';
 
-/** @throws LastmileError REQUEST_INVALID when there is no address, or a wrong one */
+/** @throws LastmileError REQUEST_INVALID if the address is missing or malformed */
 export function workloadApiAt(
   given: string | true | undefined,
   { env = process.env }: IdentityOptions,
@@ -25,10 +25,11 @@ const missing = (text: string): LastmileError =>
   new LastmileError('SVID_MISSING', text, { code: 'UNAUTHENTICATED', performed: 'no' });
 
 /**
- * Waits up to `waitMs` for the first SVID: an agent needs a moment to learn of a workload that has just started. Later, while
- * the agent is away or has none, the last one stays in use until it expires. Without the broker's bundle, no call is made.
+ * Waits up to `waitMs` for the first SVID, because an agent needs time to discover a new workload. If the agent later
+ * becomes unavailable or has no SVID, the last one is used until it expires. If the broker's bundle is missing, calls
+ * fail.
  *
- * @param wanted `trustDomain` is the broker's: no other bundle may vouch for the broker
+ * @param wanted `trustDomain` is the broker's; only that domain's bundle may authenticate the broker
  */
 export async function agentOrigin(
   api: WorkloadApi,
@@ -42,7 +43,7 @@ export async function agentOrigin(
   const first = deferred<void>();
   api.watchX509Svids({
     onUpdate: ({ svids, bundles }) => {
-      // Kept from then on: a workload does not become another because the agent's list has changed its order.
+      // Pin the first SPIFFE ID, so that the identity does not change when the agent reorders its list.
       spiffeId ??= svids[0].spiffeId;
       const svid = svids.find((one) => one.spiffeId === spiffeId);
       const bundle = bundles.get(wanted.trustDomain);

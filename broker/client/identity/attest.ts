@@ -1,4 +1,4 @@
-/** One attestation: a challenge, then the evidence signed with the workload's key, over the same connection. */
+/** Performs one attestation: fetches a challenge, then sends the signed evidence on the same connection. */
 
 import { codec } from '../../proto/codec.ts';
 import type { AttestRequest } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
@@ -20,7 +20,7 @@ export interface Shown extends Jwt {
   readonly of: 'workload' | 'subject';
 }
 
-/** Fresh JWTs from every source in `options`, for the key of `lane`. */
+/** Fetches a fresh JWT from every source in `options`, for the channel's key. */
 export function gather(lane: Lane, options: IdentityOptions, patience: Patience): Promise<Shown[]> {
   const thumbprint = keyThumbprint(lane.svid.privateKey);
   const all = (of: Shown['of'], sources: EvidenceSource | readonly EvidenceSource[] = []) =>
@@ -30,7 +30,7 @@ export function gather(lane: Lane, options: IdentityOptions, patience: Patience)
   return Promise.all([...all('workload', options.evidence), ...all('subject', options.onBehalfOf)]);
 }
 
-/** Returns a credential that is bound to the certificate of `lane`. */
+/** Returns a credential that is bound to the channel's certificate. */
 export async function attest(
   lane: Lane,
   jwts: readonly Shown[],
@@ -68,7 +68,7 @@ const MAY_PASS: readonly string[] = [
   'EVIDENCE_UNVERIFIABLE',
 ];
 
-/** A failed attestation as the error of the call that waited for it. That call was not sent, whatever became of Attest. */
+/** Converts an attestation failure into the waiting call's error. That call was never sent, so `performed` is `no`. */
 export function asErrorOfCall(cause: unknown): LastmileError {
   if (!(cause instanceof LastmileError))
     return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {

@@ -1,4 +1,7 @@
-/** Keeps one credential fresh: attests before the first call, renews in the background, and again when it is refused. */
+/**
+ * Maintains one credential: attests before the first call, renews in the background, and attests again if the broker
+ * rejects it.
+ */
 
 import { type Connection, clientClosed, type Route, type Routes } from '../transport/connection.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
@@ -8,35 +11,41 @@ import { type Patience, within } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import { asErrorOfCall, attest, gather, type Shown } from './attest.ts';
 
-/** Times are monotonic milliseconds. */
+/** The current credential. Times are monotonic milliseconds. */
 interface Held {
   readonly credential: string;
   readonly jwts: readonly Shown[];
-  /** Has the certificate that the credential is bound to. Taken, so it stays open when a newer SVID retires it. */
+  /**
+   * The channel whose certificate the credential is bound to. It is retained, so it stays open after an SVID renewal.
+   */
   lane: Lane;
   renewAt: number;
   usableUntil: number;
-  /** Gives `lane` back when the credential ends, also if nobody calls `close`. */
+  /** Releases the channel when the credential expires, even if `close` is never called. */
   readonly timer: NodeJS.Timeout;
 }
 
-/** For one attestation, evidence included. Calls share it, so it is not the deadline of any of them. */
+/**
+ * Timeout for one attestation, including fetching evidence. Calls share an attestation, so their deadlines do not
+ * apply.
+ */
 const ATTEST_LIMIT_MS = 15_000;
-/** How long a refusal is the answer to further calls before broker and issuer are asked again. */
+/** How long a rejection is cached before the client contacts the issuer and the broker again. */
 const REFUSED_FOR_MS = 1000;
 const OUTAGE_FOR_MS = 50;
 const LONGEST_LIFETIME_MS = 86_400_000;
-/** A new credential may cure these. A freeze is not among them: the caller is told of it. */
+/** Errors that a new credential may fix. CREDENTIAL_FROZEN is excluded, so that the caller sees it. */
 const STALE = /^CREDENTIAL_(MISSING|INVALID|EXPIRED|REVOKED|WRONG_HOLDER)$/;
-/** A newer X.509-SVID may cure these. */
+/** Errors that a newer X.509-SVID may fix. */
 const OF_SVID = /^(SVID_|CREDENTIAL_FROZEN)/;
 
 const haveOneCertificate = (a: Lane, b: Lane): boolean =>
   a === b || a.svid.chain[0]?.fingerprint256 === b.svid.chain[0]?.fingerprint256;
 
 /**
- * Routes with a credential (RFC 9334: the Attester). Calls drive it, so an idle client attests nothing: the first call after
- * half of the lifetime starts a renewal and goes on with the credential it has. No call is ever sent without one.
+ * Adds a credential to every route; this is the Attester of RFC 9334. Only calls trigger attestation, so an idle client
+ * does nothing. The first call after half of the credential's lifetime starts a renewal and proceeds with the current
+ * credential. No call is sent without one.
  */
 export class Attester implements Routes {
   readonly #connection: Connection;
@@ -44,11 +53,11 @@ export class Attester implements Routes {
   readonly #clocks: SvidClocks;
   #held: Held | undefined;
   #attesting: Promise<void> | undefined;
-  /** The connection's lane when the last attestation began. */
+  /** The connection's current channel when the last attestation began. */
   #triedWith: Lane | undefined;
   #failure: { readonly error: LastmileError; readonly lane: Lane; readonly until: number } | undefined;
   readonly #abandoned = new AbortController();
-  /** Calls inside `take`. */
+  /** Number of calls waiting in `take`. */
   #waiting = 0;
   #isClosed = false;
 
@@ -88,7 +97,8 @@ export class Attester implements Routes {
     if (!(error instanceof LastmileError)) return error;
     if (STALE.test(error.reason)) {
       const held = this.#held;
-      // Calls that were refused together must not each discard the credential that the first of them has got since.
+      // When several calls are rejected together, the later ones must not discard the credential that the first one
+      // obtained.
       if (held !== undefined && held.credential === route.credential)
         held.usableUntil = Number.NEGATIVE_INFINITY;
       return new Retryable(error);
@@ -99,7 +109,7 @@ export class Attester implements Routes {
     return next;
   }
 
-  /** Leaves the connection open. An attestation goes on only while a call waits for it. */
+  /** Leaves the connection open. A running attestation continues only while a call is waiting for it. */
   close(): void {
     this.#isClosed = true;
     if (this.#waiting > 0) return;
@@ -107,7 +117,7 @@ export class Attester implements Routes {
     this.#hold(undefined);
   }
 
-  /** The route with the credential in hand, if that can be used. Starts a renewal that is due. */
+  /** Returns a route with the current credential, or undefined if it is unusable. Starts a renewal if one is due. */
   #route(newest: Lane): Route | undefined {
     const held = this.#held;
     const now = this.#clocks.now();
@@ -144,7 +154,7 @@ export class Attester implements Routes {
     );
   }
 
-  /** One at a time. Never rejects: the outcome is in `#held` or `#failure`. */
+  /** Starts an attestation or joins the running one. Never rejects; the result is stored in `#held` or `#failure`. */
   #attest(newest: Lane): Promise<void> {
     this.#attesting ??= this.#exchange(newest).finally(() => {
       this.#attesting = undefined;
@@ -162,7 +172,8 @@ export class Attester implements Routes {
     for (const one of [newest, old]) one.take();
     try {
       let jwts = await gather(lane, this.#options, patience);
-      // A JWT that was shown with the previous SVID's key is a replay with the new one: stay with that SVID while it lasts.
+      // The broker treats a JWT already presented with the old key as a replay, so keep using the old SVID while it is
+      // valid.
       const isRepeated = jwts.some(({ content }) => before?.jwts.some((jwt) => jwt.content.equals(content)));
       if (
         isRepeated &&
@@ -195,7 +206,7 @@ export class Attester implements Routes {
         lane,
         until: now + (error instanceof Retryable ? OUTAGE_FOR_MS : REFUSED_FOR_MS),
       };
-      // More often as the end comes nearer, and not with every call.
+      // Retry more often as expiry approaches, but not on every call.
       if (before !== undefined)
         before.renewAt = now + Math.max(REFUSED_FOR_MS, (before.usableUntil - now) / 8);
     } finally {

@@ -1,4 +1,4 @@
-/** Fetches the JWTs that a workload shows as evidence. No error of this file quotes one. */
+/** Fetches the JWTs that a workload presents as evidence. Error messages never quote a JWT. */
 
 import { readText } from '../../common/text/read-file.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
@@ -12,14 +12,16 @@ export interface Jwt extends Omit<ShownEvidence, 'of'> {
   readonly content: Buffer;
 }
 
-/** A source failed in a way that time may cure. */
+/** A transient failure of an evidence source. */
 class Outage extends Error {}
 
 const MAX_BYTES = 64 * 1024;
 
 /**
- * @param keyThumbprint of the key that the credential will be bound to (RFC 7638)
- * @throws LastmileError EVIDENCE_UNAVAILABLE, retryable where the source is only away
+ * Reads and decodes one JWT.
+ *
+ * @param keyThumbprint the RFC 7638 thumbprint of the key that the credential will be bound to
+ * @throws LastmileError EVIDENCE_UNAVAILABLE, which is retryable if the failure is transient
  */
 export async function fetchJwt(
   from: EvidenceSource,
@@ -106,7 +108,7 @@ async function fromGitHub(audience: string, options: IdentityOptions, signal: Ab
   return String(objectOf(await response.text().catch(away))?.['value']);
 }
 
-/** What is no JWT is never sent: a wrong path or variable must not hand some other secret to the broker. */
+/** Rejects anything but a JWT, so that a wrong path or variable cannot send another secret to the broker. */
 function decoded(text: string): Pick<Jwt, 'header' | 'claims'> {
   const parts = text.length <= MAX_BYTES && /^[\w-]+\.[\w-]+\.[\w-]*$/.test(text) ? text.split('.', 2) : [];
   const [header, claims] = parts.map((part) => objectOf(Buffer.from(part, 'base64url').toString()));
@@ -120,7 +122,7 @@ function objectOf(json: string): Record<string, unknown> | undefined {
     const value: unknown = JSON.parse(json);
     return typeof value === 'object' && value !== null ? (value as Record<string, unknown>) : undefined;
   } catch (error) {
-    // Its message quotes the text.
+    // Discard the error, because its message quotes the input.
     if (error instanceof SyntaxError) return undefined;
     throw error;
   }

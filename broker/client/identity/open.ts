@@ -1,4 +1,4 @@
-/** From the options of `connect` to a Transport that calls as that workload. */
+/** Builds an authenticated `Transport` from the options of `connect`. */
 
 import { checkedOptions, checkedString } from '../transport/arguments.ts';
 import { Connection } from '../transport/connection.ts';
@@ -12,7 +12,7 @@ import { agentOrigin, workloadApiAt } from './agent-svid.ts';
 import { Attester } from './attester.ts';
 import { selfSignedOrigin } from './self-signed.ts';
 
-/** Gets the client certificate; the first call connects and attests. @throws as `connect` of client.ts does */
+/** Loads the client certificate; the first call connects and attests. Throws the same errors as `connect`. */
 export async function openTransport(
   options: ConnectOptions,
   maxResponseBytes: number,
@@ -35,7 +35,7 @@ export async function openTransport(
   );
 }
 
-/** A transport on the connection of `transport`, with a credential of its own for this subject. */
+/** Returns a transport that shares the connection and has its own credential for this subject. */
 export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Transport {
   check(onBehalfOf, 'onBehalfOf');
   return transport.sharing(
@@ -63,7 +63,7 @@ function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | P
   );
 }
 
-/** The member that each source needs. */
+/** The required property of each kind of source. */
 const NEEDS: ReadonlyMap<unknown, string> = new Map(
   Object.entries({
     file: 'path',
@@ -74,7 +74,10 @@ const NEEDS: ReadonlyMap<unknown, string> = new Map(
   }),
 );
 
-/** Options often come from JSON, where no compiler has seen them. A subject that is missing must not mean "as myself". */
+/**
+ * Validates a source at run time, because options often come from JSON. A missing subject must fail rather than fall
+ * back to the workload's own identity.
+ */
 function check(source: EvidenceSource | undefined, option: string): void {
   const members: Record<string, unknown> = { ...source };
   const needed = NEEDS.get(members['from']);

@@ -1,4 +1,4 @@
-/** A self-signed client certificate over the workload's own key (RFC 8705, section 2.2). It names nobody. */
+/** Creates a self-signed client certificate for the workload's key (RFC 8705, section 2.2). It carries no identity. */
 
 import {
   createPrivateKey,
@@ -19,10 +19,10 @@ import { readPem, type SvidOrigin } from '../transport/svid.ts';
 const DAY_MS = 86_400_000;
 
 /**
- * One key for the client's whole life, and a new certificate over it each day.
+ * Uses one key for the client's lifetime, and issues a new certificate for it each day.
  *
- * @param wall milliseconds since the epoch
- * @throws LastmileError SVID_INVALID when `keyFile` cannot be used
+ * @param wall returns milliseconds since the epoch
+ * @throws LastmileError SVID_INVALID if `keyFile` cannot be used
  */
 export async function selfSignedOrigin(
   { keyFile, trustBundleFile }: SelfSigned,
@@ -65,7 +65,7 @@ async function keptKey(file: string): Promise<KeyObject> {
   }
 }
 
-/** Linked into place when it is whole: of processes that start together one wins, and all read that one's key. */
+/** Creates the file atomically with a hard link. If several processes race, one wins and all of them read its key. */
 async function createKeyFile(file: string): Promise<void> {
   const draft = `${file}.${randomBytes(6).toString('hex')}`;
   try {
@@ -78,7 +78,7 @@ async function createKeyFile(file: string): Promise<void> {
   }
 }
 
-/** One DER item of less than 64 KiB. Written by hand because the client depends on no X.509 library. */
+/** Encodes one DER item of less than 64 KiB. The client has no X.509 dependency that could do it. */
 function der(tag: number, ...parts: readonly Buffer[]): Buffer {
   const content = Buffer.concat(parts);
   const { length } = content;
@@ -103,7 +103,7 @@ function time(ms: number): Buffer {
   return text < '2050' ? der(0x17, Buffer.from(text.slice(2))) : der(0x18, Buffer.from(text));
 }
 
-/** PEM; valid from a day before `now` until two days after it. */
+/** Returns a PEM certificate that is valid from one day before `now` until two days after it. */
 function certificateOver(key: KeyObject, now: number): Buffer {
   const serial = der(0x02, hex('01'), randomBytes(15));
   const validity = sequence(time(now - DAY_MS), time(now + 2 * DAY_MS));

@@ -1,18 +1,18 @@
-/** Makes end-to-end proofs with the workload's key: that of a call, and those of a stream's messages. */
+/** Signs proofs of possession with the workload's key, for unary calls and for stream messages. */
 
 import { createPublicKey, type KeyObject, randomUUID } from 'node:crypto';
 import { codec } from '../../proto/codec.ts';
 import { algorithmOfKey, signWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE, proofDigest, SEQUENCE_BYTES, streamSigningInput } from '../../proto/proof-format.ts';
 
-/** Who proves what to whom. */
+/** The inputs that every proof needs. */
 export interface Proving {
-  /** Private. */
+  /** The workload's private key. */
   readonly key: KeyObject;
-  /** The broker's SPIFFE ID, then the gRPC path. */
+  /** The broker's SPIFFE ID followed by the gRPC path. */
   readonly htu: string;
   readonly credential?: string | undefined;
-  /** The broker's. Without it, the answer is a refusal that names it. */
+  /** The broker's nonce. If it is missing, the broker rejects the request and returns the nonce in the error. */
   readonly nonce?: string | undefined;
   /** Milliseconds since the epoch. */
   readonly now: number;
@@ -36,12 +36,14 @@ function jws({ key, htu, credential, nonce, now }: Proving, claims: object): str
   return `${signed}.${signWithKey(key, Buffer.from(signed)).toString('base64url')}`;
 }
 
-/** `lastmile-proof` for one attempt. `seal`: the public JWK to which the result is to be encrypted. */
+/** Returns the `lastmile-proof` value for one attempt. `seal` is the public JWK to encrypt the result to. */
 export function unaryProof(proving: Proving, request: Uint8Array, seal?: object): string {
   return jws(proving, { jti: randomUUID(), rqh: proofDigest(request), seal });
 }
 
-/** `lastmile-proof` for a stream. `signed` appends the field `proof` to each message, in the order in which they are sent. */
+/**
+ * Returns a stream's `lastmile-proof` value. Call `signed` on each message, in send order, to append its `proof` field.
+ */
 export function streamProof(proving: Proving): {
   readonly proof: string;
   readonly signed: (message: Uint8Array) => Buffer;

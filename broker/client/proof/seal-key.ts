@@ -1,8 +1,13 @@
-/** A key for one call, to which the broker encrypts the plaintext. By node:crypto, so that the client needs no JOSE library. */
+/**
+ * Generates a single-use key to which the broker encrypts a plaintext. It uses node:crypto to avoid a JOSE dependency.
+ */
 
 import { createDecipheriv, createECDH, createHash } from 'node:crypto';
 
-/** The Concat KDF (RFC 7518, section 4.6.2): round 1 before the secret; after it A256GCM, no party information, 256 bits. */
+/**
+ * Concat KDF inputs (RFC 7518, section 4.6.2): the round number, then OtherInfo (A256GCM, no party information, 256
+ * bits).
+ */
 const ROUND = Buffer.from([0, 0, 0, 1]);
 const OTHER_INFO = Buffer.from('\0\0\0\x07A256GCM\0\0\0\0\0\0\0\0\0\0\x01\0', 'latin1');
 const UNCOMPRESSED = Buffer.from([4]);
@@ -11,7 +16,7 @@ const decoded = (text = ''): Buffer => Buffer.from(text, 'base64url');
 
 export class SealKey {
   readonly #ecdh = createECDH('prime256v1');
-  /** Public: the claim `seal` of the proof. */
+  /** The public key, sent in the proof's `seal` claim. */
   readonly jwk: object;
 
   constructor() {
@@ -24,7 +29,7 @@ export class SealKey {
     };
   }
 
-  /** @throws Error unless `jwe` is a compact JWE with ECDH-ES and A256GCM for this key, unchanged */
+  /** @throws Error unless `jwe` is an intact compact JWE (ECDH-ES, A256GCM) for this key */
   open(jwe: string): Buffer {
     const [header = '', , iv, ciphertext, tag] = jwe.split('.');
     const { epk } = JSON.parse(decoded(header).toString()) as { epk: { x: unknown; y: unknown } };

@@ -12,7 +12,7 @@ import { invalidRequest, type LastmileError } from './errors.ts';
 type MessageType = ReturnType<typeof messageType>;
 type Field = MessageType['fieldsArray'][number];
 
-/** The `bytes` fields that take a string, as UTF-8. For a digest, signature or ciphertext, it could be hex or base64. */
+/** The `bytes` fields that accept a UTF-8 string. In other fields a string is ambiguous: it could be hex or base64. */
 const TEXT_FIELDS: ReadonlySet<string> = new Set(['message', 'plaintext', 'associatedData', 'requestId']);
 
 function mustBe(name: string, expected: string): LastmileError {
@@ -32,7 +32,7 @@ export function checkedString(value: unknown, name: string): string {
   return value;
 }
 
-/** Also takes a bigint, or decimal digits as they come from an environment variable. */
+/** Also accepts a bigint, or a decimal string such as the value of an environment variable. */
 export function checkedInteger(value: unknown, name: string, max: number): number {
   const isNumeric = typeof value === 'bigint' || (typeof value === 'string' && /^\d+$/.test(value));
   const number = isNumeric ? Number(value) : value;
@@ -57,7 +57,7 @@ export function checkedBytes(value: unknown, name: string): Uint8Array {
   throw mustBe(name, "a Uint8Array, not a string: decode it first, as in Buffer.from(text, 'base64')");
 }
 
-/** Bytes as they are, a string as UTF-8, anything else as JSON. */
+/** Returns bytes unchanged, encodes a string as UTF-8, and serialises any other value as JSON. */
 export function checkedPayload(value: unknown, name: string): Uint8Array {
   const bytes = typeof value === 'string' ? Buffer.from(checkedString(value, name)) : binary(value);
   if (bytes !== undefined) return bytes;
@@ -72,7 +72,7 @@ export function checkedPayload(value: unknown, name: string): Uint8Array {
   }
 }
 
-/** A copy of `request` in which each field has the type that the contract declares. Null and undefined fields are unset. */
+/** Returns a copy of `request` with each field converted to its protobuf type. Drops null and undefined fields. */
 export function checkedMessage<T extends object>(type: MessageType, request: T): T {
   const checked: Record<string, unknown> = {};
   for (const field of type.fieldsArray) {
@@ -98,7 +98,7 @@ function checkedField({ name, type, resolvedType }: Field, value: unknown): unkn
       if (typeof value !== 'boolean') throw mustBe(name, 'true or false');
       return value;
     default:
-      // Workloads' requests have no other scalars than unsigned integers and enums.
+      // The only other scalars in workload requests are unsigned integers and enums.
       return checkedInteger(value, name, type === 'uint64' ? Number.MAX_SAFE_INTEGER : 2 ** 32 - 1);
   }
 }
@@ -111,10 +111,10 @@ const NUMBER: OptionRule = [
 ];
 const BOOLEAN: OptionRule = ['true or false', (value) => typeof value === 'boolean'];
 const FUNCTION: OptionRule = ['a function', (value) => typeof value === 'function'];
-/** Or false, as in `svid: isProduction && files`. */
+/** Also accepts false, as in `svid: isProduction && files`. */
 const OBJECT: OptionRule = ['an object', (value) => typeof value === 'object' || value === false];
 
-/** The options of `connect`, of calls and of streams. */
+/** Type checks for the options of `connect`, calls and streams. */
 const OPTION_RULES = Object.entries<OptionRule>({
   deadlineMs: NUMBER,
   maxAttempts: NUMBER,

@@ -1,4 +1,4 @@
-/** The connection to a broker: follows the client's certificate, and finds out why it does not come up. */
+/** Manages the connection to a broker: certificate renewal, failover between targets, and diagnosis of failures. */
 
 import { LastmileError, Retryable } from './errors.ts';
 import { explain, type Probe, parseTargets, probe, type Target } from './handshake.ts';
@@ -9,45 +9,45 @@ import { ownFault } from './own-svid.ts';
 import { deadlineExceeded, type Patience } from './retry.ts';
 import type { Svid, SvidClocks, SvidSource } from './svid.ts';
 
-/** As whom a client calls now. */
+/** The client's current identity and the state of its renewal. */
 export interface SvidState {
-  /** Empty with a self-signed certificate: `identity()` asks the broker. */
+  /** Empty with a self-signed certificate. Call `identity()` to get the SPIFFE ID from the broker. */
   readonly spiffeId: string;
-  /** When the SVID in use ends. */
+  /** When the current SVID expires. */
   readonly notAfter: Date;
-  /** Why there is no newer SVID or credential in use: it cannot be had, or the broker refuses it. The previous one serves on. */
+  /** Why a newer SVID or credential is unavailable or was rejected. The previous one remains in use. */
   readonly refusal: LastmileError | undefined;
 }
 
-/** What one attempt goes with. The workload's key is `lane.svid.privateKey`. */
+/** The channel and credential for one attempt. The workload's key is `lane.svid.privateKey`. */
 export interface Route {
   readonly lane: Lane;
-  /** Bound to the lane's certificate. Absent: the X.509-SVID alone says who calls. */
+  /** Bound to the channel's certificate. If absent, the X.509-SVID alone identifies the caller. */
   readonly credential?: string;
 }
 
-/** Where attempts get their routes: a Connection, or something above it that adds credentials. */
+/** Supplies a route for each attempt. `Connection` implements it, and `Attester` wraps that to add credentials. */
 export interface Routes {
   /** Why the last attestation failed, if it did. */
   readonly refusal?: LastmileError | undefined;
-  /** Its lane is connected, and the caller releases it. Whatever goes wrong here was not sent: `performed: no`. */
+  /** Returns a route with a connected channel, which the caller must release. Errors have `performed: no`. */
   take(patience: Patience): Promise<Route>;
-  /** False once new calls go another way. */
+  /** False once new calls use a different route. */
   isCurrent(route: Route): boolean;
-  /** What to throw for a request refused with `error`: an error that is retried, if another route may succeed. */
+  /** Returns the error to throw for a refused request. It is retryable if a renewed SVID or credential may succeed. */
   orRenewed(error: unknown, route: Route): Promise<unknown>;
   close(): void;
 }
 
 const PROBE_TIMEOUT_MS = 2000;
-/** Of several targets, one that says nothing for so long makes way for the next, which is given twice as long. */
+/** With several targets, the initial connect timeout. After a timeout, the next target gets twice as long. */
 const CONNECT_MS = 1000;
-/** Brokers that all refuse alike are not gone through faster than this. */
+/** Minimum interval between failovers, in case every broker returns the same error. */
 const LEAVE_EVERY_MS = 1000;
-/** What is wrong with one broker, and need not be with the next. */
+/** Errors that may affect only one broker, so another is worth trying. */
 const OF_ONE_BROKER = /^(STATE_UNAVAILABLE|AUDIT_UNAVAILABLE|TOKEN_UNREACHABLE|DEADLINE_EXCEEDED)$/;
 
-/** Owns its certificate source. Nothing is dialled before the first `take`. */
+/** Owns its `SvidSource`. It does not dial until the first `take`. */
 export class Connection implements Routes {
   readonly #targets: readonly Target[];
   readonly #now: () => number;
@@ -55,7 +55,7 @@ export class Connection implements Routes {
   readonly #source: SvidSource;
   readonly #lanes: Lanes;
   readonly #diagnoses = new Map<Target, Promise<Probe>>();
-  /** Where new lanes lead, among the targets. */
+  /** Index of the target for new channels. */
   #at: number;
   #connectMs = CONNECT_MS;
   #leftAt = Number.NEGATIVE_INFINITY;
@@ -68,7 +68,7 @@ export class Connection implements Routes {
     seams: Partial<SvidClocks> & { readonly firstTarget?: number },
   ) {
     this.#targets = parseTargets(options.target);
-    // Clients with the same list spread over it.
+    // A random start spreads clients over the targets.
     this.#at = seams.firstTarget ?? Math.floor(Math.random() * this.#targets.length);
     this.#now = seams.now ?? (() => performance.now());
     this.#brokerId = options.brokerId;
@@ -93,7 +93,7 @@ export class Connection implements Routes {
     };
   }
 
-  /** The source has withdrawn the bundle of the broker's trust domain. */
+  /** True if the source has withdrawn the bundle of the broker's trust domain. */
   get #isDistrusted(): boolean {
     return this.#source.refusal?.reason === 'BROKER_UNTRUSTED';
   }
@@ -102,7 +102,7 @@ export class Connection implements Routes {
     return this.newestLane() === lane;
   }
 
-  /** The lane that new calls go over, connected or not; undefined where `take` would refuse. */
+  /** Returns the channel for new calls, connected or not, or undefined if `take` would throw. */
   newestLane(): Lane | undefined {
     const svid = this.#source.current();
     if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
@@ -110,7 +110,7 @@ export class Connection implements Routes {
     return this.#lanes.isClosed || this.#isDistrusted ? undefined : this.#lanes.current;
   }
 
-  /** Calls in flight come to their end; new ones are refused. */
+  /** Lets calls in flight finish, and rejects new ones. */
   close(): void {
     this.#lanes.close();
     this.#source.close();
@@ -119,7 +119,7 @@ export class Connection implements Routes {
   async take(patience: Patience): Promise<Route> {
     const svid = this.#source.current();
     this.#lanes.adopt(svid instanceof Promise ? await svid : svid);
-    // A connection is only made with what is in the files at that moment: a root that was removed is not trusted once more.
+    // Reread the files before connecting, so that a removed root is never trusted for a new connection.
     if (!this.#lanes.isClosed && !this.#lanes.current.isReady)
       this.#lanes.adopt(await this.#source.refresh());
     if (this.#lanes.isClosed) throw clientClosed();
@@ -136,7 +136,7 @@ export class Connection implements Routes {
     }
   }
 
-  /** As `connected`, and with several targets without waiting long for one. */
+  /** Like `connected`, but fails over after a short timeout if there are several targets. */
   async #connected(lane: Lane, patience: Patience): Promise<boolean> {
     const limitMs = this.#connectMs;
     const deadlineAt = performance.now() + limitMs;
@@ -154,7 +154,7 @@ export class Connection implements Routes {
     }
   }
 
-  /** A fresh channel to the next target, unless another call has seen to that. Whether this one has. */
+  /** Opens a channel to the next target. Returns false if the client is closed or another call has already done so. */
   #moveOn(lane: Lane): boolean {
     if (this.#lanes.isClosed || this.#lanes.current !== lane) return false;
     this.#at = (this.#at + 1) % this.#targets.length;
@@ -163,8 +163,8 @@ export class Connection implements Routes {
   }
 
   /**
-   * Leaves a broker that answers and cannot serve. A single target may be a balancer, which chooses anew for a new connection:
-   * that is worth it where the broker has said that it is one of a cluster.
+   * Fails over from a broker that responds but cannot serve. A single target may be a load balancer, so the client also
+   * reconnects to it, but only on STATE_UNAVAILABLE, which shows that the broker belongs to a cluster.
    */
   refused(error: unknown, lane: Lane): void {
     if (!(error instanceof LastmileError) || !OF_ONE_BROKER.test(error.reason)) return;
@@ -173,8 +173,8 @@ export class Connection implements Routes {
   }
 
   /**
-   * gRPC says UNAVAILABLE for a refused certificate, a false broker and a broker that is away alike. One handshake of
-   * our own tells them apart; calls that fail together share it.
+   * Finds out why a connection failed. gRPC reports UNAVAILABLE for a rejected certificate, an untrusted server and an
+   * unreachable one alike, so a separate TLS handshake distinguishes them. Concurrent calls share that probe.
    */
   async whyNotConnected(lane: Lane, patience: Patience, cause?: LastmileError): Promise<LastmileError> {
     const remainingMs = patience.deadlineAt - performance.now();
@@ -188,15 +188,15 @@ export class Connection implements Routes {
         ),
       );
     const result = await this.#diagnoses.get(target)!;
-    // The files may have been renewed since the lane was made: then the next attempt goes with the new SVID.
+    // If the SVID was renewed after the channel was created, retry with the new one.
     const svid = await this.#source.refresh();
     if (this.#lanes.isClosed) return clientClosed();
     if (svid.fingerprint !== lane.svid.fingerprint) {
       this.#lanes.adopt(svid);
       return renewed(cause);
     }
-    // A channel that failed goes on dialling for as long as it lives, whether anybody calls or not. A fresh one waits for the
-    // next call, and does not sit out the old one's back-off then.
+    // A failed channel keeps dialling even without calls. A new one stays idle until the next call, which then also
+    // avoids the old channel's backoff.
     if (!lane.isReady) this.#moveOn(lane);
     if (result.outcome !== 'accepted') return this.#explained(result, lane);
     return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
@@ -206,8 +206,8 @@ export class Connection implements Routes {
   }
 
   /**
-   * A request that the broker refused for the identity of its connection, an SVID that ended or was frozen meanwhile: if
-   * another one is in the files, the next attempt goes with that. Otherwise `error` itself.
+   * Makes an UNAUTHENTICATED error retryable if a different SVID is now available, for example after the old one
+   * expired or was frozen. Other errors pass through.
    */
   async orRenewed(error: unknown, { lane }: Route): Promise<unknown> {
     if (!(error instanceof LastmileError)) return error;
@@ -222,9 +222,11 @@ export class Connection implements Routes {
     const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, timeoutMs);
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
-    // A gateway that ends within a handshake hangs up as one does that refuses us without a word: that one does it again.
+    // A gateway that exits mid-handshake looks like one that silently rejects the certificate. Probe again: only a
+    // rejection repeats.
     const [fault] = ownFault(svid, this.#brokerId, Date.now()) ?? [];
-    // Whether self-signed certificates and other trust domains are accepted is the broker's setting, which is not known here.
+    // The broker may be configured to accept self-signed certificates or other trust domains, so those faults prove
+    // nothing.
     const isSure = fault !== undefined && fault !== 'SVID_FOREIGN_TRUST_DOMAIN' && svid.isSelfSigned !== true;
     return isExplained || isSure ? result : shakeHands();
   }
@@ -238,7 +240,7 @@ export class Connection implements Routes {
     return this.#withRefusedFiles(explain(result, target.text, svid, this.#brokerId));
   }
 
-  /** An SVID that ends while its successor lies unusable on disk: both are said. */
+  /** If the replacement SVID is unusable, adds the reason to an authentication error. */
   #withRefusedFiles(error: LastmileError): LastmileError {
     const { refusal } = this.#source;
     if (refusal === undefined || error.code !== 'UNAUTHENTICATED' || error instanceof Retryable) return error;
@@ -252,7 +254,7 @@ export function clientClosed(): LastmileError {
   return new LastmileError('CLIENT_CLOSED', 'the client was closed', { code: 'CANCELLED', performed: 'no' });
 }
 
-/** Tried again, as nothing was done. */
+/** Returns a retryable error, because the request was not performed. */
 function renewed(cause: unknown): LastmileError {
   const text = 'the X.509-SVID was renewed meanwhile';
   return new Retryable(new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause }));

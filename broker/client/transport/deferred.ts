@@ -1,11 +1,11 @@
-/** A promise with its two outcomes in hand. */
+/** Provides a promise together with its `resolve` and `reject` functions. */
 interface Deferred<T> {
   readonly promise: Promise<T>;
   readonly resolve: (value: T | PromiseLike<T>) => void;
   readonly reject: (reason: unknown) => void;
 }
 
-/** What `Promise.withResolvers` is from Node 22 on: the client runs on Node 20 too. */
+/** Replaces `Promise.withResolvers`, which needs Node 22. The client supports Node 20. */
 export function deferred<T>(): Deferred<T> {
   let resolve: Deferred<T>['resolve'] | undefined;
   let reject: Deferred<T>['reject'] | undefined;

@@ -1,4 +1,4 @@
-/** What a call can fail with, read from the status that the broker answered or from the connection. */
+/** Defines `LastmileError`, and converts gRPC statuses and connection failures to it. */
 
 import type { ServiceError } from '@grpc/grpc-js';
 import { codec } from '../../proto/codec.ts';
@@ -7,17 +7,17 @@ import type { Status, Status__Output } from '../../proto/gen/google/rpc/Status.t
 import { type Performed, REASONS, type Reason } from '../../proto/reasons.ts';
 import { isTransient, limitHasRoomAfterMs } from '../../proto/retry-advice.ts';
 
-/** What only this side of the connection can find out. */
+/** The reasons that the client itself reports. The comment on each becomes its row in docs/reference/errors.md. */
 export const CLIENT_REASONS = [
-  /** No connection could be made; nothing was sent. */
+  /** The client could not connect. Nothing was sent. */
   'BROKER_UNREACHABLE',
-  /** The server is not the broker that was named: another SPIFFE ID, or a chain outside the trust bundle. */
+  /** The server's SPIFFE ID is not `brokerId`, or its chain does not lead to the trust bundle. */
   'BROKER_UNTRUSTED',
-  /** The connection broke after the request was sent: whether the key was used is not known. */
+  /** The connection broke after the request was sent. The key may have been used. */
   'CONNECTION_LOST',
-  /** The server does not speak what this client speaks. */
+  /** The server does not speak this client's protocol. */
   'PROTOCOL_MISMATCH',
-  /** A file, variable, agent or issuer gave no JWT to attest with; the request was not sent. */
+  /** The evidence source (a file, variable, agent or issuer) returned no JWT. The request was not sent. */
   'EVIDENCE_UNAVAILABLE',
   /** The client was closed. */
   'CLIENT_CLOSED',
@@ -26,7 +26,7 @@ type ClientReason = (typeof CLIENT_REASONS)[number];
 
 export type LastmileReason = Reason | ClientReason;
 
-/** gRPC's status codes by number. Not imported from grpc-js, which is slow to load and which many commands never need. */
+/** gRPC status names, indexed by code. grpc-js has them too, but it is slow to load and many commands never need it. */
 const GRPC_CODES = [
   'OK',
   'CANCELLED',
@@ -50,17 +50,17 @@ const GRPC_CODES = [
 /** Name of a gRPC status code, such as `PERMISSION_DENIED`. */
 export type GrpcCode = Exclude<(typeof GRPC_CODES)[number], 'OK'>;
 
-/** The only error that calls of this client reject with. */
+/** The error with which every failed call rejects. Match on `reason`, not on the message. */
 export class LastmileError extends Error {
   override readonly name: string = 'LastmileError';
   readonly reason: LastmileReason;
   /**
-   * The gRPC status code's name, not its number: gRPC servers copy an integer `code` of any error that a handler
-   * throws onto the wire as their own answer.
+   * The gRPC status name. It is not a number, because a gRPC server would send the numeric `code` of an uncaught error
+   * to its own clients.
    */
   readonly code: GrpcCode;
   readonly performed: Performed;
-  /** What ErrorInfo carried beside the reason: `retry_after`, `approval`. */
+  /** Details from the broker's ErrorInfo, such as `retry_after` and `approval`. */
   readonly metadata: Readonly<Record<string, string>>;
 
   constructor(
@@ -81,25 +81,28 @@ export class LastmileError extends Error {
   }
 }
 
-/** The same error, where the client knows that another attempt may succeed: with a new credential, for example. */
+/**
+ * Marks an error as retryable because the client knows that another attempt may succeed, for example with a new
+ * credential.
+ */
 export class Retryable extends LastmileError {
   constructor({ reason, message, code, performed, metadata, cause }: LastmileError) {
     super(reason, message, { code, performed, metadata, cause });
   }
 }
 
-/** Of options or a request that the client refuses before anything is sent. */
+/** Returns the error for options or a request that the client rejects before sending anything. */
 export function invalidRequest(message: string): LastmileError {
   return new LastmileError('REQUEST_INVALID', message, { code: 'INVALID_ARGUMENT', performed: 'no' });
 }
 
 /**
- * True when the very same call may be made again: time alone may cure it, and it provably did not run, or it carries an id
- * (`isNamed`) under which the broker uses nothing up twice.
+ * True if the call can be retried unchanged. The error must be transient, and the request must either provably not have
+ * run or carry an idempotency key (`isNamed`).
  */
 export function isRetryable(error: unknown, isNamed = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
-  // The call waited for approvals at a broker that has ended: it goes on waiting at the next one.
+  // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
   const mayPass =
     error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
@@ -107,7 +110,7 @@ export function isRetryable(error: unknown, isNamed = false): error is LastmileE
   return isNamed && (mayPass || error.reason === 'CONNECTION_LOST');
 }
 
-/** Milliseconds after which a limit of the policy has room again; undefined: not refused by one, or used up for good. */
+/** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */
 export function retryAfterMs(error: unknown): number | undefined {
   return error instanceof LastmileError ? limitHasRoomAfterMs(error) : undefined;
 }
@@ -122,14 +125,14 @@ function codeName(code: number): GrpcCode {
   return name === undefined || name === 'OK' ? 'UNKNOWN' : name;
 }
 
-/** What the broker itself said about a failure: `google.rpc.Status` with an ErrorInfo of domain `lastmile`. */
+/** Converts a `google.rpc.Status`, taking the reason from its ErrorInfo of domain `lastmile`. */
 export function fromStatus(status: Status__Output, cause?: unknown): LastmileError {
   const code = codeName(status.code);
   for (const detail of status.details) {
     if (!detail.type_url.endsWith(`/${ERROR_INFO}`)) continue;
     const info = errorInfoCodec.decode(detail.value);
     if (info.domain !== 'lastmile') continue;
-    // A missing or new value of `performed` is read as the worse of what it may mean: no retry.
+    // Treat a missing or unrecognised `performed` as `unknown`, so that the call is not assumed safe to retry.
     const { performed: said, ...metadata } = info.metadata;
     const performed: Performed = said === 'no' || said === 'yes' ? said : 'unknown';
     if (!brokerReasons.has(info.reason)) {
@@ -150,7 +153,7 @@ export function fromStatus(status: Status__Output, cause?: unknown): LastmileErr
   return withoutDetails(code, status.message, cause);
 }
 
-/** @param error what grpc-js reports of a call that was handed to a connection */
+/** Converts the error that grpc-js reports for a started call. */
 export function fromServiceError(error: ServiceError): LastmileError {
   const [bytes] = error.metadata?.get('grpc-status-details-bin') ?? [];
   if (bytes !== undefined && typeof bytes !== 'string') {
@@ -167,12 +170,12 @@ export function fromServiceError(error: ServiceError): LastmileError {
   return withoutDetails(codeName(error.code), error.details, error);
 }
 
-/** grpc-js speaks these itself; the broker never answers without details. */
+/** Converts a status that grpc-js generated itself. The broker's own errors always have details. */
 function withoutDetails(code: GrpcCode, details: string, cause: unknown): LastmileError {
   switch (code) {
     case 'UNAVAILABLE': {
-      // Two texts of grpc-js prove that the request was never processed: it had no connection to put it on, or
-      // the server reset the stream with REFUSED_STREAM (RFC 9113, section 8.7).
+      // These two grpc-js messages prove that the request was never processed: there was no connection, or the server
+      // reset the stream with REFUSED_STREAM (RFC 9113, section 8.7).
       const unsent =
         details.startsWith('No connection established') || details === 'Stream refused by server';
       return unsent

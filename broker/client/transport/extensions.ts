@@ -1,17 +1,17 @@
-/** Reads the two extensions of a certificate that Node does not tell. */
+/** Parses the key usage and basic constraints extensions, which Node does not expose. */
 
 import type { X509Certificate } from 'node:crypto';
 
 /**
- * The two extensions of a certificate that Node does not tell, read from its DER (RFC 5280, sections 4.2.1.3 and 4.2.1.9).
- * Of our own certificates, which OpenSSL has parsed before: a field that is not understood is taken as absent.
+ * See RFC 5280, sections 4.2.1.3 and 4.2.1.9. The parser is only for the client's own certificates, which OpenSSL has
+ * already parsed. It treats a field that it cannot read as absent.
  */
 interface Extensions {
-  /** Undefined: absent. */
+  /** Undefined if the extension is absent. */
   readonly keyUsage: { readonly isCritical: boolean; has(bit: KeyUsageBit): boolean } | undefined;
-  /** As it says; Node's `ca` is false for one that says so and may not sign certificates. */
+  /** The raw cA flag. Node's `ca` is false for a CA certificate that lacks keyCertSign. */
   readonly isCa: boolean;
-  /** How many authorities may stand below this one; undefined: any number. */
+  /** Maximum number of CAs below this one. Undefined means no limit. */
   readonly pathLength: number | undefined;
 }
 
@@ -50,11 +50,11 @@ export function extensionsOf({ raw }: X509Certificate): Extensions {
       isCritical: usage.isCritical,
       has: (bit) => {
         const at = KEY_USAGE_BITS[bit];
-        // The first byte says how many bits of the last are unused.
+        // Skip the first byte, which counts the bit string's unused bits.
         return (((usage.value?.content[1 + (at >> 3)] ?? 0) << (at & 7)) & 0x80) !== 0;
       },
     },
-    // DER writes no `false` that is the default.
+    // DER omits the default value `false`, so presence means true.
     isCa: isCa?.tag === Tag.boolean,
     pathLength: length?.content.readUIntBE(0, Math.min(length.content.length, 6)),
   };

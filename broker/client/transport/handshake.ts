@@ -1,4 +1,4 @@
-/** Whom a connection leads to: checks the broker's identity, and finds out why no connection came up. */
+/** Verifies the broker's identity in the TLS handshake, and diagnoses failed handshakes. */
 
 import { X509Certificate } from 'node:crypto';
 import { isIP } from 'node:net';
@@ -14,11 +14,14 @@ import type { Svid } from './svid.ts';
 export interface Target {
   readonly host: string;
   readonly port: number;
-  /** As it was written. */
+  /** The target as the user wrote it. */
   readonly text: string;
 }
 
-/** One, or several with commas between them. @throws LastmileError REQUEST_INVALID */
+/**
+ * Parses a comma-separated list of targets.
+ * @throws LastmileError REQUEST_INVALID
+ */
 export function parseTargets(targets: string): readonly Target[] {
   return targets.split(/, */).map(parseTarget);
 }
@@ -36,15 +39,18 @@ function parseTarget(target: string): Target {
   return { host, port, text: target };
 }
 
-/** What goes into SNI: RFC 6066 allows no addresses there, and the name is not what the broker is known by. */
+/**
+ * Returns the SNI name. RFC 6066 forbids IP addresses, so the trust domain replaces one. The name does not authenticate
+ * the broker.
+ */
 export function serverName(target: Target, brokerId: string): string {
   return isIP(target.host) === 0 ? target.host : (trustDomainOf(brokerId) ?? 'localhost');
 }
 
 /**
- * Accepts a server whose only URI SAN is exactly `brokerId`, and no other: the name that was dialled means
- * nothing, or any workload of the trust domain could pose as the broker. The chain has been verified against
- * the trust bundle before (Node calls this last). Proven by transport.test.ts, "another workload".
+ * Accepts a server only if its single URI SAN equals `brokerId`; otherwise any workload in the trust domain could
+ * impersonate the broker. The dialled host name is ignored. Node calls this after it has verified the chain against the
+ * trust bundle. See "another workload" in transport.test.ts.
  */
 export function brokerIdentityCheck(
   brokerId: string,
@@ -67,10 +73,10 @@ class BrokerIdentityError extends Error {
   override readonly name: string = 'BrokerIdentityError';
 }
 
-/** What one handshake of our own came to, when gRPC only says that there is no connection. */
+/** The result of a diagnostic TLS handshake. */
 export type Probe =
   | { readonly outcome: 'accepted' }
-  /** TLS was up and the broker hung up, or sent an alert about our certificate. */
+  /** The broker closed the connection after the handshake, or sent a TLS alert. */
   | { readonly outcome: 'refused'; readonly alert: number | undefined; readonly error: Error | undefined }
   | { readonly outcome: 'not-the-broker'; readonly error: Error }
   | { readonly outcome: 'not-tls'; readonly error: Error }
@@ -91,10 +97,10 @@ const SERVER_CHAIN_ERRORS: ReadonlySet<string> = new Set([
 ]);
 
 /**
- * Shakes hands once, only to learn why gRPC could not.
+ * Performs one TLS handshake to learn why gRPC could not connect.
  *
- * In TLS 1.3 the server judges our certificate after our side is done, so a finished handshake proves nothing:
- * the first byte of the server's HTTP/2 settings does. A close or alert before it is a refusal.
+ * In TLS 1.3 the server checks the client certificate after the client has finished its handshake. Only the first byte
+ * of the server's HTTP/2 settings therefore proves acceptance. A close or an alert before that byte is a rejection.
  */
 export function probe(target: Target, svid: Svid, brokerId: string, timeoutMs: number): Promise<Probe> {
   const { promise, resolve } = deferred<Probe>();
@@ -144,7 +150,7 @@ function closed(): Error {
   return new Error('the connection was closed');
 }
 
-/** TLS alerts about the certificate that we sent (RFC 8446, section 6.2). */
+/** TLS alerts that concern the client certificate (RFC 8446, section 6.2). */
 const ALERT_REASONS: ReadonlyMap<number, readonly [Reason, string]> = new Map([
   [42, ['SVID_INVALID', 'bad_certificate']],
   [43, ['SVID_INVALID', 'unsupported_certificate']],
@@ -160,7 +166,7 @@ function fingerprint(svid: Svid): string {
   return svid.chain[0]!.fingerprint256.replaceAll(':', '').toLowerCase();
 }
 
-/** Turns a probe that was not accepted into the error that the caller gets. */
+/** Converts a failed probe into the caller's error. */
 export function explain(
   result: Exclude<Probe, { outcome: 'accepted' }>,
   target: string,
@@ -196,7 +202,7 @@ export function explain(
     case 'refused': {
       const alert = result.alert === undefined ? undefined : ALERT_REASONS.get(result.alert);
       const own = ownFault(svid, brokerId, now);
-      // Our own certificate says it in more detail than the alert; both lie on the same side of the wire.
+      // Prefer the local check of the certificate, which is more specific than the alert.
       const [reason, text] =
         own ??
         (alert === undefined

@@ -1,4 +1,4 @@
-/** One gRPC channel, and the SVID that it was made with. */
+/** Wraps one gRPC channel and its SVID, and makes unary calls on it. */
 
 import { Client, connectivityState, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
@@ -10,8 +10,8 @@ import { cancelled, deadlineExceeded, type Patience } from './retry.ts';
 import { isInTime, type Svid } from './svid.ts';
 
 /**
- * One gRPC channel and the SVID it was made with. Owned by Connection (connection.ts); retired when a newer SVID is there, and
- * closed when its last call is over.
+ * A reference-counted gRPC channel for one SVID. `Connection` retires it when it is replaced, and it closes after its
+ * last call.
  */
 export class Lane {
   readonly client: Client;
@@ -33,15 +33,15 @@ export class Lane {
       ),
       {
         'grpc.ssl_target_name_override': serverName(target, brokerId),
-        // What operators see among a key's consumers. A test holds it to the version in package.json.
+        // Operators see this in a key's consumer list. A test checks it against the version in package.json.
         'grpc.primary_user_agent': 'lastmile-client/0.2.0',
-        // A channel of its own: another one's credentials are never reused.
+        // Never share a subchannel, which could reuse another channel's credentials.
         'grpc.use_local_subchannel_pool': 1,
-        // A retry policy in a DNS record would repeat uses of a key behind our back.
+        // A retry policy from a DNS record could repeat key uses without the client's knowledge.
         'grpc.service_config_disable_resolution': 1,
         'grpc.enable_http_proxy': 0,
         'grpc.enable_channelz': 0,
-        // Whoever sees it fail asks why, and puts a fresh channel in its place: until then it is not to dial again.
+        // Delay redialling, so that the failed call has time to diagnose the failure and replace the channel.
         'grpc.initial_reconnect_backoff_ms': 1000,
         'grpc.max_reconnect_backoff_ms': 2000,
         'grpc.keepalive_time_ms': 30_000,
@@ -66,7 +66,10 @@ export class Lane {
     if (this.#inUse === 0) this.client.close();
   }
 
-  /** The connection that is up now. It is over from its GOAWAY on, though its calls still run and the channel may have another. */
+  /**
+   * Identifies the current TCP connection. `isOver` becomes true on GOAWAY, even though its calls may still be running
+   * and the channel may have reconnected.
+   */
   get connection(): { readonly isOver: boolean } {
     if (this.#connection.isOver && this.isReady) {
       const connection = { isOver: false };
@@ -80,7 +83,10 @@ export class Lane {
     return this.#connection;
   }
 
-  /** Whether it may go on although `next` is there: it is up, valid at `wall` (epoch ms), and trusts no root that `next` has dropped. */
+  /**
+   * True if the channel can keep serving although `next` is available: it is connected, its SVID is valid at `wall`
+   * (epoch milliseconds), and it trusts no root that `next` has dropped.
+   */
   canServeBeside(next: Svid, wall: number): boolean {
     if (!this.isReady || !isInTime(this.svid, wall)) return false;
     const trusted = new Set(next.trustBundle.map((root) => root.fingerprint256));
@@ -92,7 +98,10 @@ export class Lane {
   }
 }
 
-/** True when the channel is connected, false when connecting failed. @throws LastmileError on deadline and abort */
+/**
+ * Waits for the channel to connect. Returns false if connecting fails.
+ * @throws LastmileError if the deadline passes or the signal aborts
+ */
 export async function connected(client: Client, patience: Patience): Promise<boolean> {
   const channel = client.getChannel();
   const { signal } = patience;
@@ -105,7 +114,7 @@ export async function connected(client: Client, patience: Patience): Promise<boo
     const { promise, resolve, reject } = deferred<void>();
     const abort = (): void => reject(cancelled(signal!, 'no'));
     signal?.addEventListener('abort', abort, { once: true });
-    // A watcher cannot be taken back; it ends with the next change of state, or with this deadline.
+    // A watcher cannot be removed. It ends at the next state change or at this deadline.
     channel.watchConnectivityState(state, Date.now() + remainingMs, () => resolve());
     try {
       await promise;
@@ -115,11 +124,7 @@ export async function connected(client: Client, patience: Patience): Promise<boo
   }
 }
 
-/**
- * One unary call on a connected channel.
- *
- * @throws LastmileError and nothing else
- */
+/** Makes one unary call on a connected channel. Throws only `LastmileError`. */
 export function call<Out extends object>(
   client: Client,
   path: string,

@@ -1,37 +1,36 @@
-/** Changes to a channel with a newer SVID without a failed call. */
+/** Switches to a channel with a renewed SVID without failing any call. */
 
 import type { LastmileError } from './errors.ts';
 import { connected, type Lane } from './lane.ts';
 import type { Svid } from './svid.ts';
 
-/** How long a new connection may take to come up beside the one that is in use. */
+/** Connect timeout for a replacement channel. */
 const CONNECT_LIMIT_MS = 10_000;
-/** How long an SVID that the broker refused waits, while the previous one still serves, before it is tried again. */
+/** Delay before retrying an SVID that the broker rejected, while the previous one still works. */
 const TRY_AGAIN_MS = 5000;
 
-/** What the lanes are made by and looked into with. */
 interface LaneWorks {
   readonly make: (svid: Svid) => Lane;
-  /** Why no connection came up on it. */
+  /** Explains why the channel could not connect. */
   readonly diagnose: (lane: Lane) => Promise<LastmileError>;
-  /** Monotonic milliseconds, */
+  /** Returns monotonic milliseconds. */
   readonly now: () => number;
-  /** and those since the epoch, which certificates are valid in. */
+  /** Returns milliseconds since the epoch, for checking certificate validity. */
   readonly wall: () => number;
 }
 
 /**
- * Which channel calls go over, while the SVID changes. Owned by Connection (connection.ts).
+ * Selects the channel for new calls while the SVID is being renewed. `Connection` owns it.
  *
- * A renewed SVID gets a connection of its own *beside* the one in use, and calls go over to it when it is up: none waits for
- * it, and none fails because the broker does not accept the new SVID yet. The old connection is only gone on with while it
- * is up, its own SVID is valid and every root that it trusted is still in the bundle; otherwise the change is at once, and
- * what the broker then says is what callers get. Proven by transport-renewal.test.ts.
+ * A renewed SVID gets a second connection, and calls switch once that is up. No call therefore waits for it, or fails
+ * because the broker does not accept the new SVID yet. The old connection is kept only while it is up, its SVID is
+ * valid, and all its roots are still in the bundle. Otherwise the switch is immediate, and callers see any error from
+ * the broker. See transport-renewal.test.ts.
  */
 export class Lanes {
   readonly #works: LaneWorks;
   #lane: Lane;
-  /** Being connected, to take `#lane`'s place. */
+  /** The channel that is connecting in order to replace `#lane`. */
   #successor: Lane | undefined;
   #refusal: { readonly fingerprint: string; readonly error: LastmileError; readonly at: number } | undefined;
   #isClosed = false;
@@ -49,12 +48,12 @@ export class Lanes {
     return this.#isClosed;
   }
 
-  /** Why the newest SVID is not in use though it could be read: no connection came up with it. */
+  /** The error from connecting with the newest SVID, if that failed. */
   get refusal(): LastmileError | undefined {
     return this.#refusal?.error;
   }
 
-  /** Takes up `svid`, the newest that could be read; the same one again changes nothing. */
+  /** Starts switching to the newest SVID. Calling it again with the same SVID has no effect. */
   adopt(svid: Svid): void {
     if (this.#isClosed) return;
     if (svid.fingerprint === this.#lane.svid.fingerprint) {
@@ -69,7 +68,7 @@ export class Lanes {
     }
   }
 
-  /** A fresh channel at once, whatever becomes of it; calls in flight come to their end on the old one. */
+  /** Switches to a new channel without waiting for it to connect. Calls in flight finish on the old one. */
   replace(svid: Svid): void {
     this.#dropSuccessor();
     this.#refusal = undefined;
@@ -105,7 +104,7 @@ export class Lanes {
       old.retire();
       return;
     }
-    // It would dial again and again.
+    // Otherwise it would keep redialling.
     lane.retire();
     const error = await this.#works.diagnose(lane);
     if (this.#successor !== lane) return;

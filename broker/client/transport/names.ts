@@ -1,11 +1,14 @@
-/** SPIFFE IDs as they stand in certificates, on the client's side of a connection. */
+/** Extracts SPIFFE IDs and trust domains from certificate names. */
 
 /** `spiffe://example.org/lastmile/broker` → `example.org`. */
 export function trustDomainOf(spiffeId: string): string | undefined {
   return /^spiffe:\/\/([a-z0-9._-]{1,255})(?:\/[a-zA-Z0-9._-]+)*$/.exec(spiffeId)?.[1];
 }
 
-/** URI SANs in Node's text form, where a value that holds separators is quoted. Undefined: not understood. */
+/**
+ * Parses the URI SANs from Node's text form, which quotes values that contain separators. Returns undefined if it is
+ * malformed.
+ */
 export function uriNames(subjectAltName: string | undefined): string[] | undefined {
   if (subjectAltName === undefined) return [];
   const name = /([A-Za-z ]+):("(?:[^"\\]|\\.)*"|[^",]*)(?:, |$)/y;

@@ -1,4 +1,4 @@
-/** Finds what is wrong with our own SVID, before a handshake fails without a reason. */
+/** Checks the client's own SVID, to explain a handshake that the broker rejected without a reason. */
 
 import type { X509Certificate } from 'node:crypto';
 import type { Reason } from '../../proto/reasons.ts';
@@ -10,12 +10,12 @@ const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
 const CLIENT_AUTH = '1.3.6.1.5.5.7.3.2';
 const ANY_EXTENDED_KEY_USAGE = '2.5.29.37.0';
 
-/** What is wrong, and the sentence that says which rule it breaks. */
+/** A reason, and a message that names the violated rule. */
 type Fault = readonly [Reason, string];
 
 /**
- * What is wrong with our own SVID, as far as can be told without the broker: it gives no reason in a TLS handshake. These are
- * the rules of broker/identity/x509/x509-svid.ts that certificates in the field break; own-svid.test.ts holds the two together.
+ * Returns the first fault that the client can detect in its own SVID. It applies the commonly violated rules of
+ * broker/identity/x509/x509-svid.ts, and own-svid.test.ts checks that the two agree.
  */
 export function ownFault(svid: Svid, brokerId: string, now: number): Fault | undefined {
   if (svid.isSelfSigned === true)
@@ -69,7 +69,7 @@ function faultOfUsages(leaf: X509Certificate): Fault | undefined {
     return ['SVID_INVALID', 'the key usage of our X.509-SVID lacks digitalSignature'];
   if (keyUsage.has('keyCertSign') || keyUsage.has('cRLSign'))
     return ['SVID_INVALID', 'the key usage of our X.509-SVID has keyCertSign or cRLSign'];
-  // Node calls the extended key usage `keyUsage`, and has none as undefined, whatever the type says.
+  // Node's `keyUsage` is the extended key usage. Despite its type, it is undefined if the extension is absent.
   const extended = leaf.keyUsage as readonly string[] | undefined;
   if (extended !== undefined && !(extended.includes(SERVER_AUTH) && extended.includes(CLIENT_AUTH))) {
     return [
@@ -85,7 +85,7 @@ const MAY_NOT_SIGN: Fault = [
   'an authority above our X.509-SVID has no key usage keyCertSign',
 ];
 
-/** The way up must be in order: the leaf first, then the issuer of each. */
+/** Checks the chain, which must be ordered: the leaf first, then each certificate's issuer. */
 function faultOfChain(
   chain: readonly X509Certificate[],
   roots: readonly X509Certificate[],
@@ -96,7 +96,7 @@ function faultOfChain(
     const next = chain[i + 1];
     if (next === undefined || !isIssuedBy(at, next)) break;
   }
-  // OpenSSL takes no such certificate for an issuer at all.
+  // OpenSSL never treats a certificate without keyCertSign as an issuer, so check for that separately.
   const unfit = chain.slice(1).find((above) => extensionsOf(above).keyUsage?.has('keyCertSign') === false);
   if (unfit !== undefined) return MAY_NOT_SIGN;
   return reaches(chain[0]!, chain.slice(1), roots)
@@ -107,7 +107,7 @@ function faultOfChain(
     : ['SVID_UNTRUSTED', 'our X.509-SVID does not chain to the trust bundle: is an intermediate missing?'];
 }
 
-/** @param authorities from the leaf's issuer up */
+/** @param authorities the CAs, from the leaf's issuer to the root */
 function faultOfAuthorities(authorities: readonly X509Certificate[]): Fault | undefined {
   for (const [below, authority] of authorities.entries()) {
     const { keyUsage, pathLength } = extensionsOf(authority);

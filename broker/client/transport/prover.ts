@@ -1,4 +1,6 @@
-/** Adds credential and end-to-end proof to each attempt and stream, learns the broker's nonce, and opens sealed results. */
+/**
+ * Attaches the credential and proof to each call and stream, tracks the broker's nonce, and decrypts sealed results.
+ */
 
 import { Metadata } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
@@ -20,25 +22,28 @@ interface Callable<Out> {
 
 interface StreamProving {
   readonly metadata: Metadata;
-  /** What is sent for a message. */
+  /** Returns the bytes to send for a message, with its proof if one is needed. */
   readonly signed: (message: Buffer) => Buffer;
-  /** False: further messages need another stream. */
+  /** False once further messages need a new stream. */
   readonly isCurrent: () => boolean;
-  /** The error of one of its requests, made retryable if another stream may cure it. */
+  /** Makes a request's error retryable if a new stream may fix it. */
   readonly orRetry: (error: unknown) => unknown;
 }
 
-/** Called for the nonce alone, before a stream is opened: a refusal of the stream would fail all that is in flight on it. */
+/** Fetches the nonce before a stream opens, because a rejected stream would fail every request in flight on it. */
 const GET_IDENTITY: Callable<object> = {
   path: '/lastmile.v1.Attestation/GetIdentity',
   response: { encode: () => Buffer.alloc(0), decode: () => ({}) },
 };
 
-/** One for each connection to a broker, whatever subjects it acts for. Once it proves, nothing that it is told makes it stop. */
+/**
+ * One `Prover` serves a connection and all its delegated clients. Once it starts sending proofs, no response can turn
+ * them off.
+ */
 export class Prover {
   readonly #brokerId: string;
   readonly #clocks: Pick<SvidClocks, 'now' | 'wall'>;
-  /** By TCP connection: the next one may lead to another broker. */
+  /** Keyed by TCP connection, because the next connection may reach another broker. */
   readonly #nonces = new WeakMap<object, string>();
   #mode: IdentityOptions['proof'];
 
@@ -51,7 +56,10 @@ export class Prover {
     this.#mode = proof;
   }
 
-  /** One attempt. Being told to prove, or which nonce to use, is part of it. @throws LastmileError */
+  /**
+   * Makes one attempt, resending the request if the broker demands a proof or a new nonce.
+   * @throws LastmileError
+   */
   async call<Out extends object>(
     route: Route,
     method: Callable<Out>,
@@ -110,7 +118,7 @@ export class Prover {
       isCurrent: () => this.#clocks.now() < renewAt,
       orRetry: (error) => {
         if (!isExpired(error)) return error;
-        // If it is the clock that is wrong, asking for the nonce says so, and that is not tried again.
+        // If the cause is clock skew, the next nonce request reports it and the retries stop.
         this.#nonces.delete(connection);
         return new Retryable(error);
       },

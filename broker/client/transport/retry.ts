@@ -1,21 +1,21 @@
-/** Tries a call again, within its deadline. */
+/** Retries a call with backoff until its deadline. */
 
 import { setTimeout as delay } from 'node:timers/promises';
 import { deferred } from './deferred.ts';
 import { isRetryable, LastmileError, retryAfterMs } from './errors.ts';
 
-/** Until when, and on whose word, a call goes on. */
+/** The deadline, cancellation signal and hooks of one call. */
 export interface Patience {
-  /** `performance.now()` after which the result is of no use. */
+  /** The deadline, as a `performance.now()` value. */
   readonly deadlineAt: number;
   readonly signal: AbortSignal | undefined;
   readonly onRetry?: ((retry: number, error: unknown) => void) | undefined;
-  /** Of the call's span. */
+  /** W3C trace context of the call's span. */
   readonly traceparent?: string | undefined;
 }
 
 export interface RetryPolicy {
-  /** Attempts in all, the first included. */
+  /** Total number of attempts, including the first. */
   readonly maxAttempts: number;
   /** Milliseconds to wait before attempt `n + 1`. */
   readonly backoff: (n: number) => number;
@@ -24,7 +24,7 @@ export interface RetryPolicy {
 const BASE_MS = 20;
 const CAP_MS = 1000;
 
-/** Exponential with full jitter: clients that were refused together do not come back together. */
+/** Exponential backoff with full jitter, so that clients that failed together do not retry together. */
 export function jitteredBackoff(n: number, random: () => number = Math.random): number {
   return random() * Math.min(CAP_MS, BASE_MS * 2 ** n);
 }
@@ -44,9 +44,9 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
 }
 
 /**
- * Runs `attempt` again while time may cure its error, as long as the deadline leaves room for another try; where a limit is
- * used up, when the broker says that it has room again. What may have been performed is tried again only when it carries an
- * id (`isNamed`). The error of the last attempt is what the caller gets, with what the worst of them may have done.
+ * Retries `attempt` on transient errors while the deadline allows. After a rate limit, it waits as long as the broker
+ * specifies. A request that may have run is retried only if it has an idempotency key (`isNamed`). Throws the last
+ * attempt's error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
  */
 export async function withRetries<T>(
   attempt: () => Promise<T>,
@@ -64,7 +64,7 @@ export async function withRetries<T>(
       const retryAfter = retryAfterMs(error);
       if ((retryAfter === undefined && !isRetryable(error, isNamed)) || n + 1 >= policy.maxAttempts)
         throw worst;
-      // A refusal is not free: nobody asks before there is room, and those who wait for it do not come together.
+      // Refusals cost the broker work, so wait until the limit refills, and add jitter to spread the retries.
       const waitMs = (retryAfter ?? 0) + policy.backoff(n);
       if (performance.now() + waitMs >= patience.deadlineAt) throw worst;
       mayHaveRun ||= error instanceof LastmileError && error.performed !== 'no';
@@ -74,7 +74,7 @@ export async function withRetries<T>(
   }
 }
 
-/** This attempt did nothing, but an earlier one may have. */
+/** Changes `performed: no` to `unknown`, because an earlier attempt may have run. */
 function afterUnknown(error: unknown): unknown {
   if (!(error instanceof LastmileError) || error.performed !== 'no') return error;
   const { code, metadata } = error;
@@ -99,7 +99,7 @@ async function pause(
   }
 }
 
-/** Waits for `work` no longer than the caller has patience. The work itself goes on. */
+/** Waits for `work` until the call's deadline or abort. It does not cancel the work. */
 export async function within<T>(
   work: Promise<T>,
   patience: Patience,
@@ -113,7 +113,7 @@ export async function within<T>(
   );
   const abort = (): void => reject(cancelled(signal!, performed));
   signal?.addEventListener('abort', abort, { once: true });
-  // Not thrown before the race, which also takes care of a later rejection of `work`.
+  // Reject instead of throwing here, so that the race still handles a later rejection of `work`.
   if (signal?.aborted) abort();
   try {
     return await Promise.race([lost, work]);

@@ -1,4 +1,4 @@
-/** The workload's own X.509-SVID, read again when its files change. */
+/** Loads the workload's X.509-SVID, and reloads it when its files change. */
 
 import { createHash, createPrivateKey, type KeyObject, X509Certificate } from 'node:crypto';
 import { createSecureContext, type SecureContext } from 'node:tls';
@@ -6,59 +6,59 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { LastmileError } from './errors.ts';
 
-/** Where the workload's own X.509-SVID lies. All three are PEM; whoever rotates them replaces the files. */
+/** Paths of the PEM files for the workload's X.509-SVID. To renew the SVID, replace the files. */
 export interface SvidFiles {
-  /** Leaf first, then intermediates. */
+  /** The certificate chain: the leaf first, then any intermediates. */
   readonly certificateFile: string;
-  /** PKCS#8. */
+  /** The private key, in PKCS#8. */
   readonly keyFile: string;
   /** CA certificates of the broker's trust domain. */
   readonly trustBundleFile: string;
 }
 
-/** One consistent reading of the three files. */
+/** A validated snapshot of the certificate chain, key and trust bundle. */
 export interface Svid {
   readonly chain: readonly X509Certificate[];
   readonly trustBundle: readonly X509Certificate[];
   readonly privateKey: KeyObject;
-  /** No X.509-SVID at all, but a certificate that this client made over its own key. */
+  /** True if this is the client's self-signed certificate rather than an X.509-SVID. */
   readonly isSelfSigned?: boolean;
-  /** TLS 1.3 with the workload's own SVID, and nothing but the trust bundle as roots. */
+  /** A TLS 1.3 context that presents this SVID and trusts only the trust bundle. */
   readonly secureContext: SecureContext;
-  /** The chain holds from here, milliseconds since the epoch, */
+  /** The latest notBefore in the chain, in milliseconds since the epoch. */
   readonly notBefore: number;
-  /** and until here: the earliest end of its certificates. */
+  /** The earliest notAfter in the chain, in milliseconds since the epoch. */
   readonly notAfter: number;
-  /** SHA-256 over all three files: a change of any is another SVID to connect with. */
+  /** SHA-256 over all three files, so that a change to any of them causes a new connection. */
   readonly fingerprint: string;
 }
 
-/** Certificate, key and trust bundle in PEM, of one moment as far as they do not change meanwhile. */
+/** The PEM certificate, key and trust bundle. They may be inconsistent if they changed during the read. */
 export interface Pems {
   readonly certificate: Buffer;
   readonly key: Buffer;
   readonly trustBundle: Buffer;
   readonly isSelfSigned?: true;
-  /** Why there is nothing newer. */
+  /** Why no newer SVID is available. */
   readonly refusal?: LastmileError | undefined;
 }
 
-/** Where they come from: files, the Workload API, or the client itself. */
+/** Supplies the PEM data from files, the Workload API or a self-signed certificate. */
 export interface SvidOrigin {
-  /** What messages call it, if not "the files", */
+  /** The origin's name in error messages. Defaults to "the files". */
   readonly place?: string;
-  /** and its three parts. */
+  /** The names of its three parts in error messages. */
   readonly names: SvidFiles;
-  /** @throws LastmileError; the previous reading stays in use, unless the reason is BROKER_UNTRUSTED */
+  /** @throws LastmileError; the previous SVID stays in use, unless the reason is BROKER_UNTRUSTED */
   read(): Promise<Pems>;
   close?(): void;
 }
 
 /** The blocks that OpenSSL reads: the header starts its line, so a commented-out certificate does not count. */
 const PEM_CERTIFICATE = /^-----BEGIN ((?:TRUSTED |X509 )?CERTIFICATE)-----[^-]+-----END \1-----/gm;
-/** Room for several thousand CA certificates. */
+/** Enough for several thousand CA certificates. */
 const MAX_PEM_BYTES = 4 << 20;
-/** How long a reading is trusted before the files are looked at again. */
+/** How long an SVID is cached before the origin is read again. */
 const CHECK_EVERY_MS = 1000;
 
 function refused(reason: 'SVID_MISSING' | 'SVID_INVALID' | 'SVID_EXPIRED' | 'SVID_NOT_YET_VALID') {
@@ -92,7 +92,10 @@ async function readAll(origin: SvidOrigin): Promise<Contents> {
   return { ...pems, fingerprint: hash.digest('hex') };
 }
 
-/** The file as UTF-8 with LF line ends. @throws LastmileError SVID_MISSING or SVID_INVALID */
+/**
+ * Reads the file as UTF-8 with LF line endings.
+ * @throws LastmileError SVID_MISSING or SVID_INVALID
+ */
 export async function readPem(file: string, what: string): Promise<Buffer> {
   try {
     // Concatenated files can have a byte-order mark before each block.
@@ -154,30 +157,29 @@ function secureContextOf(contents: Contents, files: SvidFiles): SecureContext {
   }
 }
 
-/** @throws LastmileError SVID_MISSING or SVID_INVALID that names the file */
+/** @throws LastmileError SVID_MISSING or SVID_INVALID, naming the file */
 export async function loadSvid(from: SvidFiles | SvidOrigin): Promise<Svid> {
   const origin = originOf(from);
   return parse(await readAll(origin), origin.names);
 }
 
-/** What a test may put in place of the two clocks. */
+/** Clocks that tests can replace. */
 export interface SvidClocks {
-  /** Monotonic milliseconds: when to look again. */
+  /** Returns monotonic milliseconds, for scheduling. */
   readonly now: () => number;
-  /** Milliseconds since the epoch: what certificates are valid in. */
+  /** Returns milliseconds since the epoch, for checking certificate validity. */
   readonly wall: () => number;
 }
 
 export const CLOCKS: SvidClocks = { now: () => performance.now(), wall: () => Date.now() };
 
 /**
- * The newest SVID of an origin that can be used.
+ * Provides the newest usable SVID from an origin.
  *
- * Files are read when somebody asks and the last reading is a second old, and compared by what is in them: no watcher,
- * hence nothing to lose on file systems where watching does not work, behind links that are swapped, or where a copy
- * keeps the times; and nothing that keeps a process alive. What cannot be used (the key does not fit the certificate, a
- * file is away, it has expired) is refused with the reason in `refusal`, the previous SVID stays in use, and the files
- * are read again at the next look.
+ * It rereads the origin on demand, at most once a second, and compares contents. Unlike a file watcher, this works on
+ * every file system, with swapped symlinks and with preserved timestamps, and it does not keep the process alive. If
+ * the new data is unusable (a mismatched key, a missing file, an expired certificate), `refusal` holds the error and
+ * the previous SVID stays in use until a later read succeeds.
  */
 export class SvidSource {
   readonly #origin: SvidOrigin;
@@ -194,7 +196,7 @@ export class SvidSource {
     this.#nextCheck = clocks.now() + CHECK_EVERY_MS;
   }
 
-  /** Owns the origin from here on, and closes it if the first reading fails. */
+  /** Takes ownership of the origin, and closes it if the first read fails. */
   static async open(from: SvidFiles | SvidOrigin, clocks: Partial<SvidClocks> = {}): Promise<SvidSource> {
     const origin = originOf(from);
     try {
@@ -213,17 +215,17 @@ export class SvidSource {
     this.#origin.close?.();
   }
 
-  /** Why what is in the files now is not what is in use; undefined when it is. */
+  /** Why the origin's current content is not in use. Undefined if it is. */
   get refusal(): LastmileError | undefined {
     return this.#refusal;
   }
 
-  /** The SVID as last read, or a promise of a newer look when one is due. */
+  /** Returns the cached SVID, or a promise of a fresh read if one is due. */
   current(): Svid | Promise<Svid> {
     return this.#clocks.now() < this.#nextCheck ? this.#current : this.refresh();
   }
 
-  /** Looks at the files now. Never rejects: what cannot be used leaves the previous SVID in place. */
+  /** Rereads the origin now. Unusable content does not reject; the previous SVID stays in use. */
   refresh(): Promise<Svid> {
     this.#checking ??= this.#look().finally(() => {
       this.#checking = undefined;
@@ -248,7 +250,7 @@ export class SvidSource {
     return this.#current;
   }
 
-  /** One that holds is not given up for one that does not: not yet (a clock that is late), or not any more (an old copy). */
+  /** Refuses to replace a valid SVID with one that is not valid yet (a slow clock) or has expired (an old copy). */
   #refuseOutOfTime(next: Svid): void {
     const now = this.#clocks.wall();
     if (!isInTime(this.#current, now) || isInTime(next, now)) return;
@@ -260,7 +262,7 @@ export class SvidSource {
   }
 }
 
-/** Whether every certificate of the chain is valid at this moment, in milliseconds since the epoch. */
+/** True if every certificate in the chain is valid at `now`, in milliseconds since the epoch. */
 export function isInTime(svid: Svid, now: number): boolean {
   return now >= svid.notBefore && now < svid.notAfter;
 }

@@ -1,8 +1,11 @@
-/** A span for each call in the application's own OpenTelemetry, and the `traceparent` that makes the broker's spans its children. */
+/** Creates an OpenTelemetry span for each call, and the `traceparent` that makes the broker's spans its children. */
 
 import { LastmileError } from './errors.ts';
 
-/** What is used of the package `@opentelemetry/api`, 1.x. This package does not depend on it: the application hands it in. */
+/**
+ * The part of `@opentelemetry/api` 1.x that the client uses. The application passes the module in, so it is not a
+ * dependency.
+ */
 export interface OpenTelemetryApi {
   readonly trace: { getTracer(name: string): Tracer };
 }
@@ -20,18 +23,20 @@ interface Span {
 
 const SPAN_KIND_CLIENT = 2;
 const STATUS_ERROR = 2;
-/** Where the application has started no SDK, and no span is active. */
+/** The trace id if the application has started no SDK and no span is active. */
 const NO_TRACE = '0'.repeat(32);
 
-/** Runs a call of the method at `path`, with its retries. `traceparent`: W3C Trace Context, section 3.2. */
+/** Runs a call and its retries in one span. `traceparent` follows W3C Trace Context, section 3.2. */
 export type Traced = <T>(path: string, call: (traceparent?: string) => Promise<T>) => Promise<T>;
 
-/** Spans name the method and the reason of an error: no key, and no error's message, which may name one. */
+/**
+ * Spans record the method and the error reason. They omit key names, and error messages, which may contain key names.
+ */
 export function tracedBy(api: OpenTelemetryApi | undefined, host: string): Traced {
   if (api === undefined) return (_path, call) => call();
   const tracer = api.trace.getTracer('lastmile-client');
   return async (path, call) => {
-    // It waits for news for as long as the client lives.
+    // Skip this long poll, which repeats for the client's whole lifetime.
     if (path.endsWith('/WatchKeys')) return call();
     const method = path.slice(1);
     const attributes = { 'rpc.system.name': 'grpc', 'rpc.method': method, 'server.address': host };

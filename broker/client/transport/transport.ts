@@ -1,4 +1,4 @@
-/** Calls a broker: deadlines, request ids, and retries over channels that follow the SVID. */
+/** Calls a broker with deadlines, idempotency keys and retries. */
 
 import { randomBytes } from 'node:crypto';
 import type { ClientDuplexStream } from '@grpc/grpc-js';
@@ -13,47 +13,50 @@ import { CLOCKS, type SvidClocks } from './svid.ts';
 import { type OpenTelemetryApi, type Traced, tracedBy } from './tracing.ts';
 import { writeAheadOn } from './write-ahead.ts';
 
-/** How to reach a broker, and as whom. */
+/** The options of `connect`: the broker's address and the workload's identity. */
 export interface ConnectOptions extends IdentityOptions {
-  /** `host:port` of the gateway; or of several brokers of one cluster, with commas between: one is used at a time. */
+  /** The gateway's `host:port`, or a comma-separated list of brokers in one cluster. The client uses one at a time. */
   readonly target: string;
-  /** The broker's own SPIFFE ID; a server with any other is refused, whatever name was dialled. */
+  /** The broker's SPIFFE ID. The client rejects any other server, regardless of its host name. */
   readonly brokerId: string;
-  /** For every call that does not say its own; default 5000. */
+  /** The default deadline of a call, in milliseconds. Defaults to 5000. */
   readonly deadlineMs?: number;
-  /** Attempts of one call, the first included; default: as many as the deadline has room for. */
+  /** Maximum attempts per call, including the first. Defaults to as many as fit in the deadline. */
   readonly maxAttempts?: number;
-  /** `import * as openTelemetry from '@opentelemetry/api'`: each call gets a span, and the broker's spans join its trace. */
+  /**
+   * The module from `import * as openTelemetry from '@opentelemetry/api'`. Each call then gets a span, and the broker's
+   * spans join its trace.
+   */
   readonly openTelemetry?: OpenTelemetryApi;
 }
 
-/** Per call. */
+/** Options for a single call. */
 export interface CallOptions {
-  /** Milliseconds from now, retries included. */
+  /** The deadline in milliseconds from now, including retries. */
   readonly deadlineMs?: number;
-  /** Gives the call up: work that the broker has not begun is not done. */
+  /** Cancels the call. The broker skips any work that it has not started. */
   readonly signal?: AbortSignal;
   /**
-   * Where people have to agree first: wait for them within the deadline. Otherwise the call rejects with
-   * APPROVAL_REQUIRED and the approval's id in `metadata.approval`; asked again with this set, it goes on waiting.
+   * If the request needs approval, waits for it until the deadline. Otherwise the call rejects with APPROVAL_REQUIRED
+   * and the approval request's id in `metadata.approval`. A retry with this option waits for the same approval request.
    */
   readonly waitForApproval?: boolean;
-  /** Break-glass: ask under a rule for emergencies. Loud. */
+  /** Uses a break-glass rule. The use is flagged in the audit log and triggers notifications. */
   readonly emergency?: boolean;
   /**
-   * Names the request: 16 to 64 bytes (a string is UTF-8), another for each request, random where it is left out. Made again under the same id,
-   * also by another process after this one has ended, a request has the same answer, and uses up nothing twice: limits,
-   * guards, approvals. Kept with what was asked for before it is sent, it survives whoever asks.
+   * An idempotency key of 16 to 64 bytes, unique for each request. A string is encoded as UTF-8. Defaults to a random
+   * value. A retry with the same id gets the same result and is not charged twice against limits, guards or approvals.
+   * To retry from another process after a crash, store the id with the request before you send it.
    */
   readonly requestId?: Uint8Array | string;
-  /** For metrics and logs: called before each retry with its number, from 1, and the error that caused it. Must not throw. */
+  /** Called before each retry with its number (starting at 1) and its cause, for metrics and logs. Must not throw. */
   readonly onRetry?: (retry: number, error: unknown) => void;
 }
 
 const REQUEST_ID_BYTES = 16;
-/** Drawing random bytes costs the same for one id as for so many. */
+/** Generating this many ids at once costs about the same as generating one. */
 const IDS_A_DRAW = 64;
-/** Never written to again: an id is a view of it for as long as its request is tried. */
+/** Replaced but never overwritten, because requests that are still retrying hold views into it. */
 let drawn = Buffer.alloc(0);
 let taken = 0;
 
@@ -77,12 +80,12 @@ export function requestIdFor({ requestId }: CallOptions): Uint8Array {
   });
 }
 
-/** The call options that travel as fields of the request. */
+/** Returns the call options that are sent as request fields. */
 export function approvalFields({ waitForApproval, emergency }: CallOptions): object {
   return { ...(waitForApproval === true && { waitForApproval }), ...(emergency === true && { emergency }) };
 }
 
-/** What a test may put in place of time and chance. */
+/** Clocks and random choices that tests can replace. */
 export interface TransportSeams extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
   readonly firstTarget?: number;
@@ -93,24 +96,27 @@ interface DuplexCall<In, Out> {
   readonly stream: ClientDuplexStream<In, Out>;
   /** False when newer calls go over another connection: the SVID was renewed, or the gateway has sent GOAWAY. */
   readonly isCurrent: () => boolean;
-  /** What to say of a request on this stream that was refused with `error`: to try again, if the SVID was renewed meanwhile. */
+  /** Returns the error to throw for a refused request. It is retryable if the SVID has since been renewed. */
   readonly orRenewed: (error: unknown) => Promise<unknown>;
-  /** To be called once, when the stream is over. */
+  /** Call this exactly once, when the stream has ended. */
   readonly release: () => void;
 }
 
-/** One method of the public contract with its messages. */
+/** A unary RPC with its codecs. */
 export interface UnaryMethod<In extends object, Out extends object> {
   readonly path: string;
-  /** Its requests carry an id, so that a lost answer can be had again. */
+  /** True if requests carry an idempotency key, which makes it safe to retry after a lost response. */
   readonly isNamed: boolean;
-  /** Returns the request with the declared type in each field. @throws LastmileError REQUEST_INVALID */
+  /**
+   * Returns the request with each field converted to its protobuf type.
+   * @throws LastmileError REQUEST_INVALID
+   */
   readonly check?: (request: In) => In;
   readonly request: Codec<In, never>;
   readonly response: Codec<never, Out>;
 }
 
-/** 24 days. Timers of Node count milliseconds in 31 bits, on both sides: what is longer than 24.8 days would end at once. */
+/** 24 days. Node's timers, in both the client and the broker, use 31 bits and fire immediately above 24.8 days. */
 const MAX_DEADLINE_MS = 24 * 86_400_000;
 const DEFAULT_DEADLINE_MS = 5000;
 
@@ -118,10 +124,7 @@ export function deadlineMsOf({ deadlineMs }: ConnectOptions): number {
   return Math.min(deadlineMs ?? DEFAULT_DEADLINE_MS, MAX_DEADLINE_MS);
 }
 
-/**
- * What clients of the workload gateway and of the control gateway share: mTLS, deadlines,
- * retries, and errors that say what happened.
- */
+/** The call machinery that the workload and control clients share: mTLS, deadlines, retries and error diagnosis. */
 export class Transport {
   readonly traced: Traced;
   readonly #connection: Connection;
@@ -147,7 +150,7 @@ export class Transport {
     };
   }
 
-  /** Another transport on the same connection, with routes of its own. Closing it leaves the connection open. */
+  /** Returns a transport that shares this connection but has its own routes. Closing it leaves the connection open. */
   sharing(
     routesOf: (connection: Connection, options: ConnectOptions, seams: TransportSeams) => Routes,
   ): Transport {
@@ -176,7 +179,7 @@ export class Transport {
     };
   }
 
-  /** One call, with retries. @throws LastmileError and nothing else */
+  /** Makes one call, with retries. Rejects only with `LastmileError`. */
   async unary<In extends object, Out extends object>(
     method: UnaryMethod<In, Out>,
     request: In,
@@ -218,7 +221,7 @@ export class Transport {
       : this.#routes.orRenewed(error, route);
   }
 
-  /** Opens a bidirectional call on a connection that is up. */
+  /** Waits for a connection and opens a bidirectional stream on it. */
   async duplex<In extends object, Out extends object>(
     path: string,
     request: Codec<In, never>,
@@ -249,7 +252,7 @@ export class Transport {
     };
   }
 
-  /** Calls in flight come to their end; new ones are refused. */
+  /** Lets calls in flight finish, and rejects new ones. */
   close(): void {
     this.#routes.close();
     if (this.#ownsConnection) this.#connection.close();

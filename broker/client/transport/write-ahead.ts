@@ -1,4 +1,4 @@
-/** Lets the messages of a stream that are ready together leave in one write. */
+/** Coalesces a stream's pending messages into one write. */
 
 import { subscribe } from 'node:diagnostics_channel';
 import type { OutgoingHttpHeaders } from 'node:http2';
@@ -7,10 +7,11 @@ import type { Writable } from 'node:stream';
 const paths = new Set<unknown>();
 
 /**
- * For the streams of this method that are opened from now on, by whomever in this process; no other is touched.
+ * Enables write coalescing for every later stream of this method in the process. Other streams are unaffected.
  *
- * grpc-js hands HTTP/2 a message only when the one before it has been written: each is a turn of the event loop, a TLS record
- * and a system call, and wakes the gateway. Where Node does not tell of new streams (before 22.17), it stays so.
+ * grpc-js passes a message to HTTP/2 only after the previous one is written, so each costs an event loop turn, a TLS
+ * record, a system call and a gateway wake-up. This has no effect before Node 22.17, which added the diagnostics
+ * channel.
  */
 export function writeAheadOn(path: string): void {
   if (paths.size === 0) {
@@ -26,15 +27,15 @@ export function writeAheadOn(path: string): void {
 }
 
 /**
- * A message is called written as soon as the stream's own buffer has it; beyond that buffer's size, only when it is. A write
- * that fails afterwards ends the stream, and grpc-js hears of that.
+ * Reports a write as complete as soon as the stream has buffered it, unless the buffer is full. If a buffered write
+ * fails later, the stream ends and grpc-js sees that.
  */
 export function writeAhead(stream: Writable): void {
   const write = stream.write.bind(stream) as (message: Buffer, ...rest: unknown[]) => boolean;
   stream.write = (message: Buffer, ...rest: unknown[]) => {
     const [written] = rest;
     const fits = stream.writable && stream.writableLength + message.length < stream.writableHighWaterMark;
-    // Not every writer is grpc-js: a proxy's pipe has no callback, nor has another copy of this module.
+    // Some writers pass no callback, such as a proxy's pipe or another copy of this module.
     if (!fits || typeof written !== 'function') return write(message, ...rest);
     write(message);
     written();

@@ -1,4 +1,4 @@
-/** The messages of the SPIFFE Workload API, checked and turned from DER into PEM. */
+/** Validates the SPIFFE Workload API's responses and converts their DER to PEM. */
 
 import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { fileURLToPath } from 'node:url';
@@ -12,20 +12,23 @@ export interface WorkloadSvid {
   readonly key: string;
 }
 
-/** By trust domain name (`example.org`). Always complete: a trust domain that is left out is no longer trusted. */
+/**
+ * Bundles by trust domain name, such as `example.org`. The map is always complete: an omitted domain is no longer
+ * trusted.
+ */
 export type Bundles = ReadonlyMap<string, string>;
 
 export interface X509Context {
   /** The first is the workload's default identity. */
   readonly svids: readonly [WorkloadSvid, ...WorkloadSvid[]];
-  /** PEM: those of the SVIDs' own trust domains, and the federated ones. */
+  /** PEM bundles of the SVIDs' own trust domains and of federated ones. */
   readonly bundles: Bundles;
 }
 
 const PROTO = new URL('../../proto/third-party/spiffe/workload.proto', import.meta.url);
 let root: protobuf.Root | undefined;
 
-/** The message of this name in workload.proto, which is read on first use. */
+/** Looks up a message type in workload.proto, which is loaded on first use. */
 export function workloadMessage(name: string): protobuf.Type {
   root ??= new protobuf.Root().loadSync(fileURLToPath(PROTO));
   return root.lookupType(name);
@@ -34,7 +37,7 @@ export function workloadMessage(name: string): protobuf.Type {
 const decode = <T>(name: string, bytes: Buffer): T => workloadMessage(name).decode(bytes) as T;
 type ByTrustDomain = Record<string, Uint8Array>;
 
-/** @throws Error for an X509SVIDResponse without an SVID, or with one that cannot be used */
+/** @throws Error if the X509SVIDResponse has no SVID, or an unusable one */
 export function readX509Context(bytes: Buffer): X509Context {
   const { svids, federatedBundles } = decode<{
     svids: { spiffeId: string; x509Svid: Uint8Array; x509SvidKey: Uint8Array; bundle: Uint8Array }[];
@@ -63,7 +66,7 @@ export function readX509Bundles(bytes: Buffer): Bundles {
   return byName(bundles, pemOf);
 }
 
-/** Each is the text of a JWKS, not parsed here. */
+/** Returns each bundle as unparsed JWKS text. */
 export function readJwtBundles(bytes: Buffer): Bundles {
   const { bundles } = decode<{ bundles: ByTrustDomain }>('JWTBundlesResponse', bytes);
   if (Object.keys(bundles).length === 0) throw new Error('it holds no bundle');
@@ -80,20 +83,20 @@ function byName(bundles: ByTrustDomain, read: (bytes: Uint8Array) => string): Ma
   return new Map(Object.entries(bundles).map(([id, bytes]) => [trustDomainName(id), read(bytes)]));
 }
 
-/** The standard says `spiffe://example.org`; some agents send the name alone. */
+/** Accepts the standard `spiffe://example.org` and the bare name that some agents send. */
 function trustDomainName(id: string): string {
   const name = /^(?:spiffe:\/\/)?([a-z0-9._-]{1,255})(?:\/|$)/.exec(id)?.[1];
   if (name === undefined) throw new Error('it names something that is no trust domain');
   return name;
 }
 
-/** Certificates in DER, one after the other. */
+/** Converts concatenated DER certificates to PEM. */
 function pemOf(der: Uint8Array): string {
   let pem = '';
   for (let at = 0; at < der.length; ) {
     const certificate = new X509Certificate(der.subarray(at));
     const { raw } = certificate;
-    // Node would also take PEM that it finds anywhere in the bytes.
+    // Node would also accept a PEM block anywhere in the bytes.
     if (!raw.equals(der.subarray(at, at + raw.length))) throw new Error('a certificate is not in DER');
     pem += certificate.toString();
     at += raw.length;

@@ -1,13 +1,18 @@
-/** Keeps a gRPC channel from connecting after it was closed. Here because the Workload API's process reads only this folder. */
+/**
+ * Stops a gRPC channel from dialling after it is closed. It lives here because the Workload API process can read only
+ * this folder.
+ */
 
 import type { ChannelCredentials } from '@grpc/grpc-js';
 
 /**
- * In grpc-js 1.14, a channel that is closed during its back-off dials once more, and nobody ever closes that connection.
- * After an outage, each failed attempt would hold one of the server's places. The connector is told of the close, and is
- * asked before each dial.
+ * Works around a leak in grpc-js 1.14: a channel that is closed during its backoff dials once more and never closes
+ * that connection. After an outage, each failed attempt would occupy one of the server's connection slots. grpc-js
+ * destroys the connector on close and calls `waitForReady` before each dial, so this makes `waitForReady` reject after
+ * `destroy`.
  *
- * The connector is private to grpc-js. If a version lacks it, the credentials stay unchanged, and at worst that connection leaks.
+ * The connector is private to grpc-js. If a version lacks it, the credentials stay unchanged, and at worst that
+ * connection leaks.
  */
 export function untilClosed(credentials: ChannelCredentials): ChannelCredentials {
   if (typeof credentials._createSecureConnector !== 'function') return credentials;

@@ -1,4 +1,4 @@
-/** A client of the SPIFFE Workload API: follows SVIDs and bundles, also over restarts of the agent, and fetches JWT-SVIDs. */
+/** A SPIFFE Workload API client that watches SVIDs and bundles across agent restarts, and fetches JWT-SVIDs. */
 
 import { isIP } from 'node:net';
 import { Client, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
@@ -14,8 +14,12 @@ import {
 import { untilClosed } from './until-closed.ts';
 
 /**
- * `address`: not a Workload API address. `away`: no agent answers, or it ended the stream. `denied`: it has no identity for
- * this process. `malformed`: an answer was discarded. `unsupported`: it refuses the method, and is not asked again.
+ * The kind of failure:
+ * - `address`: the address is malformed.
+ * - `away`: the agent is unreachable or ended the stream.
+ * - `denied`: the agent has no identity for this process.
+ * - `malformed`: a response was invalid and was discarded.
+ * - `unsupported`: the agent rejects the method, so it is not retried.
  */
 type Fault = 'address' | 'away' | 'denied' | 'malformed' | 'unsupported';
 
@@ -29,7 +33,7 @@ export class WorkloadApiError extends Error {
   }
 }
 
-/** Neither may throw. After an error the watch goes on, unless its fault is `unsupported`. */
+/** The callbacks must not throw. The watch continues after any error except `unsupported`. */
 interface Watcher<T> {
   readonly onUpdate: (update: T) => void;
   readonly onError: (error: WorkloadApiError) => void;
@@ -39,7 +43,7 @@ const FIRST_RETRY_MS = 50;
 const LONGEST_RETRY_MS = 5000;
 const asIs = (bytes: Buffer): Buffer => bytes;
 
-/** Each call has a connection of its own. A watch keeps the process alive until `close`. */
+/** Opens a separate connection for each call. A watch keeps the process alive until `close`. */
 export class WorkloadApi {
   readonly #name: string;
   readonly #target: string;
@@ -68,7 +72,10 @@ export class WorkloadApi {
     this.#watch('FetchJWTBundles', readJwtBundles, watcher);
   }
 
-  /** Without `spiffeId`, of the default identity. One try, until `signal`. @throws WorkloadApiError */
+  /**
+   * Fetches a JWT-SVID for `spiffeId` or the default identity. Does not retry.
+   * @throws WorkloadApiError
+   */
   fetchJwtSvid(audience: string, signal: AbortSignal, spiffeId = ''): Promise<string> {
     const request = workloadMessage('JWTSVIDRequest')
       .encode({ audience: [audience], spiffeId })
@@ -81,7 +88,7 @@ export class WorkloadApi {
     });
   }
 
-  /** Ends all watches; no watcher is called after it. */
+  /** Ends all watches. No callback runs afterwards. */
   close(): void {
     this.#closed.abort();
   }
@@ -94,7 +101,8 @@ export class WorkloadApi {
       const startedAt = performance.now();
       const error = await this.#call(method, Buffer.alloc(0), read, watcher, signal);
       if (signal.aborted) return;
-      // By how long it lasted and not by whether it answered: an agent that answers and hangs up is not asked in a tight loop.
+      // Reset the backoff only after a long-lived stream, so that an agent that responds and disconnects causes no
+      // tight loop.
       const waitMs = performance.now() - startedAt > LONGEST_RETRY_MS ? FIRST_RETRY_MS : retryMs;
       const again = (): void => void follow(Math.min(2 * waitMs, LONGEST_RETRY_MS));
       if (error.fault !== 'unsupported') timer = setTimeout(again, (waitMs * (1 + Math.random())) / 2);
@@ -103,7 +111,10 @@ export class WorkloadApi {
     void follow(FIRST_RETRY_MS);
   }
 
-  /** Resolves with why the call ended. On the wire a unary call is a stream of one answer. */
+  /**
+   * Resolves with the reason that the call ended. Also handles unary calls, which on the wire are streams of one
+   * response.
+   */
   async #call<T>(
     method: string,
     request: Buffer,
@@ -153,7 +164,7 @@ export class WorkloadApi {
       return new WorkloadApiError('denied', `${this.#name} has no identity for this process: ${details}`);
     if (code === status.UNIMPLEMENTED || code === status.INVALID_ARGUMENT)
       return new WorkloadApiError('unsupported', `${this.#name} refuses the request: ${details}`);
-    // grpc-js wraps the error of the socket in words of its own.
+    // Extract the socket error from grpc-js's longer message.
     const why = /connect E[A-Z]+/.exec(details)?.[0] ?? details;
     return new WorkloadApiError('away', `${this.#name} does not answer: ${why}`);
   }
