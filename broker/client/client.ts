@@ -34,7 +34,7 @@ export type { WatchedKey, WatchedKeys, WatchedVersion, WatchOptions } from './ke
 export type { AppraisedEvidence, Identity } from './own-identity.ts';
 export type { TrailPage, TrailQuestion } from './trail.ts';
 export type { SvidState } from './transport/connection.ts';
-// biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's one public door.
+// biome-ignore lint/performance/noBarrelFile: `lastmile-client` is the package's only entry point.
 export { type GrpcCode, LastmileError, type LastmileReason } from './transport/errors.ts';
 export type {
   EvidenceSource,
@@ -78,8 +78,10 @@ type SignParameters = KeyRef &
     readonly signatureFormat?: 'raw' | 'der';
   };
 
+/** A signing request with an explicit algorithm, as `SigningStream.sign` requires. */
 export type SignInput = SignParameters & { readonly algorithm: string };
 
+/** The result of `sign`. */
 export interface Signed {
   readonly signature: Uint8Array;
   /** The version that signed. */
@@ -87,13 +89,16 @@ export interface Signed {
   readonly log: LogPosition;
 }
 
+/** The input of `verify`: the signed content and its signature. */
 export type VerifyInput = SignInput & { readonly signature: Uint8Array };
 
+/** The result of `verify`. */
 export interface Verified {
   readonly valid: boolean;
   readonly version: number;
 }
 
+/** The input of `encrypt`. */
 export type EncryptInput = KeyRef & {
   /** A256GCM or RSA-OAEP-256. Optional if the key has only one algorithm. */
   readonly algorithm?: string;
@@ -103,6 +108,7 @@ export type EncryptInput = KeyRef & {
   readonly associatedData?: Uint8Array | string;
 };
 
+/** The result of `encrypt` and `reEncrypt`. */
 export interface Encrypted {
   /** Identifies its key, version and IV, so it can be decrypted after a rotation. */
   readonly ciphertext: Uint8Array;
@@ -110,18 +116,21 @@ export interface Encrypted {
   readonly log: LogPosition;
 }
 
+/** The input of `decrypt` and `reEncrypt`. `associatedData` must match the value used to encrypt. */
 export interface DecryptInput {
   readonly key: string;
   readonly ciphertext: Uint8Array;
   readonly associatedData?: Uint8Array | string;
 }
 
+/** The result of `decrypt`. */
 export interface Decrypted {
   readonly plaintext: Uint8Array;
   readonly version: number;
   readonly log: LogPosition;
 }
 
+/** The input of `mac`. */
 export type MacInput = KeyRef & {
   /** HS256, HS384 or HS512. Optional if the key has only one algorithm. */
   readonly algorithm?: string;
@@ -129,24 +138,29 @@ export type MacInput = KeyRef & {
   readonly message: Uint8Array | string;
 };
 
+/** The result of `mac`. */
 export interface Mac {
   readonly mac: Uint8Array;
   readonly version: number;
   readonly log: LogPosition;
 }
 
+/** The input of `verifyMac`: the message and its MAC. */
 export type VerifyMacInput = MacInput & { readonly mac: Uint8Array };
 
+/** The result of `verifyMac`. */
 export interface VerifiedMac extends Verified {
   readonly log: LogPosition;
 }
 
+/** The input of `generateDataKey`. `key` names the wrapping key. */
 export type DataKeyInput = KeyRef & {
   /** 16, 24, 32 (default), 48 or 64 bytes. */
   readonly length?: number;
   readonly associatedData?: Uint8Array | string;
 };
 
+/** A data key for envelope encryption. */
 export interface DataKey {
   /** The unencrypted data key. Overwrite it after use. */
   readonly plaintext: Uint8Array;
@@ -156,6 +170,7 @@ export interface DataKey {
   readonly log: LogPosition;
 }
 
+/** The public key of one key version, as PEM and as a JWK. */
 export interface PublicKey {
   /** The SubjectPublicKeyInfo of `jwk`, in PEM (RFC 7468). With `all`, one block follows for each of `otherJwks`. */
   readonly pem: string;
@@ -171,6 +186,7 @@ export interface PublicKey {
   readonly next: { readonly version: number; readonly jwks: readonly PublicKey['jwk'][] } | undefined;
 }
 
+/** The input of `getPublicKey`. */
 export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
   /** Puts every public key in `pem`, if each token holds its own key pair. */
   readonly all?: boolean;
@@ -181,6 +197,7 @@ export interface PublicKeyInput extends KeyRef, Pick<WatchOptions, 'accepts'> {
   readonly withNext?: boolean;
 }
 
+/** A key that the caller may use, with the permitted operations. */
 export interface UsableKey {
   readonly key: string;
   readonly activeVersion: number;
@@ -189,6 +206,7 @@ export interface UsableKey {
   readonly operations: readonly string[];
 }
 
+/** The result of `signJwt`. */
 export interface SignedJwt {
   /** The JWT in JWS compact serialization (RFC 7515, section 7.1). */
   readonly jwt: string;
@@ -197,6 +215,7 @@ export interface SignedJwt {
   readonly log: LogPosition;
 }
 
+/** The result of `signCertificate`. */
 export interface SignedCertificate {
   /** The certificate in DER. */
   readonly certificate: Uint8Array;
@@ -205,6 +224,7 @@ export interface SignedCertificate {
   readonly log: LogPosition;
 }
 
+/** The result of `signDsse`. */
 export interface SignedDsse {
   /** The DSSE v1 envelope, as JSON. */
   readonly envelope: Uint8Array;
@@ -212,6 +232,7 @@ export interface SignedDsse {
   readonly log: LogPosition;
 }
 
+/** An audit entry with proof of its inclusion in the log. */
 export interface Receipt {
   /** The inclusion proof, in the format c2sp.org/tlog-proof@v1. */
   readonly receipt: string;
@@ -228,6 +249,7 @@ export interface SigningStream extends AsyncDisposable {
    * @throws LastmileError
    */
   sign(input: SignInput, options?: CallOptions): Promise<Signed>;
+  /** Rejects new requests, waits for those in flight, and closes the stream. */
   end(): Promise<void>;
 }
 
@@ -356,6 +378,7 @@ export class LastmileClient implements AsyncDisposable {
     return { valid, version };
   }
 
+  /** Encrypts up to 64 KiB. For more data, use `generateDataKey`. */
   async encrypt(input: EncryptInput, options: CallOptions = {}): Promise<Encrypted> {
     const response = await this.#transport.unary(ENCRYPT, input, options);
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
@@ -373,6 +396,7 @@ export class LastmileClient implements AsyncDisposable {
     return { ciphertext: bytes(response.ciphertext), version: response.version, log: position(response.log) };
   }
 
+  /** Computes an HMAC. */
   async mac(input: MacInput, options: CallOptions = {}): Promise<Mac> {
     const response = await this.#transport.unary(MAC, input, options);
     return { mac: bytes(response.mac), version: response.version, log: position(response.log) };
@@ -384,6 +408,7 @@ export class LastmileClient implements AsyncDisposable {
     return { valid, version, log: position(log) };
   }
 
+  /** Generates a data key for envelope encryption, and returns it both in plaintext and wrapped. */
   async generateDataKey(input: DataKeyInput, options: CallOptions = {}): Promise<DataKey> {
     const response = await this.#transport.unary(GENERATE_DATA_KEY, input, options);
     return {
@@ -575,7 +600,7 @@ function bytes(view: Uint8Array): Uint8Array {
 
 function position(log: LogPosition__Output | null | undefined): LogPosition {
   if (log === null || log === undefined) {
-    throw new LastmileError('PROTOCOL_MISMATCH', 'the answer does not say where its entry is', {
+    throw new LastmileError('PROTOCOL_MISMATCH', 'the response has no audit log position', {
       code: 'INTERNAL',
       performed: 'yes',
     });

@@ -7,7 +7,7 @@ export function readJwk(text: string): Readonly<Record<string, unknown>> {
   try {
     return JSON.parse(text) as Record<string, unknown>;
   } catch (cause) {
-    throw new LastmileError('PROTOCOL_MISMATCH', 'the answer holds a JWK that is not JSON', {
+    throw new LastmileError('PROTOCOL_MISMATCH', 'the response has a JWK that is not JSON', {
       code: 'INTERNAL',
       performed: 'no',
       cause,

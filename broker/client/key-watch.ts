@@ -25,6 +25,7 @@ export interface WatchedVersion {
   readonly usedFrom: Date | undefined;
 }
 
+/** A watched key with all its versions. */
 export interface WatchedKey {
   readonly key: string;
   readonly purpose: string;
@@ -39,6 +40,7 @@ export interface WatchedKeys {
   readonly leftOff: number;
 }
 
+/** The options of `watchKeys`. */
 export interface WatchOptions {
   /** At most 100 key names. Defaults to all keys that the caller may use. */
   readonly keys?: readonly string[];
@@ -73,7 +75,7 @@ export async function* watchKeys(
       failures = 0;
     } catch (error) {
       if (stopped.aborted) return;
-      if (isFirst || !mayPass(error)) throw error;
+      if (isFirst || !shouldRetry(error)) throw error;
       // The delay rejects only when `stopped` aborts.
       await delay(transport.retryPolicy.backoff(failures++), undefined, { signal: stopped }).catch(
         () => undefined,
@@ -87,7 +89,7 @@ export async function* watchKeys(
 }
 
 /** True if the watch should retry. It outlasts outages, and also the late renewal of an SVID or JWT. */
-function mayPass(error: unknown): boolean {
+function shouldRetry(error: unknown): boolean {
   if (!(error instanceof LastmileError)) return false;
   const { reason } = error;
   return (

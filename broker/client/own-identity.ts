@@ -24,6 +24,7 @@ export interface AppraisedEvidence {
   readonly digest: string;
 }
 
+/** The caller's identity as the broker sees it. */
 export interface Identity {
   readonly spiffeId: string;
   /** Hex SHA-256 of the credential, or else of the X.509-SVID. Audit entries and freezes use this value. */
@@ -54,7 +55,7 @@ const GET_IDENTITY = unaryMethod<object, GetIdentityResponse__Output>('Attestati
 export async function ownIdentity(transport: Transport, options: CallOptions): Promise<Identity> {
   const { identity, proven, rules } = await transport.unary(GET_IDENTITY, {}, options);
   if (!identity)
-    throw new LastmileError('PROTOCOL_MISMATCH', 'the answer holds no identity', {
+    throw new LastmileError('PROTOCOL_MISMATCH', 'the response has no identity', {
       code: 'INTERNAL',
       performed: 'no',
     });

@@ -44,7 +44,7 @@ interface Pipe {
 export class SignStream {
   readonly #transport: Transport;
   readonly #maxInFlight: number;
-  readonly #turns: (() => void)[] = [];
+  readonly #slotQueue: (() => void)[] = [];
   #inFlight = 0;
   #nextId = 0;
   #pipe: Promise<Pipe> | undefined;
@@ -84,7 +84,7 @@ export class SignStream {
   }
 
   async #attempt(request: SignRequest, patience: Patience): Promise<SignResponse__Output> {
-    if (this.#inFlight >= this.#maxInFlight) await this.#turn(patience);
+    if (this.#inFlight >= this.#maxInFlight) await this.#waitForSlot(patience);
     else this.#inFlight++;
     try {
       const pipe = await this.#writablePipe(patience);
@@ -94,30 +94,30 @@ export class SignStream {
         throw await pipe.orRenewed(error);
       }
     } finally {
-      this.#passTurn();
+      this.#releaseSlot();
     }
   }
 
   /** Hands the slot directly to the next waiter, so that a new request cannot jump the queue. */
-  #passTurn(): void {
-    const next = this.#turns.shift();
+  #releaseSlot(): void {
+    const next = this.#slotQueue.shift();
     if (next === undefined) this.#inFlight--;
     else next();
   }
 
-  async #turn(patience: Patience): Promise<void> {
+  async #waitForSlot(patience: Patience): Promise<void> {
     let mine: (() => void) | undefined;
     const turn = new Promise<void>((resolve) => {
       mine = resolve;
-      this.#turns.push(resolve);
+      this.#slotQueue.push(resolve);
     });
     try {
       await within(turn, patience, 'no');
     } catch (error) {
-      const at = this.#turns.indexOf(mine!);
-      if (at >= 0) this.#turns.splice(at, 1);
+      const at = this.#slotQueue.indexOf(mine!);
+      if (at >= 0) this.#slotQueue.splice(at, 1);
       // The slot arrived just as the wait was abandoned, so pass it on.
-      else this.#passTurn();
+      else this.#releaseSlot();
       throw error;
     }
   }
@@ -171,14 +171,14 @@ export class SignStream {
     if (remainingMs < 1) throw deadlineExceeded('no');
     const requestId = (this.#nextId++).toString(36);
     const { promise, resolve, reject } = deferred<SignResponse__Output>();
-    const giveUp = (error: LastmileError): void => {
+    const abandon = (error: LastmileError): void => {
       pipe.waiting.delete(requestId);
       halfCloseWhenIdle(pipe, false);
       settled();
       reject(error);
     };
-    const timer = setTimeout(() => giveUp(deadlineExceeded('unknown')), remainingMs);
-    const abort = (): void => giveUp(cancelled(signal!, 'unknown'));
+    const timer = setTimeout(() => abandon(deadlineExceeded('unknown')), remainingMs);
+    const abort = (): void => abandon(cancelled(signal!, 'unknown'));
     signal?.addEventListener('abort', abort, { once: true });
     const settled = (): void => {
       clearTimeout(timer);
@@ -247,14 +247,14 @@ export class SignStream {
       else if (response.error) waiter.reject(fromStatus(response.error));
       else
         waiter.reject(
-          new LastmileError('INTERNAL', 'the answer has no outcome', {
+          new LastmileError('INTERNAL', 'the response has neither a signature nor an error', {
             code: 'INTERNAL',
             performed: 'unknown',
           }),
         );
       halfCloseWhenIdle(pipe, false);
     });
-    pipe.stream.on('error', (error: ServiceError) => close(ofWholeStream(fromServiceError(error))));
+    pipe.stream.on('error', (error: ServiceError) => close(asStreamFailure(fromServiceError(error))));
     pipe.stream.on('end', () =>
       close(new LastmileError('CONNECTION_LOST', 'the broker ended the stream', { performed: 'unknown' })),
     );
@@ -266,7 +266,7 @@ export class SignStream {
  * Sets `performed` to `unknown`, because a stream's final status says nothing about its individual requests. The
  * exception is `BROKER_UNREACHABLE`, where the broker never accepted the stream.
  */
-function ofWholeStream(error: LastmileError): LastmileError {
+function asStreamFailure(error: LastmileError): LastmileError {
   if (error.performed === 'unknown' || error.reason === 'BROKER_UNREACHABLE') return error;
   return new LastmileError(error.reason, error.message, {
     code: error.code,

@@ -15,6 +15,7 @@ interface TypedKey {
   readonly algorithm?: string;
 }
 
+/** The input of `signJwt`. */
 export type SignJwtInput = TypedKey & {
   /**
    * The claims, as an object or as UTF-8 JSON, at most 16 KiB. Omit `iat`, `exp`, `jti` and `nbf`, which the broker
@@ -55,6 +56,7 @@ export type CertificateApplicant =
       readonly kid?: string;
     };
 
+/** The input of `signCertificate`. */
 export type SignCertificateInput = TypedKey &
   CertificateApplicant & {
     /** The name of one of the policy's `certificateProfiles`. */
@@ -63,6 +65,7 @@ export type SignCertificateInput = TypedKey &
     readonly lifetimeSeconds?: number;
   };
 
+/** The input of `signDsse`. */
 export type SignDsseInput = TypedKey & {
   /** Such as `application/vnd.in-toto+json`. */
   readonly payloadType: string;

@@ -55,13 +55,13 @@ export async function attest(
   });
   const response = await call(lane.client, `${SERVICE}/Attest`, bytes, RESPONSE, patience);
   if (/^[!-~]{1,8192}$/.test(response.credential)) return response;
-  throw new LastmileError('PROTOCOL_MISMATCH', 'the answer to Attest holds no credential', {
+  throw new LastmileError('PROTOCOL_MISMATCH', 'the Attest response has no credential', {
     code: 'INTERNAL',
     performed: 'no',
   });
 }
 
-const MAY_PASS: readonly string[] = [
+const TRANSIENT_REASONS: readonly string[] = [
   'DEADLINE_EXCEEDED',
   'CANCELLED',
   'EVIDENCE_CHALLENGE_INVALID',
@@ -78,5 +78,5 @@ export function asErrorOfCall(cause: unknown): LastmileError {
     });
   const { reason, message, code, metadata } = cause;
   const error = new LastmileError(reason, message, { code, metadata, performed: 'no', cause });
-  return MAY_PASS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;
+  return TRANSIENT_REASONS.includes(reason) || isRetryable(cause, true) ? new Retryable(error) : error;
 }

@@ -12,7 +12,7 @@ import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
 import { asErrorOfCall, attest, gather, type Shown } from './attest.ts';
 
 /** The current credential. Times are monotonic milliseconds. */
-interface Held {
+interface HeldCredential {
   readonly credential: string;
   readonly jwts: readonly Shown[];
   /**
@@ -29,17 +29,17 @@ interface Held {
  * Timeout for one attestation, including fetching evidence. Calls share an attestation, so their deadlines do not
  * apply.
  */
-const ATTEST_LIMIT_MS = 15_000;
+const ATTEST_TIMEOUT_MS = 15_000;
 /** How long a rejection is cached before the client contacts the issuer and the broker again. */
-const REFUSED_FOR_MS = 1000;
-const OUTAGE_FOR_MS = 50;
+const REJECTION_CACHE_MS = 1000;
+const OUTAGE_CACHE_MS = 50;
 const LONGEST_LIFETIME_MS = 86_400_000;
 /** Errors that a new credential may fix. CREDENTIAL_FROZEN is excluded, so that the caller sees it. */
-const STALE = /^CREDENTIAL_(MISSING|INVALID|EXPIRED|REVOKED|WRONG_HOLDER)$/;
+const STALE_CREDENTIAL_REASONS = /^CREDENTIAL_(MISSING|INVALID|EXPIRED|REVOKED|WRONG_HOLDER)$/;
 /** Errors that a newer X.509-SVID may fix. */
-const OF_SVID = /^(SVID_|CREDENTIAL_FROZEN)/;
+const SVID_REASONS = /^(SVID_|CREDENTIAL_FROZEN)/;
 
-const haveOneCertificate = (a: Lane, b: Lane): boolean =>
+const haveSameCertificate = (a: Lane, b: Lane): boolean =>
   a === b || a.svid.chain[0]?.fingerprint256 === b.svid.chain[0]?.fingerprint256;
 
 /**
@@ -51,7 +51,7 @@ export class Attester implements Routes {
   readonly #connection: Connection;
   readonly #options: IdentityOptions;
   readonly #clocks: SvidClocks;
-  #held: Held | undefined;
+  #held: HeldCredential | undefined;
   #attesting: Promise<void> | undefined;
   /** The connection's current channel when the last attestation began. */
   #triedWith: Lane | undefined;
@@ -95,7 +95,7 @@ export class Attester implements Routes {
 
   async orRenewed(error: unknown, route: Route): Promise<unknown> {
     if (!(error instanceof LastmileError)) return error;
-    if (STALE.test(error.reason)) {
+    if (STALE_CREDENTIAL_REASONS.test(error.reason)) {
       const held = this.#held;
       // When several calls are rejected together, the later ones must not discard the credential that the first one
       // obtained.
@@ -103,7 +103,7 @@ export class Attester implements Routes {
         held.usableUntil = Number.NEGATIVE_INFINITY;
       return new Retryable(error);
     }
-    if (!OF_SVID.test(error.reason)) return error;
+    if (!SVID_REASONS.test(error.reason)) return error;
     const next = await this.#connection.orRenewed(error, route);
     if (next instanceof Retryable && this.#held?.lane === route.lane) this.#hold(undefined);
     return next;
@@ -122,7 +122,7 @@ export class Attester implements Routes {
     const held = this.#held;
     const now = this.#clocks.now();
     if (held === undefined || now >= held.usableUntil) return undefined;
-    if (haveOneCertificate(held.lane, newest)) {
+    if (haveSameCertificate(held.lane, newest)) {
       newest.take();
       held.lane.release();
       held.lane = newest;
@@ -137,7 +137,7 @@ export class Attester implements Routes {
     await within(this.#attest(lane), patience, 'no').catch(
       ({ reason, message, code, cause }: LastmileError) => {
         const before =
-          this.#failure === undefined ? '' : `; the attempt before: ${this.#failure.error.message}`;
+          this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
         throw new LastmileError(reason, `${message}, while fetching evidence and attesting${before}`, {
           code,
           performed: 'no',
@@ -148,7 +148,7 @@ export class Attester implements Routes {
     const route = this.#route(this.#connection.newestLane() ?? lane);
     if (route !== undefined) return route;
     if (this.#failure !== undefined) throw await this.orRenewed(this.#failure.error, this.#failure);
-    const text = 'the new credential, or its certificate, ended before it could be used';
+    const text = 'the new credential or its certificate expired before it could be used';
     throw new Retryable(
       new LastmileError('CREDENTIAL_EXPIRED', text, { code: 'UNAUTHENTICATED', performed: 'no' }),
     );
@@ -164,7 +164,7 @@ export class Attester implements Routes {
 
   async #exchange(newest: Lane): Promise<void> {
     const { signal } = this.#abandoned;
-    const patience = { deadlineAt: performance.now() + ATTEST_LIMIT_MS, signal };
+    const patience = { deadlineAt: performance.now() + ATTEST_TIMEOUT_MS, signal };
     const before = this.#held;
     const old = before?.lane ?? newest;
     let lane = newest;
@@ -204,17 +204,17 @@ export class Attester implements Routes {
       this.#failure = {
         error,
         lane,
-        until: now + (error instanceof Retryable ? OUTAGE_FOR_MS : REFUSED_FOR_MS),
+        until: now + (error instanceof Retryable ? OUTAGE_CACHE_MS : REJECTION_CACHE_MS),
       };
       // Retry more often as expiry approaches, but not on every call.
       if (before !== undefined)
-        before.renewAt = now + Math.max(REFUSED_FOR_MS, (before.usableUntil - now) / 8);
+        before.renewAt = now + Math.max(REJECTION_CACHE_MS, (before.usableUntil - now) / 8);
     } finally {
       for (const one of [newest, old]) one.release();
     }
   }
 
-  #hold(next: Held | undefined): void {
+  #hold(next: HeldCredential | undefined): void {
     next?.lane.take();
     this.#held?.lane.release();
     clearTimeout(this.#held?.timer);

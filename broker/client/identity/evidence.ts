@@ -112,8 +112,7 @@ async function fromGitHub(audience: string, options: IdentityOptions, signal: Ab
 function decoded(text: string): Pick<Jwt, 'header' | 'claims'> {
   const parts = text.length <= MAX_BYTES && /^[\w-]+\.[\w-]+\.[\w-]*$/.test(text) ? text.split('.', 2) : [];
   const [header, claims] = parts.map((part) => objectOf(Buffer.from(part, 'base64url').toString()));
-  if (header === undefined || claims === undefined)
-    throw new Error('what it gave is not a JWT in compact form');
+  if (header === undefined || claims === undefined) throw new Error('the value is not a JWT in compact form');
   return { header, claims };
 }
 

@@ -22,8 +22,8 @@ export async function openTransport(
   const { evidence, onBehalfOf, proof } = options;
   if (proof !== undefined && !PROOF_MODES.includes(proof))
     throw invalidRequest(`proof must be one of ${PROOF_MODES.join(', ')}`);
-  for (const source of ownSources(options)) check(source, 'evidence');
-  if (onBehalfOf !== undefined) check(onBehalfOf, 'onBehalfOf');
+  for (const source of ownSources(options)) checkSource(source, 'evidence');
+  if (onBehalfOf !== undefined) checkSource(onBehalfOf, 'onBehalfOf');
   const source = await SvidSource.open(await originOf(options, seams), seams);
   const connection = new Connection(options, source, await source.current(), maxResponseBytes, seams);
   const attests = evidence !== undefined || onBehalfOf !== undefined;
@@ -37,7 +37,7 @@ export async function openTransport(
 
 /** Returns a transport that shares the connection and has its own credential for this subject. */
 export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Transport {
-  check(onBehalfOf, 'onBehalfOf');
+  checkSource(onBehalfOf, 'onBehalfOf');
   return transport.sharing(
     (connection, options, seams) => new Attester(connection, { ...options, onBehalfOf }, seams),
   );
@@ -51,7 +51,9 @@ function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | P
   if (trustDomain === undefined) throw invalidRequest(`brokerId \`${brokerId}\` is not a SPIFFE ID`);
   if (selfSigned && !svid) {
     if (ownSources(options).length === 0)
-      throw invalidRequest('`selfSigned` needs `evidence`: the certificate names nobody');
+      throw invalidRequest(
+        '`selfSigned` needs `evidence`, because a self-signed certificate carries no identity',
+      );
     return selfSignedOrigin(selfSigned, seams.wall ?? CLOCKS.wall);
   }
   if (selfSigned || !svid) throw invalidRequest('give either `svid` or `selfSigned`');
@@ -64,7 +66,7 @@ function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | P
 }
 
 /** The required property of each kind of source. */
-const NEEDS: ReadonlyMap<unknown, string> = new Map(
+const REQUIRED_PROPERTY: ReadonlyMap<unknown, string> = new Map(
   Object.entries({
     file: 'path',
     variable: 'name',
@@ -78,11 +80,11 @@ const NEEDS: ReadonlyMap<unknown, string> = new Map(
  * Validates a source at run time, because options often come from JSON. A missing subject must fail rather than fall
  * back to the workload's own identity.
  */
-function check(source: EvidenceSource | undefined, option: string): void {
+function checkSource(source: EvidenceSource | undefined, option: string): void {
   const members: Record<string, unknown> = { ...source };
-  const needed = NEEDS.get(members['from']);
+  const needed = REQUIRED_PROPERTY.get(members['from']);
   if (needed === undefined)
-    throw invalidRequest(`${option}.from must be one of ${[...NEEDS.keys()].join(', ')}`);
+    throw invalidRequest(`${option}.from must be one of ${[...REQUIRED_PROPERTY.keys()].join(', ')}`);
   if (!members[needed] || typeof members[needed] !== (needed === 'get' ? 'function' : 'string'))
     throw invalidRequest(`${option} from \`${members['from']}\` needs \`${needed}\``);
 }

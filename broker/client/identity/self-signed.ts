@@ -28,16 +28,16 @@ export async function selfSignedOrigin(
   { keyFile, trustBundleFile }: SelfSigned,
   wall: () => number,
 ): Promise<SvidOrigin> {
-  const privateKey = keyFile === undefined ? newKey() : await keptKey(keyFile);
+  const privateKey = keyFile === undefined ? newKey() : await loadOrCreateKey(keyFile);
   const key = pemOf(privateKey);
   let madeAt = wall();
-  let certificate = certificateOver(privateKey, madeAt);
+  let certificate = selfSignedCertificate(privateKey, madeAt);
   return {
     names: { certificateFile: 'self-signed certificate', keyFile: keyFile ?? 'own key', trustBundleFile },
     read: async () => {
       if (Math.abs(wall() - madeAt) >= DAY_MS) {
         madeAt = wall();
-        certificate = certificateOver(privateKey, madeAt);
+        certificate = selfSignedCertificate(privateKey, madeAt);
       }
       return {
         certificate,
@@ -52,7 +52,7 @@ export async function selfSignedOrigin(
 const newKey = (): KeyObject => generateKeyPairSync('ec', { namedCurve: 'P-256' }).privateKey;
 const pemOf = (key: KeyObject): Buffer => Buffer.from(key.export({ format: 'pem', type: 'pkcs8' }));
 
-async function keptKey(file: string): Promise<KeyObject> {
+async function loadOrCreateKey(file: string): Promise<KeyObject> {
   try {
     if (!existsSync(file)) await createKeyFile(file);
     const key = createPrivateKey(await readText(file));
@@ -104,7 +104,7 @@ function time(ms: number): Buffer {
 }
 
 /** Returns a PEM certificate that is valid from one day before `now` until two days after it. */
-function certificateOver(key: KeyObject, now: number): Buffer {
+function selfSignedCertificate(key: KeyObject, now: number): Buffer {
   const serial = der(0x02, hex('01'), randomBytes(15));
   const validity = sequence(time(now - DAY_MS), time(now + 2 * DAY_MS));
   const publicKey = createPublicKey(pemOf(key)).export({ format: 'der', type: 'spki' });

@@ -41,11 +41,11 @@ export interface Routes {
 
 const PROBE_TIMEOUT_MS = 2000;
 /** With several targets, the initial connect timeout. After a timeout, the next target gets twice as long. */
-const CONNECT_MS = 1000;
+const CONNECT_TIMEOUT_MS = 1000;
 /** Minimum interval between failovers, in case every broker returns the same error. */
-const LEAVE_EVERY_MS = 1000;
+const MIN_FAILOVER_INTERVAL_MS = 1000;
 /** Errors that may affect only one broker, so another is worth trying. */
-const OF_ONE_BROKER = /^(STATE_UNAVAILABLE|AUDIT_UNAVAILABLE|TOKEN_UNREACHABLE|DEADLINE_EXCEEDED)$/;
+const FAILOVER_REASONS = /^(STATE_UNAVAILABLE|AUDIT_UNAVAILABLE|TOKEN_UNREACHABLE|DEADLINE_EXCEEDED)$/;
 
 /** Owns its `SvidSource`. It does not dial until the first `take`. */
 export class Connection implements Routes {
@@ -56,9 +56,9 @@ export class Connection implements Routes {
   readonly #lanes: Lanes;
   readonly #diagnoses = new Map<Target, Promise<Probe>>();
   /** Index of the target for new channels. */
-  #at: number;
-  #connectMs = CONNECT_MS;
-  #leftAt = Number.NEGATIVE_INFINITY;
+  #targetIndex: number;
+  #connectMs = CONNECT_TIMEOUT_MS;
+  #lastFailoverAt = Number.NEGATIVE_INFINITY;
 
   constructor(
     options: { readonly target: string; readonly brokerId: string },
@@ -69,14 +69,14 @@ export class Connection implements Routes {
   ) {
     this.#targets = parseTargets(options.target);
     // A random start spreads clients over the targets.
-    this.#at = seams.firstTarget ?? Math.floor(Math.random() * this.#targets.length);
+    this.#targetIndex = seams.firstTarget ?? Math.floor(Math.random() * this.#targets.length);
     this.#now = seams.now ?? (() => performance.now());
     this.#brokerId = options.brokerId;
     this.#source = source;
     this.#lanes = new Lanes(
       {
-        make: (next) => new Lane(this.#targets[this.#at]!, options.brokerId, next, maxResponseBytes),
-        diagnose: async (lane) => this.#explained(await this.#probe(lane, PROBE_TIMEOUT_MS), lane),
+        make: (next) => new Lane(this.#targets[this.#targetIndex]!, options.brokerId, next, maxResponseBytes),
+        diagnose: async (lane) => this.#probeError(await this.#probe(lane, PROBE_TIMEOUT_MS), lane),
         now: this.#now,
         wall: seams.wall ?? (() => Date.now()),
       },
@@ -144,20 +144,20 @@ export class Connection implements Routes {
       return await connected(lane.client, patience);
     try {
       const isUp = await connected(lane.client, { ...patience, deadlineAt });
-      if (isUp) this.#connectMs = CONNECT_MS;
+      if (isUp) this.#connectMs = CONNECT_TIMEOUT_MS;
       return isUp;
     } catch (cause) {
       if (!(cause instanceof LastmileError) || cause.reason !== 'DEADLINE_EXCEEDED') throw cause;
-      if (this.#moveOn(lane)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_MS);
+      if (this.#failOver(lane)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_TIMEOUT_MS);
       const text = `no broker answers at ${lane.target.text} within ${limitMs} ms`;
       throw new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause });
     }
   }
 
   /** Opens a channel to the next target. Returns false if the client is closed or another call has already done so. */
-  #moveOn(lane: Lane): boolean {
+  #failOver(lane: Lane): boolean {
     if (this.#lanes.isClosed || this.#lanes.current !== lane) return false;
-    this.#at = (this.#at + 1) % this.#targets.length;
+    this.#targetIndex = (this.#targetIndex + 1) % this.#targets.length;
     this.#lanes.replace(lane.svid);
     return true;
   }
@@ -167,9 +167,10 @@ export class Connection implements Routes {
    * reconnects to it, but only on STATE_UNAVAILABLE, which shows that the broker belongs to a cluster.
    */
   refused(error: unknown, lane: Lane): void {
-    if (!(error instanceof LastmileError) || !OF_ONE_BROKER.test(error.reason)) return;
+    if (!(error instanceof LastmileError) || !FAILOVER_REASONS.test(error.reason)) return;
     if (this.#targets.length === 1 && error.reason !== 'STATE_UNAVAILABLE') return;
-    if (this.#now() - this.#leftAt >= LEAVE_EVERY_MS && this.#moveOn(lane)) this.#leftAt = this.#now();
+    if (this.#now() - this.#lastFailoverAt >= MIN_FAILOVER_INTERVAL_MS && this.#failOver(lane))
+      this.#lastFailoverAt = this.#now();
   }
 
   /**
@@ -193,12 +194,12 @@ export class Connection implements Routes {
     if (this.#lanes.isClosed) return clientClosed();
     if (svid.fingerprint !== lane.svid.fingerprint) {
       this.#lanes.adopt(svid);
-      return renewed(cause);
+      return svidRenewedError(cause);
     }
     // A failed channel keeps dialling even without calls. A new one stays idle until the next call, which then also
     // avoids the old channel's backoff.
-    if (!lane.isReady) this.#moveOn(lane);
-    if (result.outcome !== 'accepted') return this.#explained(result, lane);
+    if (!lane.isReady) this.#failOver(lane);
+    if (result.outcome !== 'accepted') return this.#probeError(result, lane);
     return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
       performed: 'no',
       cause,
@@ -213,9 +214,9 @@ export class Connection implements Routes {
     if (!(error instanceof LastmileError)) return error;
     if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#lanes.isClosed) return error;
     const svid = await this.#source.refresh();
-    if (svid.fingerprint === lane.svid.fingerprint) return this.#withRefusedFiles(error);
+    if (svid.fingerprint === lane.svid.fingerprint) return this.#withReloadError(error);
     if (this.#lanes.current === lane) this.#lanes.replace(svid);
-    return renewed(error);
+    return svidRenewedError(error);
   }
 
   async #probe({ target, svid }: Lane, timeoutMs: number): Promise<Probe> {
@@ -231,21 +232,21 @@ export class Connection implements Routes {
     return isExplained || isSure ? result : shakeHands();
   }
 
-  #explained(result: Probe, { target, svid }: Lane): LastmileError {
+  #probeError(result: Probe, { target, svid }: Lane): LastmileError {
     if (result.outcome === 'accepted') {
       return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
         performed: 'no',
       });
     }
-    return this.#withRefusedFiles(explain(result, target.text, svid, this.#brokerId));
+    return this.#withReloadError(explain(result, target.text, svid, this.#brokerId));
   }
 
   /** If the replacement SVID is unusable, adds the reason to an authentication error. */
-  #withRefusedFiles(error: LastmileError): LastmileError {
+  #withReloadError(error: LastmileError): LastmileError {
     const { refusal } = this.#source;
     if (refusal === undefined || error.code !== 'UNAUTHENTICATED' || error instanceof Retryable) return error;
     const { reason, code, performed, metadata, message } = error;
-    const text = `${message}; what is in ${this.#source.place} now cannot be used: ${refusal.message}`;
+    const text = `${message}; the SVID now in ${this.#source.place} cannot be used: ${refusal.message}`;
     return new LastmileError(reason, text, { code, performed, metadata, cause: error });
   }
 }
@@ -255,7 +256,7 @@ export function clientClosed(): LastmileError {
 }
 
 /** Returns a retryable error, because the request was not performed. */
-function renewed(cause: unknown): LastmileError {
-  const text = 'the X.509-SVID was renewed meanwhile';
+function svidRenewedError(cause: unknown): LastmileError {
+  const text = 'the X.509-SVID was renewed during the call';
   return new Retryable(new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause }));
 }

@@ -24,6 +24,7 @@ export const CLIENT_REASONS = [
 ] as const;
 type ClientReason = (typeof CLIENT_REASONS)[number];
 
+/** Why a call failed. docs/reference/errors.md describes each reason. */
 export type LastmileReason = Reason | ClientReason;
 
 /** gRPC status names, indexed by code. grpc-js has them too, but it is slow to load and many commands never need it. */
@@ -53,12 +54,14 @@ export type GrpcCode = Exclude<(typeof GRPC_CODES)[number], 'OK'>;
 /** The error with which every failed call rejects. Match on `reason`, not on the message. */
 export class LastmileError extends Error {
   override readonly name: string = 'LastmileError';
+  /** A stable identifier of the failure, such as `POLICY_DENIED`. */
   readonly reason: LastmileReason;
   /**
    * The gRPC status name. It is not a number, because a gRPC server would send the numeric `code` of an uncaught error
    * to its own clients.
    */
   readonly code: GrpcCode;
+  /** Whether the key was used: `no`, `unknown`, or `yes` if the result was withheld. */
   readonly performed: Performed;
   /** Details from the broker's ErrorInfo, such as `retry_after` and `approval`. */
   readonly metadata: Readonly<Record<string, string>>;
@@ -104,10 +107,10 @@ export function isRetryable(error: unknown, isNamed = false): error is LastmileE
   if (!(error instanceof LastmileError)) return false;
   // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
-  const mayPass =
+  const isTemporary =
     error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
-  if (error.performed === 'no') return mayPass;
-  return isNamed && (mayPass || error.reason === 'CONNECTION_LOST');
+  if (error.performed === 'no') return isTemporary;
+  return isNamed && (isTemporary || error.reason === 'CONNECTION_LOST');
 }
 
 /** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */

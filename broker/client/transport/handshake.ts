@@ -185,11 +185,15 @@ export function explain(
         },
       );
     case 'not-the-broker':
-      return new LastmileError('BROKER_UNTRUSTED', `refused to speak to ${target}: ${result.error.message}`, {
-        code: 'UNAUTHENTICATED',
-        performed: 'no',
-        cause: result.error,
-      });
+      return new LastmileError(
+        'BROKER_UNTRUSTED',
+        `refused to connect to ${target}: ${result.error.message}`,
+        {
+          code: 'UNAUTHENTICATED',
+          performed: 'no',
+          cause: result.error,
+        },
+      );
     case 'not-tls':
       return new LastmileError(
         'PROTOCOL_MISMATCH',
@@ -208,7 +212,7 @@ export function explain(
         (alert === undefined
           ? ([
               'SVID_INVALID',
-              'our X.509-SVID is right as far as can be told here, so it may trust other authorities than we know; ' +
+              'our X.509-SVID passes the local checks, so the broker may trust different CAs; ' +
                 `its log names the rule, under the certificate's SHA-256 ${fingerprint(svid)}`,
             ] as const)
           : ([alert[0], `TLS alert ${alert[1]}`] as const));

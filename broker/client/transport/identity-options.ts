@@ -24,7 +24,7 @@ export interface SelfSigned {
   readonly keyFile?: string | undefined;
 }
 
-interface OfKind {
+interface JwtKindOption {
   /** The kind of JWT. Defaults to `oidc`. */
   readonly kind?: 'oidc' | 'jwt-svid' | undefined;
 }
@@ -35,9 +35,9 @@ interface OfKind {
  */
 export type EvidenceSource =
   /** A file, such as a Kubernetes projected service-account token. */
-  | ({ readonly from: 'file'; readonly path: string } & OfKind)
+  | ({ readonly from: 'file'; readonly path: string } & JwtKindOption)
   /** An environment variable, such as one of GitLab CI's `id_tokens`. */
-  | ({ readonly from: 'variable'; readonly name: string } & OfKind)
+  | ({ readonly from: 'variable'; readonly name: string } & JwtKindOption)
   /** GitHub Actions; the job needs `permissions: id-token: write`. */
   | { readonly from: 'github'; readonly audience: string }
   /** A JWT-SVID from the SPIFFE Workload API. `address` defaults to SPIFFE_ENDPOINT_SOCKET. */
@@ -57,7 +57,7 @@ export type EvidenceSource =
         readonly keyThumbprint: string;
         readonly signal: AbortSignal;
       }) => string | Promise<string>;
-    } & OfKind);
+    } & JwtKindOption);
 
 /** A JWT that the client is about to send. It is decoded but not verified, and its signature is omitted. */
 export interface ShownEvidence {
@@ -78,6 +78,7 @@ export const PROOF_MODES = ['when-required', 'always', 'never'] as const;
 export interface IdentityOptions {
   /** The workload's X.509-SVID. The client picks up renewals without a restart or a failed call; see `SvidState`. */
   readonly svid?: SvidFiles | WorkloadApiSvid | undefined;
+  /** Use this instead of `svid` if the workload has only a JWT. */
   readonly selfSigned?: SelfSigned | undefined;
   /**
    * Up to 4 sources of the workload's own evidence. With an empty list, the client attests with its X.509-SVID alone.

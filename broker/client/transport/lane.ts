@@ -222,7 +222,7 @@ function outcome<Out extends object>(
     if (answer === undefined) throw new Error('there is no message');
     return codec.decode(answer);
   } catch (cause) {
-    throw new LastmileError('INTERNAL', `the answer cannot be read: ${(cause as Error).message}`, {
+    throw new LastmileError('INTERNAL', `the response cannot be decoded: ${(cause as Error).message}`, {
       code: 'INTERNAL',
       performed: 'unknown',
       cause,

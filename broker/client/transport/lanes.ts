@@ -5,11 +5,11 @@ import { connected, type Lane } from './lane.ts';
 import type { Svid } from './svid.ts';
 
 /** Connect timeout for a replacement channel. */
-const CONNECT_LIMIT_MS = 10_000;
+const CONNECT_TIMEOUT_MS = 10_000;
 /** Delay before retrying an SVID that the broker rejected, while the previous one still works. */
-const TRY_AGAIN_MS = 5000;
+const REJECTED_SVID_RETRY_MS = 5000;
 
-interface LaneWorks {
+interface RotatorOptions {
   readonly make: (svid: Svid) => Lane;
   /** Explains why the channel could not connect. */
   readonly diagnose: (lane: Lane) => Promise<LastmileError>;
@@ -28,16 +28,16 @@ interface LaneWorks {
  * the broker. See transport-renewal.test.ts.
  */
 export class Lanes {
-  readonly #works: LaneWorks;
+  readonly #options: RotatorOptions;
   #lane: Lane;
   /** The channel that is connecting in order to replace `#lane`. */
   #successor: Lane | undefined;
   #refusal: { readonly fingerprint: string; readonly error: LastmileError; readonly at: number } | undefined;
   #isClosed = false;
 
-  constructor(works: LaneWorks, svid: Svid) {
-    this.#works = works;
-    this.#lane = works.make(svid);
+  constructor(options: RotatorOptions, svid: Svid) {
+    this.#options = options;
+    this.#lane = options.make(svid);
   }
 
   get current(): Lane {
@@ -59,11 +59,11 @@ export class Lanes {
     if (svid.fingerprint === this.#lane.svid.fingerprint) {
       this.#dropSuccessor();
       this.#refusal = undefined;
-    } else if (!this.#lane.canServeBeside(svid, this.#works.wall())) {
+    } else if (!this.#lane.canServeBeside(svid, this.#options.wall())) {
       this.replace(svid);
     } else if (this.#successor?.svid.fingerprint !== svid.fingerprint && !this.#wasJustRefused(svid)) {
       this.#dropSuccessor();
-      this.#successor = this.#works.make(svid);
+      this.#successor = this.#options.make(svid);
       void this.#promote(this.#successor);
     }
   }
@@ -73,7 +73,7 @@ export class Lanes {
     this.#dropSuccessor();
     this.#refusal = undefined;
     const old = this.#lane;
-    this.#lane = this.#works.make(svid);
+    this.#lane = this.#options.make(svid);
     old.retire();
   }
 
@@ -85,14 +85,15 @@ export class Lanes {
 
   #wasJustRefused(svid: Svid): boolean {
     return (
-      this.#refusal?.fingerprint === svid.fingerprint && this.#works.now() < this.#refusal.at + TRY_AGAIN_MS
+      this.#refusal?.fingerprint === svid.fingerprint &&
+      this.#options.now() < this.#refusal.at + REJECTED_SVID_RETRY_MS
     );
   }
 
   /** Never rejects. */
   async #promote(lane: Lane): Promise<void> {
     const isUp = await connected(lane.client, {
-      deadlineAt: performance.now() + CONNECT_LIMIT_MS,
+      deadlineAt: performance.now() + CONNECT_TIMEOUT_MS,
       signal: undefined,
     }).catch(() => false);
     if (this.#successor !== lane) return;
@@ -106,10 +107,10 @@ export class Lanes {
     }
     // Otherwise it would keep redialling.
     lane.retire();
-    const error = await this.#works.diagnose(lane);
+    const error = await this.#options.diagnose(lane);
     if (this.#successor !== lane) return;
     this.#dropSuccessor();
-    this.#refusal = { fingerprint: lane.svid.fingerprint, error, at: this.#works.now() };
+    this.#refusal = { fingerprint: lane.svid.fingerprint, error, at: this.#options.now() };
   }
 
   #dropSuccessor(): void {

@@ -25,14 +25,14 @@ export function ownFault(svid: Svid, brokerId: string, now: number): Fault | und
     ];
   const leaf = svid.chain[0]!;
   return (
-    faultOfDates(svid.chain, now) ??
-    faultOfNames(leaf, brokerId) ??
-    faultOfUsages(leaf) ??
-    faultOfChain(svid.chain, svid.trustBundle)
+    checkValidity(svid.chain, now) ??
+    checkNames(leaf, brokerId) ??
+    checkUsages(leaf) ??
+    checkChain(svid.chain, svid.trustBundle)
   );
 }
 
-function faultOfDates(chain: readonly X509Certificate[], now: number): Fault | undefined {
+function checkValidity(chain: readonly X509Certificate[], now: number): Fault | undefined {
   for (const { validFrom, validTo } of chain) {
     if (now >= Date.parse(validTo)) {
       return ['SVID_EXPIRED', `our X.509-SVID expired at ${new Date(validTo).toISOString()}`];
@@ -40,14 +40,14 @@ function faultOfDates(chain: readonly X509Certificate[], now: number): Fault | u
     if (now < Date.parse(validFrom)) {
       return [
         'SVID_NOT_YET_VALID',
-        `our X.509-SVID is valid from ${new Date(validFrom).toISOString()} on; is the clock right?`,
+        `our X.509-SVID is not valid until ${new Date(validFrom).toISOString()}; check the clock`,
       ];
     }
   }
   return undefined;
 }
 
-function faultOfNames(leaf: X509Certificate, brokerId: string): Fault | undefined {
+function checkNames(leaf: X509Certificate, brokerId: string): Fault | undefined {
   const names = uriNames(leaf.subjectAltName);
   const trustDomain = names?.length === 1 ? trustDomainOf(names[0]!) : undefined;
   if (trustDomain === undefined)
@@ -57,11 +57,11 @@ function faultOfNames(leaf: X509Certificate, brokerId: string): Fault | undefine
   if (trustDomain === trustDomainOf(brokerId)) return undefined;
   return [
     'SVID_FOREIGN_TRUST_DOMAIN',
-    `our X.509-SVID is of trust domain ${trustDomain}, the broker's is another`,
+    `our X.509-SVID is in trust domain ${trustDomain}, which is not the broker's`,
   ];
 }
 
-function faultOfUsages(leaf: X509Certificate): Fault | undefined {
+function checkUsages(leaf: X509Certificate): Fault | undefined {
   const { keyUsage } = extensionsOf(leaf);
   if (keyUsage === undefined || !keyUsage.isCritical)
     return ['SVID_INVALID', 'the key usage of our X.509-SVID is absent or not critical'];
@@ -80,26 +80,23 @@ function faultOfUsages(leaf: X509Certificate): Fault | undefined {
   return undefined;
 }
 
-const MAY_NOT_SIGN: Fault = [
+const MISSING_KEY_CERT_SIGN: Fault = [
   'SVID_UNTRUSTED',
-  'an authority above our X.509-SVID has no key usage keyCertSign',
+  'a CA in the chain of our X.509-SVID has no key usage keyCertSign',
 ];
 
 /** Checks the chain, which must be ordered: the leaf first, then each certificate's issuer. */
-function faultOfChain(
-  chain: readonly X509Certificate[],
-  roots: readonly X509Certificate[],
-): Fault | undefined {
+function checkChain(chain: readonly X509Certificate[], roots: readonly X509Certificate[]): Fault | undefined {
   for (const [i, at] of chain.entries()) {
     const root = roots.find((candidate) => isIssuedBy(at, candidate));
-    if (root !== undefined) return faultOfAuthorities([...chain.slice(1, i + 1), root]);
+    if (root !== undefined) return checkAuthorities([...chain.slice(1, i + 1), root]);
     const next = chain[i + 1];
     if (next === undefined || !isIssuedBy(at, next)) break;
   }
   // OpenSSL never treats a certificate without keyCertSign as an issuer, so check for that separately.
   const unfit = chain.slice(1).find((above) => extensionsOf(above).keyUsage?.has('keyCertSign') === false);
-  if (unfit !== undefined) return MAY_NOT_SIGN;
-  return reaches(chain[0]!, chain.slice(1), roots)
+  if (unfit !== undefined) return MISSING_KEY_CERT_SIGN;
+  return chainsToRoot(chain[0]!, chain.slice(1), roots)
     ? [
         'SVID_UNTRUSTED',
         'the chain of our X.509-SVID is not in order: the leaf first, then the issuer of each',
@@ -108,11 +105,11 @@ function faultOfChain(
 }
 
 /** @param authorities the CAs, from the leaf's issuer to the root */
-function faultOfAuthorities(authorities: readonly X509Certificate[]): Fault | undefined {
+function checkAuthorities(authorities: readonly X509Certificate[]): Fault | undefined {
   for (const [below, authority] of authorities.entries()) {
     const { keyUsage, pathLength } = extensionsOf(authority);
     const isRoot = below === authorities.length - 1;
-    if (keyUsage === undefined ? !isRoot : !keyUsage.has('keyCertSign')) return MAY_NOT_SIGN;
+    if (keyUsage === undefined ? !isRoot : !keyUsage.has('keyCertSign')) return MISSING_KEY_CERT_SIGN;
     const extended = authority.keyUsage as readonly string[] | undefined;
     if (
       extended !== undefined &&
@@ -121,15 +118,15 @@ function faultOfAuthorities(authorities: readonly X509Certificate[]): Fault | un
     )
       return [
         'SVID_UNTRUSTED',
-        'the extended key usage of an authority above our X.509-SVID lacks clientAuth',
+        'the extended key usage of a CA in the chain of our X.509-SVID lacks clientAuth',
       ];
     if (pathLength !== undefined && below > pathLength)
-      return ['SVID_UNTRUSTED', 'the chain of our X.509-SVID is longer than the path length of an authority'];
+      return ['SVID_UNTRUSTED', "the chain of our X.509-SVID exceeds a CA's path length constraint"];
   }
   return undefined;
 }
 
-function reaches(
+function chainsToRoot(
   certificate: X509Certificate,
   intermediates: readonly X509Certificate[],
   roots: readonly X509Certificate[],
@@ -138,7 +135,7 @@ function reaches(
   const issuer = intermediates.find((candidate) => isIssuedBy(certificate, candidate));
   return (
     issuer !== undefined &&
-    reaches(
+    chainsToRoot(
       issuer,
       intermediates.filter((other) => other !== issuer),
       roots,

@@ -20,7 +20,7 @@ interface Callable<Out> {
   readonly response: Codec<never, Out>;
 }
 
-interface StreamProving {
+interface StreamProver {
   readonly metadata: Metadata;
   /** Returns the bytes to send for a message, with its proof if one is needed. */
   readonly signed: (message: Buffer) => Buffer;
@@ -98,7 +98,7 @@ export class Prover {
   }
 
   /** @throws LastmileError */
-  async stream(route: Route, path: string, patience: Patience): Promise<StreamProving> {
+  async stream(route: Route, path: string, patience: Patience): Promise<StreamProver> {
     if (this.#mode !== 'always') {
       return {
         metadata: metadataOf(route),
@@ -168,7 +168,7 @@ function unsealed<Out extends { readonly sealedPlaintext?: string }>(response: O
   } catch (cause) {
     throw new LastmileError(
       'PROTOCOL_MISMATCH',
-      'the plaintext is not sealed to this request: the broker is too old for proofs, or its gateway has changed request or answer',
+      'the plaintext is not sealed to this request: the broker is too old for proofs, or its gateway altered the request or response',
       { code: 'INTERNAL', performed: 'unknown', cause },
     );
   }

@@ -227,19 +227,19 @@ export class SvidSource {
 
   /** Rereads the origin now. Unusable content does not reject; the previous SVID stays in use. */
   refresh(): Promise<Svid> {
-    this.#checking ??= this.#look().finally(() => {
+    this.#checking ??= this.#reload().finally(() => {
       this.#checking = undefined;
       this.#nextCheck = this.#clocks.now() + CHECK_EVERY_MS;
     });
     return this.#checking;
   }
 
-  async #look(): Promise<Svid> {
+  async #reload(): Promise<Svid> {
     try {
       const contents = await readAll(this.#origin);
       if (contents.fingerprint !== this.#current.fingerprint) {
         const next = parse(contents, this.#origin.names);
-        this.#refuseOutOfTime(next);
+        this.#requireValidReplacement(next);
         this.#current = next;
       }
       this.#refusal = contents.refusal;
@@ -251,14 +251,16 @@ export class SvidSource {
   }
 
   /** Refuses to replace a valid SVID with one that is not valid yet (a slow clock) or has expired (an old copy). */
-  #refuseOutOfTime(next: Svid): void {
+  #requireValidReplacement(next: Svid): void {
     const now = this.#clocks.wall();
     if (!isInTime(this.#current, now) || isInTime(next, now)) return;
     const file = `the certificate in \`${this.#origin.names.certificateFile}\``;
     if (now >= next.notAfter) {
       throw refused('SVID_EXPIRED')(`${file} expired at ${new Date(next.notAfter).toISOString()}`);
     }
-    throw refused('SVID_NOT_YET_VALID')(`${file} is valid from ${new Date(next.notBefore).toISOString()} on`);
+    throw refused('SVID_NOT_YET_VALID')(
+      `${file} is not valid until ${new Date(next.notBefore).toISOString()}`,
+    );
   }
 }
 

@@ -167,7 +167,7 @@ describe('F4: a renewed SVID', () => {
     await expect(random(t)).rejects.toMatchObject({
       reason: 'SVID_EXPIRED',
       message: expect.stringMatching(
-        /expired at .*; what is in the files now cannot be used: .*is not the private key/,
+        /expired at .*; the SVID now in the files cannot be used: .*is not the private key/,
       ),
     });
     expect(t.svid.refusal).toMatchObject({ reason: 'SVID_INVALID' });

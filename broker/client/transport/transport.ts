@@ -55,18 +55,18 @@ export interface CallOptions {
 
 const REQUEST_ID_BYTES = 16;
 /** Generating this many ids at once costs about the same as generating one. */
-const IDS_A_DRAW = 64;
+const IDS_PER_BATCH = 64;
 /** Replaced but never overwritten, because requests that are still retrying hold views into it. */
-let drawn = Buffer.alloc(0);
-let taken = 0;
+let idPool = Buffer.alloc(0);
+let idPoolOffset = 0;
 
 function randomRequestId(): Uint8Array {
-  if (taken === drawn.length) {
-    drawn = randomBytes(IDS_A_DRAW * REQUEST_ID_BYTES);
-    taken = 0;
+  if (idPoolOffset === idPool.length) {
+    idPool = randomBytes(IDS_PER_BATCH * REQUEST_ID_BYTES);
+    idPoolOffset = 0;
   }
-  taken += REQUEST_ID_BYTES;
-  return drawn.subarray(taken - REQUEST_ID_BYTES, taken);
+  idPoolOffset += REQUEST_ID_BYTES;
+  return idPool.subarray(idPoolOffset - REQUEST_ID_BYTES, idPoolOffset);
 }
 
 /** @throws LastmileError REQUEST_INVALID */
@@ -208,13 +208,13 @@ export class Transport {
     try {
       return await this.#prover.call(route, method, request, patience);
     } catch (error) {
-      throw await this.#explained(error, route, patience);
+      throw await this.#diagnose(error, route, patience);
     } finally {
       route.lane.release();
     }
   }
 
-  #explained(error: unknown, route: Route, patience: Patience): Promise<unknown> {
+  #diagnose(error: unknown, route: Route, patience: Patience): Promise<unknown> {
     this.#connection.refused(error, route.lane);
     return error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE'
       ? this.#connection.whyNotConnected(route.lane, patience, error)
@@ -231,7 +231,7 @@ export class Transport {
     const route = await this.#routes.take(patience);
     const { lane } = route;
     const proving = await this.#prover.stream(route, path, patience).catch(async (error: unknown) => {
-      throw await this.#explained(error, route, patience).finally(() => lane.release());
+      throw await this.#diagnose(error, route, patience).finally(() => lane.release());
     });
     const { connection } = lane;
     writeAheadOn(path);

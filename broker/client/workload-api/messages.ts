@@ -50,7 +50,7 @@ export function readX509Context(bytes: Buffer): X509Context {
     const certificate = pemOf(x509Svid);
     const leaf = new X509Certificate(certificate);
     const key = createPrivateKey({ key: Buffer.from(x509SvidKey), format: 'der', type: 'pkcs8' });
-    if (!leaf.checkPrivateKey(key)) throw new Error('an X.509-SVID comes with the key of another');
+    if (!leaf.checkPrivateKey(key)) throw new Error('an X.509-SVID does not match its private key');
     if (leaf.subjectAltName?.split(', ').includes(`URI:${spiffeId}`) !== true)
       throw new Error('an X.509-SVID is listed under a SPIFFE ID that it does not have');
     bundles.set(trustDomainName(spiffeId), pemOf(bundle));
@@ -86,7 +86,7 @@ function byName(bundles: ByTrustDomain, read: (bytes: Uint8Array) => string): Ma
 /** Accepts the standard `spiffe://example.org` and the bare name that some agents send. */
 function trustDomainName(id: string): string {
   const name = /^(?:spiffe:\/\/)?([a-z0-9._-]{1,255})(?:\/|$)/.exec(id)?.[1];
-  if (name === undefined) throw new Error('it names something that is no trust domain');
+  if (name === undefined) throw new Error('it names an invalid trust domain');
   return name;
 }
 

@@ -122,7 +122,7 @@ export class WorkloadApi {
     watcher: Watcher<T>,
     signal: AbortSignal,
   ): Promise<WorkloadApiError> {
-    if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'given up' });
+    if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'cancelled' });
     const client = new Client(this.#target, untilClosed(credentials.createInsecure()), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
@@ -144,7 +144,7 @@ export class WorkloadApi {
       try {
         update = read(bytes);
       } catch (error) {
-        const text = `an answer of ${this.#name} was discarded: ${(error as Error).message}`;
+        const text = `a response from ${this.#name} was discarded: ${(error as Error).message}`;
         watcher.onError(new WorkloadApiError('malformed', text));
         return;
       }
