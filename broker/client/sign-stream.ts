@@ -9,7 +9,13 @@ import type { SignStreamResponse__Output } from '../proto/gen/lastmile/v1/SignSt
 import { checkedMessage, checkedOptions } from './transport/arguments.ts';
 import { deferred } from './transport/deferred.ts';
 import { fromServiceError, fromStatus, LastmileError } from './transport/errors.ts';
-import { cancelled, deadlineExceeded, type Patience, within, withRetries } from './transport/retry.ts';
+import {
+  type CallContext,
+  cancelled,
+  deadlineExceeded,
+  withinDeadline,
+  withRetries,
+} from './transport/retry.ts';
 import { approvalFields, type CallOptions, requestIdFor, type Transport } from './transport/transport.ts';
 
 const PATH = '/lastmile.v1.KeyUse/SignStream';
@@ -27,7 +33,7 @@ interface Pipe {
   readonly stream: ClientDuplexStream<SignStreamRequest, SignStreamResponse__Output>;
   readonly waiting: Map<string, Waiter>;
   readonly isCurrent: () => boolean;
-  readonly orRenewed: (error: unknown) => Promise<unknown>;
+  readonly retryIfRenewed: (error: unknown) => Promise<unknown>;
   /** Settles when the stream may be written to again. */
   drained: Promise<void> | undefined;
   isOver: boolean;
@@ -64,8 +70,8 @@ export class SignStream {
     const requestId = requestIdFor(checkedOptions(options));
     const named = checkedMessage(SIGN_REQUEST, { ...request, ...approvalFields(options), requestId });
     return this.#transport.traced(PATH, (traceparent) => {
-      const patience = this.#transport.patience(options, traceparent);
-      return withRetries(() => this.#attempt(named, patience), this.#transport.retryPolicy, patience, true);
+      const context = this.#transport.callContext(options, traceparent);
+      return withRetries(() => this.#attempt(named, context), this.#transport.retryPolicy, context, true);
     });
   }
 
@@ -83,15 +89,15 @@ export class SignStream {
     return this.end();
   }
 
-  async #attempt(request: SignRequest, patience: Patience): Promise<SignResponse__Output> {
-    if (this.#inFlight >= this.#maxInFlight) await this.#waitForSlot(patience);
+  async #attempt(request: SignRequest, context: CallContext): Promise<SignResponse__Output> {
+    if (this.#inFlight >= this.#maxInFlight) await this.#waitForSlot(context);
     else this.#inFlight++;
     try {
-      const pipe = await this.#writablePipe(patience);
+      const pipe = await this.#writablePipe(context);
       try {
-        return await this.#exchange(pipe, request, patience);
+        return await this.#exchange(pipe, request, context);
       } catch (error) {
-        throw await pipe.orRenewed(error);
+        throw await pipe.retryIfRenewed(error);
       }
     } finally {
       this.#releaseSlot();
@@ -105,14 +111,14 @@ export class SignStream {
     else next();
   }
 
-  async #waitForSlot(patience: Patience): Promise<void> {
+  async #waitForSlot(context: CallContext): Promise<void> {
     let mine: (() => void) | undefined;
     const turn = new Promise<void>((resolve) => {
       mine = resolve;
       this.#slotQueue.push(resolve);
     });
     try {
-      await within(turn, patience, 'no');
+      await withinDeadline(turn, context, 'no');
     } catch (error) {
       const at = this.#slotQueue.indexOf(mine!);
       if (at >= 0) this.#slotQueue.splice(at, 1);
@@ -122,7 +128,7 @@ export class SignStream {
     }
   }
 
-  async #writablePipe(patience: Patience): Promise<Pipe> {
+  async #writablePipe(context: CallContext): Promise<Pipe> {
     for (;;) {
       if (this.#isEnded)
         throw new LastmileError('CLIENT_CLOSED', 'the stream was ended', {
@@ -133,13 +139,13 @@ export class SignStream {
       const ready = this.#ready;
       if (ready !== undefined && !ready.isOver && ready.drained === undefined && ready.isCurrent())
         return ready;
-      const opening = this.#pipe ?? this.#startOpening(patience);
+      const opening = this.#pipe ?? this.#startOpening(context);
       let pipe: Pipe;
       try {
-        pipe = await within(opening, patience, 'no');
+        pipe = await withinDeadline(opening, context, 'no');
       } catch (error) {
         // The deadline may belong to the call that started opening the stream, and this call's may be later.
-        const isOurs = patience.signal?.aborted || performance.now() >= patience.deadlineAt;
+        const isOurs = context.signal?.aborted || performance.now() >= context.deadlineAt;
         if (error instanceof LastmileError && error.reason === 'DEADLINE_EXCEEDED' && !isOurs) continue;
         throw error;
       }
@@ -150,13 +156,13 @@ export class SignStream {
       }
       this.#ready = pipe;
       if (pipe.drained === undefined) return pipe;
-      await within(pipe.drained, patience, 'no');
+      await withinDeadline(pipe.drained, context, 'no');
     }
   }
 
   /** Starts opening a stream that concurrent calls share. A failed attempt is not cached. */
-  #startOpening(patience: Patience): Promise<Pipe> {
-    const opening = this.#open(patience).catch((error: unknown) => {
+  #startOpening(context: CallContext): Promise<Pipe> {
+    const opening = this.#open(context).catch((error: unknown) => {
       if (this.#pipe === opening) this.#pipe = undefined;
       throw error;
     });
@@ -164,9 +170,9 @@ export class SignStream {
     return opening;
   }
 
-  #exchange(pipe: Pipe, sign: SignRequest, patience: Patience): Promise<SignResponse__Output> {
-    const { signal, traceparent } = patience;
-    const remainingMs = patience.deadlineAt - performance.now();
+  #exchange(pipe: Pipe, sign: SignRequest, context: CallContext): Promise<SignResponse__Output> {
+    const { signal, traceparent } = context;
+    const remainingMs = context.deadlineAt - performance.now();
     if (signal?.aborted) throw cancelled(signal, 'no');
     if (remainingMs < 1) throw deadlineExceeded('no');
     const requestId = (this.#nextId++).toString(36);
@@ -210,20 +216,20 @@ export class SignStream {
     return promise;
   }
 
-  async #open(patience: Patience): Promise<Pipe> {
+  async #open(context: CallContext): Promise<Pipe> {
     // The stream outlives the call that opens it, so it must not use that call's signal.
     const opened = await this.#transport.duplex<SignStreamRequest, SignStreamResponse__Output>(
       PATH,
       requestCodec,
       responseCodec,
-      { deadlineAt: patience.deadlineAt, signal: undefined },
+      { deadlineAt: context.deadlineAt, signal: undefined },
     );
     const { promise: over, resolve: finish } = deferred<void>();
     const pipe: Pipe = {
       stream: opened.stream,
       waiting: new Map(),
       isCurrent: opened.isCurrent,
-      orRenewed: opened.orRenewed,
+      retryIfRenewed: opened.retryIfRenewed,
       drained: undefined,
       isOver: false,
       over,

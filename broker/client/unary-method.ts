@@ -26,7 +26,7 @@ export function unaryMethod<In extends object, Out extends object>(
   const type = messageType(`lastmile.v1.${messages}Request`);
   return {
     path: `/lastmile.v1.${service}/${name}`,
-    isNamed: 'requestId' in type.fields,
+    hasRequestId: 'requestId' in type.fields,
     // Only KeyUse requests come from SDK users, so only they need run-time checks.
     ...(service === 'KeyUse' ? { check: (request: In) => checkedMessage(type, request) } : {}),
     request: codec<In, never>(`lastmile.v1.${messages}Request`),

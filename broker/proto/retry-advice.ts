@@ -28,7 +28,7 @@ interface Refused {
 const RETRY_AFTER = /^(\d{1,9}(?:\.\d{1,9})?)s$/;
 
 /** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */
-export function limitHasRoomAfterMs({ reason, performed, metadata }: Refused): number | undefined {
+export function rateLimitDelayMs({ reason, performed, metadata }: Refused): number | undefined {
   if (reason !== 'RATE_LIMITED' || performed !== 'no') return undefined;
   const [, seconds] = RETRY_AFTER.exec(metadata['retry_after'] ?? '') ?? [];
   return seconds === undefined ? undefined : Number(seconds) * 1000;
@@ -41,7 +41,7 @@ export function limitHasRoomAfterMs({ reason, performed, metadata }: Refused): n
  * jitter they would all retry together.
  */
 export function retryAfterMs(refused: Refused, random: () => number = Math.random): number | undefined {
-  const limitMs = limitHasRoomAfterMs(refused);
+  const limitMs = rateLimitDelayMs(refused);
   if (limitMs !== undefined) return limitMs;
   const delay = refused.performed === 'no' ? TRANSIENT.get(refused.reason) : undefined;
   return delay === undefined ? undefined : Math.round(delay * (1 + random()));

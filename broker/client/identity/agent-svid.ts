@@ -7,7 +7,7 @@ import type { Pems, SvidOrigin } from '../transport/svid.ts';
 import { WorkloadApi } from '../workload-api/workload-api.ts';
 
 /** @throws LastmileError REQUEST_INVALID if the address is missing or malformed */
-export function workloadApiAt(
+export function openWorkloadApi(
   given: string | true | undefined,
   { env = process.env }: IdentityOptions,
 ): WorkloadApi {

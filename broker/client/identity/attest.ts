@@ -5,10 +5,10 @@ import type { AttestRequest } from '../../proto/gen/lastmile/v1/AttestRequest.ts
 import type { AttestResponse__Output } from '../../proto/gen/lastmile/v1/AttestResponse.ts';
 import type { GetChallengeResponse__Output } from '../../proto/gen/lastmile/v1/GetChallengeResponse.ts';
 import { attestSigningInput, keyThumbprint, signWithKey } from '../../proto/key-signature.ts';
+import { type Channel, call } from '../transport/channel.ts';
 import { isRetryable, LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions } from '../transport/identity-options.ts';
-import { call, type Lane } from '../transport/lane.ts';
-import type { Patience } from '../transport/retry.ts';
+import type { CallContext } from '../transport/retry.ts';
 import { fetchJwt, type Jwt } from './evidence.ts';
 
 const SERVICE = '/lastmile.v1.Attestation';
@@ -16,32 +16,36 @@ const CHALLENGE = codec<never, GetChallengeResponse__Output>('lastmile.v1.GetCha
 const REQUEST = codec<AttestRequest, never>('lastmile.v1.AttestRequest');
 const RESPONSE = codec<never, AttestResponse__Output>('lastmile.v1.AttestResponse');
 
-export interface Shown extends Jwt {
+export interface PresentedJwt extends Jwt {
   readonly of: 'workload' | 'subject';
 }
 
 /** Fetches a fresh JWT from every source in `options`, for the channel's key. */
-export function gather(lane: Lane, options: IdentityOptions, patience: Patience): Promise<Shown[]> {
-  const thumbprint = keyThumbprint(lane.svid.privateKey);
-  const all = (of: Shown['of'], sources: EvidenceSource | readonly EvidenceSource[] = []) =>
+export function gatherEvidence(
+  channel: Channel,
+  options: IdentityOptions,
+  context: CallContext,
+): Promise<PresentedJwt[]> {
+  const thumbprint = keyThumbprint(channel.svid.privateKey);
+  const all = (of: PresentedJwt['of'], sources: EvidenceSource | readonly EvidenceSource[] = []) =>
     [sources]
       .flat()
-      .map(async (source) => ({ of, ...(await fetchJwt(source, thumbprint, options, patience)) }));
+      .map(async (source) => ({ of, ...(await fetchJwt(source, thumbprint, options, context)) }));
   return Promise.all([...all('workload', options.evidence), ...all('subject', options.onBehalfOf)]);
 }
 
 /** Returns a credential that is bound to the channel's certificate. */
 export async function attest(
-  lane: Lane,
-  jwts: readonly Shown[],
-  patience: Patience,
+  channel: Channel,
+  jwts: readonly PresentedJwt[],
+  context: CallContext,
 ): Promise<{ credential: string; expiresInMs: number }> {
   const { challenge } = await call(
-    lane.client,
+    channel.client,
     `${SERVICE}/GetChallenge`,
     Buffer.alloc(0),
     CHALLENGE,
-    patience,
+    context,
   );
   const request = {
     challenge,
@@ -51,9 +55,9 @@ export async function attest(
   };
   const bytes = REQUEST.encode({
     ...request,
-    keySignature: signWithKey(lane.svid.privateKey, attestSigningInput(request)),
+    keySignature: signWithKey(channel.svid.privateKey, attestSigningInput(request)),
   });
-  const response = await call(lane.client, `${SERVICE}/Attest`, bytes, RESPONSE, patience);
+  const response = await call(channel.client, `${SERVICE}/Attest`, bytes, RESPONSE, context);
   if (/^[!-~]{1,8192}$/.test(response.credential)) return response;
   throw new LastmileError('PROTOCOL_MISMATCH', 'the Attest response has no credential', {
     code: 'INTERNAL',
@@ -69,7 +73,7 @@ const TRANSIENT_REASONS: readonly string[] = [
 ];
 
 /** Converts an attestation failure into the waiting call's error. That call was never sent, so `performed` is `no`. */
-export function asErrorOfCall(cause: unknown): LastmileError {
+export function toCallError(cause: unknown): LastmileError {
   if (!(cause instanceof LastmileError))
     return new LastmileError('INTERNAL', `cannot attest: ${String(cause)}`, {
       code: 'INTERNAL',

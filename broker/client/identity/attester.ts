@@ -3,22 +3,22 @@
  * rejects it.
  */
 
+import type { Channel } from '../transport/channel.ts';
 import { type Connection, clientClosed, type Route, type Routes } from '../transport/connection.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { IdentityOptions } from '../transport/identity-options.ts';
-import type { Lane } from '../transport/lane.ts';
-import { type Patience, within } from '../transport/retry.ts';
+import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { CLOCKS, type SvidClocks } from '../transport/svid.ts';
-import { asErrorOfCall, attest, gather, type Shown } from './attest.ts';
+import { attest, gatherEvidence, type PresentedJwt, toCallError } from './attest.ts';
 
 /** The current credential. Times are monotonic milliseconds. */
 interface HeldCredential {
   readonly credential: string;
-  readonly jwts: readonly Shown[];
+  readonly jwts: readonly PresentedJwt[];
   /**
    * The channel whose certificate the credential is bound to. It is retained, so it stays open after an SVID renewal.
    */
-  lane: Lane;
+  channel: Channel;
   renewAt: number;
   usableUntil: number;
   /** Releases the channel when the credential expires, even if `close` is never called. */
@@ -39,7 +39,7 @@ const STALE_CREDENTIAL_REASONS = /^CREDENTIAL_(MISSING|INVALID|EXPIRED|REVOKED|W
 /** Errors that a newer X.509-SVID may fix. */
 const SVID_REASONS = /^(SVID_|CREDENTIAL_FROZEN)/;
 
-const haveSameCertificate = (a: Lane, b: Lane): boolean =>
+const haveSameCertificate = (a: Channel, b: Channel): boolean =>
   a === b || a.svid.chain[0]?.fingerprint256 === b.svid.chain[0]?.fingerprint256;
 
 /**
@@ -54,10 +54,10 @@ export class Attester implements Routes {
   #held: HeldCredential | undefined;
   #attesting: Promise<void> | undefined;
   /** The connection's current channel when the last attestation began. */
-  #triedWith: Lane | undefined;
-  #failure: { readonly error: LastmileError; readonly lane: Lane; readonly until: number } | undefined;
+  #triedWith: Channel | undefined;
+  #failure: { readonly error: LastmileError; readonly channel: Channel; readonly until: number } | undefined;
   readonly #abandoned = new AbortController();
-  /** Number of calls waiting in `take`. */
+  /** Number of calls waiting in `acquire`. */
   #waiting = 0;
   #isClosed = false;
 
@@ -71,29 +71,29 @@ export class Attester implements Routes {
     return this.#failure?.error;
   }
 
-  async take(patience: Patience): Promise<Route> {
+  async acquire(context: CallContext): Promise<Route> {
     if (this.#isClosed) throw clientClosed();
-    let lane: Lane | undefined;
+    let channel: Channel | undefined;
     this.#waiting++;
     try {
-      ({ lane } = await this.#connection.take(patience));
-      const route = this.#route(lane) ?? (await this.#newRoute(lane, patience));
-      route.lane.take();
+      ({ channel } = await this.#connection.acquire(context));
+      const route = this.#route(channel) ?? (await this.#newRoute(channel, context));
+      route.channel.retain();
       return route;
     } finally {
-      lane?.release();
+      channel?.release();
       this.#waiting--;
       if (this.#isClosed) this.close();
     }
   }
 
-  isCurrent({ lane, credential }: Route): boolean {
-    const newest = this.#isClosed ? undefined : this.#connection.newestLane();
+  isCurrent({ channel, credential }: Route): boolean {
+    const newest = this.#isClosed ? undefined : this.#connection.newestChannel();
     const route = newest && this.#route(newest);
-    return route?.lane === lane && route.credential === credential;
+    return route?.channel === channel && route.credential === credential;
   }
 
-  async orRenewed(error: unknown, route: Route): Promise<unknown> {
+  async retryIfRenewed(error: unknown, route: Route): Promise<unknown> {
     if (!(error instanceof LastmileError)) return error;
     if (STALE_CREDENTIAL_REASONS.test(error.reason)) {
       const held = this.#held;
@@ -104,8 +104,8 @@ export class Attester implements Routes {
       return new Retryable(error);
     }
     if (!SVID_REASONS.test(error.reason)) return error;
-    const next = await this.#connection.orRenewed(error, route);
-    if (next instanceof Retryable && this.#held?.lane === route.lane) this.#hold(undefined);
+    const next = await this.#connection.retryIfRenewed(error, route);
+    if (next instanceof Retryable && this.#held?.channel === route.channel) this.#hold(undefined);
     return next;
   }
 
@@ -118,23 +118,24 @@ export class Attester implements Routes {
   }
 
   /** Returns a route with the current credential, or undefined if it is unusable. Starts a renewal if one is due. */
-  #route(newest: Lane): Route | undefined {
+  #route(newest: Channel): Route | undefined {
     const held = this.#held;
     const now = this.#clocks.now();
     if (held === undefined || now >= held.usableUntil) return undefined;
-    if (haveSameCertificate(held.lane, newest)) {
-      newest.take();
-      held.lane.release();
-      held.lane = newest;
-    } else if (!held.lane.canServeBeside(newest.svid, this.#clocks.wall())) return undefined;
-    if (now >= held.renewAt || (held.lane !== newest && this.#triedWith !== newest))
+    if (haveSameCertificate(held.channel, newest)) {
+      newest.retain();
+      held.channel.release();
+      held.channel = newest;
+    } else if (!held.channel.canServeAlongside(newest.svid, this.#clocks.wall())) return undefined;
+    if (now >= held.renewAt || (held.channel !== newest && this.#triedWith !== newest))
       void this.#attest(newest);
-    return { lane: held.lane, credential: held.credential };
+    return { channel: held.channel, credential: held.credential };
   }
 
-  async #newRoute(lane: Lane, patience: Patience): Promise<Route> {
-    if (this.#failure?.lane === lane && this.#clocks.now() < this.#failure.until) throw this.#failure.error;
-    await within(this.#attest(lane), patience, 'no').catch(
+  async #newRoute(channel: Channel, context: CallContext): Promise<Route> {
+    if (this.#failure?.channel === channel && this.#clocks.now() < this.#failure.until)
+      throw this.#failure.error;
+    await withinDeadline(this.#attest(channel), context, 'no').catch(
       ({ reason, message, code, cause }: LastmileError) => {
         const before =
           this.#failure === undefined ? '' : `; the previous attempt failed: ${this.#failure.error.message}`;
@@ -145,9 +146,9 @@ export class Attester implements Routes {
         });
       },
     );
-    const route = this.#route(this.#connection.newestLane() ?? lane);
+    const route = this.#route(this.#connection.newestChannel() ?? channel);
     if (route !== undefined) return route;
-    if (this.#failure !== undefined) throw await this.orRenewed(this.#failure.error, this.#failure);
+    if (this.#failure !== undefined) throw await this.retryIfRenewed(this.#failure.error, this.#failure);
     const text = 'the new credential or its certificate expired before it could be used';
     throw new Retryable(
       new LastmileError('CREDENTIAL_EXPIRED', text, { code: 'UNAUTHENTICATED', performed: 'no' }),
@@ -155,55 +156,55 @@ export class Attester implements Routes {
   }
 
   /** Starts an attestation or joins the running one. Never rejects; the result is stored in `#held` or `#failure`. */
-  #attest(newest: Lane): Promise<void> {
+  #attest(newest: Channel): Promise<void> {
     this.#attesting ??= this.#exchange(newest).finally(() => {
       this.#attesting = undefined;
     });
     return this.#attesting;
   }
 
-  async #exchange(newest: Lane): Promise<void> {
+  async #exchange(newest: Channel): Promise<void> {
     const { signal } = this.#abandoned;
-    const patience = { deadlineAt: performance.now() + ATTEST_TIMEOUT_MS, signal };
+    const context = { deadlineAt: performance.now() + ATTEST_TIMEOUT_MS, signal };
     const before = this.#held;
-    const old = before?.lane ?? newest;
-    let lane = newest;
+    const old = before?.channel ?? newest;
+    let channel = newest;
     this.#triedWith = newest;
-    for (const one of [newest, old]) one.take();
+    for (const one of [newest, old]) one.retain();
     try {
-      let jwts = await gather(lane, this.#options, patience);
+      let jwts = await gatherEvidence(channel, this.#options, context);
       // The broker treats a JWT already presented with the old key as a replay, so keep using the old SVID while it is
       // valid.
       const isRepeated = jwts.some(({ content }) => before?.jwts.some((jwt) => jwt.content.equals(content)));
       if (
         isRepeated &&
         !old.svid.privateKey.equals(newest.svid.privateKey) &&
-        old.canServeBeside(newest.svid, this.#clocks.wall())
+        old.canServeAlongside(newest.svid, this.#clocks.wall())
       ) {
-        lane = old;
-        jwts = await gather(lane, this.#options, patience);
+        channel = old;
+        jwts = await gatherEvidence(channel, this.#options, context);
       }
       for (const { content: _, ...shown } of jwts) this.#options.onEvidence?.(shown);
       const askedAt = this.#clocks.now();
-      const { credential, expiresInMs } = await attest(lane, jwts, patience);
+      const { credential, expiresInMs } = await attest(channel, jwts, context);
       if (signal.aborted) return;
       const lifetimeMs = Math.min(expiresInMs, LONGEST_LIFETIME_MS);
       const timer = setTimeout(() => this.#hold(undefined), lifetimeMs).unref();
       this.#hold({
         credential,
         jwts,
-        lane,
+        channel,
         timer,
         renewAt: askedAt + lifetimeMs / 2,
         usableUntil: askedAt + 0.95 * lifetimeMs,
       });
       this.#failure = undefined;
     } catch (cause) {
-      const error = asErrorOfCall(cause);
+      const error = toCallError(cause);
       const now = this.#clocks.now();
       this.#failure = {
         error,
-        lane,
+        channel,
         until: now + (error instanceof Retryable ? OUTAGE_CACHE_MS : REJECTION_CACHE_MS),
       };
       // Retry more often as expiry approaches, but not on every call.
@@ -215,8 +216,8 @@ export class Attester implements Routes {
   }
 
   #hold(next: HeldCredential | undefined): void {
-    next?.lane.take();
-    this.#held?.lane.release();
+    next?.channel.retain();
+    this.#held?.channel.release();
     clearTimeout(this.#held?.timer);
     this.#held = next;
   }

@@ -3,9 +3,9 @@
 import { readText } from '../../common/text/read-file.ts';
 import { LastmileError, Retryable } from '../transport/errors.ts';
 import type { EvidenceSource, IdentityOptions, ShownEvidence } from '../transport/identity-options.ts';
-import { type Patience, within } from '../transport/retry.ts';
+import { type CallContext, withinDeadline } from '../transport/retry.ts';
 import { WorkloadApiError } from '../workload-api/workload-api.ts';
-import { workloadApiAt } from './agent-svid.ts';
+import { openWorkloadApi } from './agent-svid.ts';
 
 export interface Jwt extends Omit<ShownEvidence, 'of'> {
   /** Compact serialization. */
@@ -27,12 +27,12 @@ export async function fetchJwt(
   from: EvidenceSource,
   keyThumbprint: string,
   options: IdentityOptions,
-  patience: Patience,
+  context: CallContext,
 ): Promise<Jwt> {
   const over = new AbortController();
   const [source, read] = readerOf(from, keyThumbprint, options, over.signal);
   try {
-    const text = (await within(Promise.resolve(read()), patience, 'no')).trim();
+    const text = (await withinDeadline(Promise.resolve(read()), context, 'no')).trim();
     const kind =
       from.from === 'workload-api' ? 'jwt-svid' : (('kind' in from ? from.kind : undefined) ?? 'oidc');
     return { kind, source, ...decoded(text), content: Buffer.from(text) };
@@ -72,7 +72,7 @@ function readerOf(
       return [
         'the Workload API',
         () =>
-          workloadApiAt(source.address, options).fetchJwtSvid(
+          openWorkloadApi(source.address, options).fetchJwtSvid(
             `${source.audience}#${keyThumbprint}`,
             signal,
             source.spiffeId,

@@ -8,7 +8,7 @@ import { type EvidenceSource, type IdentityOptions, PROOF_MODES } from '../trans
 import { trustDomainOf } from '../transport/names.ts';
 import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
 import { type ConnectOptions, deadlineMsOf, Transport, type TransportSeams } from '../transport/transport.ts';
-import { agentOrigin, workloadApiAt } from './agent-svid.ts';
+import { agentOrigin, openWorkloadApi } from './agent-svid.ts';
 import { Attester } from './attester.ts';
 import { selfSignedOrigin } from './self-signed.ts';
 
@@ -38,7 +38,7 @@ export async function openTransport(
 /** Returns a transport that shares the connection and has its own credential for this subject. */
 export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Transport {
   checkSource(onBehalfOf, 'onBehalfOf');
-  return transport.sharing(
+  return transport.withRoutes(
     (connection, options, seams) => new Attester(connection, { ...options, onBehalfOf }, seams),
   );
 }
@@ -59,7 +59,7 @@ function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | P
   if (selfSigned || !svid) throw invalidRequest('give either `svid` or `selfSigned`');
   if (!('workloadApi' in svid)) return svid;
   return agentOrigin(
-    workloadApiAt(svid.workloadApi, options),
+    openWorkloadApi(svid.workloadApi, options),
     { spiffeId: svid.spiffeId, trustDomain },
     deadlineMsOf(options),
   );

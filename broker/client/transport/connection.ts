@@ -1,13 +1,13 @@
 /** Manages the connection to a broker: certificate renewal, failover between targets, and diagnosis of failures. */
 
+import { Channel, waitUntilConnected } from './channel.ts';
+import { ChannelRotator } from './channel-rotator.ts';
 import { LastmileError, Retryable } from './errors.ts';
-import { explain, type Probe, parseTargets, probe, type Target } from './handshake.ts';
-import { connected, Lane } from './lane.ts';
-import { Lanes } from './lanes.ts';
+import { type Probe, parseTargets, probe, probeToError, type Target } from './handshake.ts';
 import { uriNames } from './names.ts';
-import { ownFault } from './own-svid.ts';
-import { deadlineExceeded, type Patience } from './retry.ts';
+import { type CallContext, deadlineExceeded } from './retry.ts';
 import type { Svid, SvidClocks, SvidSource } from './svid.ts';
+import { findSvidFault } from './svid-faults.ts';
 
 /** The client's current identity and the state of its renewal. */
 export interface SvidState {
@@ -19,9 +19,9 @@ export interface SvidState {
   readonly refusal: LastmileError | undefined;
 }
 
-/** The channel and credential for one attempt. The workload's key is `lane.svid.privateKey`. */
+/** The channel and credential for one attempt. The workload's key is `channel.svid.privateKey`. */
 export interface Route {
-  readonly lane: Lane;
+  readonly channel: Channel;
   /** Bound to the channel's certificate. If absent, the X.509-SVID alone identifies the caller. */
   readonly credential?: string;
 }
@@ -31,11 +31,11 @@ export interface Routes {
   /** Why the last attestation failed, if it did. */
   readonly refusal?: LastmileError | undefined;
   /** Returns a route with a connected channel, which the caller must release. Errors have `performed: no`. */
-  take(patience: Patience): Promise<Route>;
+  acquire(context: CallContext): Promise<Route>;
   /** False once new calls use a different route. */
   isCurrent(route: Route): boolean;
   /** Returns the error to throw for a refused request. It is retryable if a renewed SVID or credential may succeed. */
-  orRenewed(error: unknown, route: Route): Promise<unknown>;
+  retryIfRenewed(error: unknown, route: Route): Promise<unknown>;
   close(): void;
 }
 
@@ -47,13 +47,13 @@ const MIN_FAILOVER_INTERVAL_MS = 1000;
 /** Errors that may affect only one broker, so another is worth trying. */
 const FAILOVER_REASONS = /^(STATE_UNAVAILABLE|AUDIT_UNAVAILABLE|TOKEN_UNREACHABLE|DEADLINE_EXCEEDED)$/;
 
-/** Owns its `SvidSource`. It does not dial until the first `take`. */
+/** Owns its `SvidSource`. It does not dial until the first `acquire`. */
 export class Connection implements Routes {
   readonly #targets: readonly Target[];
   readonly #now: () => number;
   readonly #brokerId: string;
   readonly #source: SvidSource;
-  readonly #lanes: Lanes;
+  readonly #channels: ChannelRotator;
   readonly #diagnoses = new Map<Target, Promise<Probe>>();
   /** Index of the target for new channels. */
   #targetIndex: number;
@@ -73,10 +73,11 @@ export class Connection implements Routes {
     this.#now = seams.now ?? (() => performance.now());
     this.#brokerId = options.brokerId;
     this.#source = source;
-    this.#lanes = new Lanes(
+    this.#channels = new ChannelRotator(
       {
-        make: (next) => new Lane(this.#targets[this.#targetIndex]!, options.brokerId, next, maxResponseBytes),
-        diagnose: async (lane) => this.#probeError(await this.#probe(lane, PROBE_TIMEOUT_MS), lane),
+        make: (next) =>
+          new Channel(this.#targets[this.#targetIndex]!, options.brokerId, next, maxResponseBytes),
+        diagnose: async (channel) => this.#probeError(await this.#probe(channel, PROBE_TIMEOUT_MS), channel),
         now: this.#now,
         wall: seams.wall ?? (() => Date.now()),
       },
@@ -85,11 +86,11 @@ export class Connection implements Routes {
   }
 
   get svid(): SvidState {
-    const { svid } = this.#lanes.current;
+    const { svid } = this.#channels.current;
     return {
       spiffeId: uriNames(svid.chain[0]?.subjectAltName)?.[0] ?? '',
       notAfter: new Date(svid.notAfter),
-      refusal: this.#source.refusal ?? this.#lanes.refusal,
+      refusal: this.#source.refusal ?? this.#channels.refusal,
     };
   }
 
@@ -98,67 +99,67 @@ export class Connection implements Routes {
     return this.#source.refusal?.reason === 'BROKER_UNTRUSTED';
   }
 
-  isCurrent({ lane }: Route): boolean {
-    return this.newestLane() === lane;
+  isCurrent({ channel }: Route): boolean {
+    return this.newestChannel() === channel;
   }
 
-  /** Returns the channel for new calls, connected or not, or undefined if `take` would throw. */
-  newestLane(): Lane | undefined {
+  /** Returns the channel for new calls, connected or not, or undefined if `acquire` would throw. */
+  newestChannel(): Channel | undefined {
     const svid = this.#source.current();
-    if (!(svid instanceof Promise)) this.#lanes.adopt(svid);
-    else void svid.then((next) => this.#lanes.adopt(next));
-    return this.#lanes.isClosed || this.#isDistrusted ? undefined : this.#lanes.current;
+    if (!(svid instanceof Promise)) this.#channels.adopt(svid);
+    else void svid.then((next) => this.#channels.adopt(next));
+    return this.#channels.isClosed || this.#isDistrusted ? undefined : this.#channels.current;
   }
 
   /** Lets calls in flight finish, and rejects new ones. */
   close(): void {
-    this.#lanes.close();
+    this.#channels.close();
     this.#source.close();
   }
 
-  async take(patience: Patience): Promise<Route> {
+  async acquire(context: CallContext): Promise<Route> {
     const svid = this.#source.current();
-    this.#lanes.adopt(svid instanceof Promise ? await svid : svid);
+    this.#channels.adopt(svid instanceof Promise ? await svid : svid);
     // Reread the files before connecting, so that a removed root is never trusted for a new connection.
-    if (!this.#lanes.isClosed && !this.#lanes.current.isReady)
-      this.#lanes.adopt(await this.#source.refresh());
-    if (this.#lanes.isClosed) throw clientClosed();
+    if (!this.#channels.isClosed && !this.#channels.current.isReady)
+      this.#channels.adopt(await this.#source.refresh());
+    if (this.#channels.isClosed) throw clientClosed();
     if (this.#isDistrusted) throw this.#source.refusal;
-    const lane = this.#lanes.current;
-    lane.take();
-    if (lane.isReady) return { lane };
+    const channel = this.#channels.current;
+    channel.retain();
+    if (channel.isReady) return { channel };
     try {
-      if (await this.#connected(lane, patience)) return { lane };
-      throw await this.whyNotConnected(lane, patience);
+      if (await this.#waitUntilConnected(channel, context)) return { channel };
+      throw await this.diagnoseFailure(channel, context);
     } catch (error) {
-      lane.release();
+      channel.release();
       throw error;
     }
   }
 
-  /** Like `connected`, but fails over after a short timeout if there are several targets. */
-  async #connected(lane: Lane, patience: Patience): Promise<boolean> {
+  /** Like `waitUntilConnected`, but fails over after a short timeout if there are several targets. */
+  async #waitUntilConnected(channel: Channel, context: CallContext): Promise<boolean> {
     const limitMs = this.#connectMs;
     const deadlineAt = performance.now() + limitMs;
-    if (this.#targets.length === 1 || deadlineAt >= patience.deadlineAt)
-      return await connected(lane.client, patience);
+    if (this.#targets.length === 1 || deadlineAt >= context.deadlineAt)
+      return await waitUntilConnected(channel.client, context);
     try {
-      const isUp = await connected(lane.client, { ...patience, deadlineAt });
+      const isUp = await waitUntilConnected(channel.client, { ...context, deadlineAt });
       if (isUp) this.#connectMs = CONNECT_TIMEOUT_MS;
       return isUp;
     } catch (cause) {
       if (!(cause instanceof LastmileError) || cause.reason !== 'DEADLINE_EXCEEDED') throw cause;
-      if (this.#failOver(lane)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_TIMEOUT_MS);
-      const text = `no broker answers at ${lane.target.text} within ${limitMs} ms`;
+      if (this.#failOver(channel)) this.#connectMs = Math.min(2 * limitMs, 4 * CONNECT_TIMEOUT_MS);
+      const text = `no broker answers at ${channel.target.text} within ${limitMs} ms`;
       throw new LastmileError('BROKER_UNREACHABLE', text, { performed: 'no', cause });
     }
   }
 
   /** Opens a channel to the next target. Returns false if the client is closed or another call has already done so. */
-  #failOver(lane: Lane): boolean {
-    if (this.#lanes.isClosed || this.#lanes.current !== lane) return false;
+  #failOver(channel: Channel): boolean {
+    if (this.#channels.isClosed || this.#channels.current !== channel) return false;
     this.#targetIndex = (this.#targetIndex + 1) % this.#targets.length;
-    this.#lanes.replace(lane.svid);
+    this.#channels.replace(channel.svid);
     return true;
   }
 
@@ -166,10 +167,10 @@ export class Connection implements Routes {
    * Fails over from a broker that responds but cannot serve. A single target may be a load balancer, so the client also
    * reconnects to it, but only on STATE_UNAVAILABLE, which shows that the broker belongs to a cluster.
    */
-  refused(error: unknown, lane: Lane): void {
+  failOverIfNeeded(error: unknown, channel: Channel): void {
     if (!(error instanceof LastmileError) || !FAILOVER_REASONS.test(error.reason)) return;
     if (this.#targets.length === 1 && error.reason !== 'STATE_UNAVAILABLE') return;
-    if (this.#now() - this.#lastFailoverAt >= MIN_FAILOVER_INTERVAL_MS && this.#failOver(lane))
+    if (this.#now() - this.#lastFailoverAt >= MIN_FAILOVER_INTERVAL_MS && this.#failOver(channel))
       this.#lastFailoverAt = this.#now();
   }
 
@@ -177,29 +178,33 @@ export class Connection implements Routes {
    * Finds out why a connection failed. gRPC reports UNAVAILABLE for a rejected certificate, an untrusted server and an
    * unreachable one alike, so a separate TLS handshake distinguishes them. Concurrent calls share that probe.
    */
-  async whyNotConnected(lane: Lane, patience: Patience, cause?: LastmileError): Promise<LastmileError> {
-    const remainingMs = patience.deadlineAt - performance.now();
+  async diagnoseFailure(
+    channel: Channel,
+    context: CallContext,
+    cause?: LastmileError,
+  ): Promise<LastmileError> {
+    const remainingMs = context.deadlineAt - performance.now();
     if (remainingMs <= 0) return deadlineExceeded('no', cause);
-    const { target } = lane;
+    const { target } = channel;
     if (!this.#diagnoses.has(target))
       this.#diagnoses.set(
         target,
-        this.#probe(lane, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() =>
+        this.#probe(channel, Math.min(PROBE_TIMEOUT_MS, remainingMs)).finally(() =>
           this.#diagnoses.delete(target),
         ),
       );
     const result = await this.#diagnoses.get(target)!;
     // If the SVID was renewed after the channel was created, retry with the new one.
     const svid = await this.#source.refresh();
-    if (this.#lanes.isClosed) return clientClosed();
-    if (svid.fingerprint !== lane.svid.fingerprint) {
-      this.#lanes.adopt(svid);
+    if (this.#channels.isClosed) return clientClosed();
+    if (svid.fingerprint !== channel.svid.fingerprint) {
+      this.#channels.adopt(svid);
       return svidRenewedError(cause);
     }
     // A failed channel keeps dialling even without calls. A new one stays idle until the next call, which then also
     // avoids the old channel's backoff.
-    if (!lane.isReady) this.#failOver(lane);
-    if (result.outcome !== 'accepted') return this.#probeError(result, lane);
+    if (!channel.isReady) this.#failOver(channel);
+    if (result.outcome !== 'accepted') return this.#probeError(result, channel);
     return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
       performed: 'no',
       cause,
@@ -210,35 +215,35 @@ export class Connection implements Routes {
    * Makes an UNAUTHENTICATED error retryable if a different SVID is now available, for example after the old one
    * expired or was frozen. Other errors pass through.
    */
-  async orRenewed(error: unknown, { lane }: Route): Promise<unknown> {
+  async retryIfRenewed(error: unknown, { channel }: Route): Promise<unknown> {
     if (!(error instanceof LastmileError)) return error;
-    if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#lanes.isClosed) return error;
+    if (error.code !== 'UNAUTHENTICATED' || error.performed !== 'no' || this.#channels.isClosed) return error;
     const svid = await this.#source.refresh();
-    if (svid.fingerprint === lane.svid.fingerprint) return this.#withReloadError(error);
-    if (this.#lanes.current === lane) this.#lanes.replace(svid);
+    if (svid.fingerprint === channel.svid.fingerprint) return this.#withReloadError(error);
+    if (this.#channels.current === channel) this.#channels.replace(svid);
     return svidRenewedError(error);
   }
 
-  async #probe({ target, svid }: Lane, timeoutMs: number): Promise<Probe> {
+  async #probe({ target, svid }: Channel, timeoutMs: number): Promise<Probe> {
     const shakeHands = (): Promise<Probe> => probe(target, svid, this.#brokerId, timeoutMs);
     const result = await shakeHands();
     const isExplained = result.outcome !== 'refused' || result.alert !== undefined;
     // A gateway that exits mid-handshake looks like one that silently rejects the certificate. Probe again: only a
     // rejection repeats.
-    const [fault] = ownFault(svid, this.#brokerId, Date.now()) ?? [];
+    const [fault] = findSvidFault(svid, this.#brokerId, Date.now()) ?? [];
     // The broker may be configured to accept self-signed certificates or other trust domains, so those faults prove
     // nothing.
     const isSure = fault !== undefined && fault !== 'SVID_FOREIGN_TRUST_DOMAIN' && svid.isSelfSigned !== true;
     return isExplained || isSure ? result : shakeHands();
   }
 
-  #probeError(result: Probe, { target, svid }: Lane): LastmileError {
+  #probeError(result: Probe, { target, svid }: Channel): LastmileError {
     if (result.outcome === 'accepted') {
       return new LastmileError('BROKER_UNREACHABLE', `the connection to ${target.text} broke`, {
         performed: 'no',
       });
     }
-    return this.#withReloadError(explain(result, target.text, svid, this.#brokerId));
+    return this.#withReloadError(probeToError(result, target.text, svid, this.#brokerId));
   }
 
   /** If the replacement SVID is unusable, adds the reason to an authentication error. */

@@ -103,13 +103,13 @@ describe('a limit that is used up', () => {
 
   const attempts = async (text: string | undefined, withinMs: number): Promise<[number, unknown]> => {
     let made = 0;
-    const patience = { deadlineAt: performance.now() + withinMs, signal: undefined };
+    const context = { deadlineAt: performance.now() + withinMs, signal: undefined };
     const attempt = async (): Promise<string> => {
       if (++made === 1) throw limited(text);
       return 'signed';
     };
     const policy = { maxAttempts: 5, backoff: () => 0 };
-    const outcome = await withRetries(attempt, policy, patience).catch(({ reason }) => reason);
+    const outcome = await withRetries(attempt, policy, context).catch(({ reason }) => reason);
     return [made, outcome];
   };
 

@@ -5,7 +5,7 @@ import { codec } from '../../proto/codec.ts';
 import type { ErrorInfo, ErrorInfo__Output } from '../../proto/gen/google/rpc/ErrorInfo.ts';
 import type { Status, Status__Output } from '../../proto/gen/google/rpc/Status.ts';
 import { type Performed, REASONS, type Reason } from '../../proto/reasons.ts';
-import { isTransient, limitHasRoomAfterMs } from '../../proto/retry-advice.ts';
+import { isTransient, rateLimitDelayMs } from '../../proto/retry-advice.ts';
 
 /** The reasons that the client itself reports. The comment on each becomes its row in docs/reference/errors.md. */
 export const CLIENT_REASONS = [
@@ -101,21 +101,21 @@ export function invalidRequest(message: string): LastmileError {
 
 /**
  * True if the call can be retried unchanged. The error must be transient, and the request must either provably not have
- * run or carry an idempotency key (`isNamed`).
+ * run or carry an idempotency key (`hasRequestId`).
  */
-export function isRetryable(error: unknown, isNamed = false): error is LastmileError {
+export function isRetryable(error: unknown, hasRequestId = false): error is LastmileError {
   if (!(error instanceof LastmileError)) return false;
   // The broker shut down while the call was waiting for approval. Resume the wait at the next broker.
   if (error.reason === 'APPROVAL_REQUIRED') return error.metadata['ask_again'] === 'true';
   const isTemporary =
     error instanceof Retryable || isTransient(error.reason) || error.reason === 'BROKER_UNREACHABLE';
   if (error.performed === 'no') return isTemporary;
-  return isNamed && (isTemporary || error.reason === 'CONNECTION_LOST');
+  return hasRequestId && (isTemporary || error.reason === 'CONNECTION_LOST');
 }
 
 /** Returns the milliseconds until a rate limit refills, or undefined for other errors and exhausted budgets. */
 export function retryAfterMs(error: unknown): number | undefined {
-  return error instanceof LastmileError ? limitHasRoomAfterMs(error) : undefined;
+  return error instanceof LastmileError ? rateLimitDelayMs(error) : undefined;
 }
 
 const statusCodec = codec<Status, Status__Output>('google.rpc.Status');

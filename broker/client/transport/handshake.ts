@@ -7,8 +7,8 @@ import type { Reason } from '../../proto/reasons.ts';
 import { deferred } from './deferred.ts';
 import { LastmileError } from './errors.ts';
 import { trustDomainOf, uriNames } from './names.ts';
-import { ownFault } from './own-svid.ts';
 import type { Svid } from './svid.ts';
+import { findSvidFault } from './svid-faults.ts';
 
 /** `host:port`, or `[address]:port` for IPv6. */
 export interface Target {
@@ -167,7 +167,7 @@ function fingerprint(svid: Svid): string {
 }
 
 /** Converts a failed probe into the caller's error. */
-export function explain(
+export function probeToError(
   result: Exclude<Probe, { outcome: 'accepted' }>,
   target: string,
   svid: Svid,
@@ -205,7 +205,7 @@ export function explain(
       );
     case 'refused': {
       const alert = result.alert === undefined ? undefined : ALERT_REASONS.get(result.alert);
-      const own = ownFault(svid, brokerId, now);
+      const own = findSvidFault(svid, brokerId, now);
       // Prefer the local check of the certificate, which is more specific than the alert.
       const [reason, text] =
         own ??

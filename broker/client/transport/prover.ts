@@ -8,11 +8,11 @@ import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
 import { PROVEN_STREAM_MS, SEALED_PATHS } from '../../proto/proof-format.ts';
 import { type Proving, streamProof, unaryProof } from '../proof/make-proof.ts';
 import { SealKey } from '../proof/seal-key.ts';
+import { call } from './channel.ts';
 import type { Route } from './connection.ts';
 import { invalidRequest, LastmileError, Retryable } from './errors.ts';
 import type { IdentityOptions } from './identity-options.ts';
-import { call } from './lane.ts';
-import type { Patience } from './retry.ts';
+import type { CallContext } from './retry.ts';
 import type { SvidClocks } from './svid.ts';
 
 interface Callable<Out> {
@@ -27,7 +27,7 @@ interface StreamProver {
   /** False once further messages need a new stream. */
   readonly isCurrent: () => boolean;
   /** Makes a request's error retryable if a new stream may fix it. */
-  readonly orRetry: (error: unknown) => unknown;
+  readonly retryIfFixable: (error: unknown) => unknown;
 }
 
 /** Fetches the nonce before a stream opens, because a rejected stream would fail every request in flight on it. */
@@ -64,17 +64,17 @@ export class Prover {
     route: Route,
     method: Callable<Out>,
     request: Buffer,
-    patience: Patience,
+    context: CallContext,
   ): Promise<Out> {
-    const { lane } = route;
+    const { channel } = route;
     const send = (proof?: string): Promise<Out> =>
       call(
-        lane.client,
+        channel.client,
         method.path,
         request,
         method.response,
-        patience,
-        metadataOf(route, proof, patience.traceparent),
+        context,
+        metadataOf(route, proof, context.traceparent),
       );
     if (this.#mode !== 'always') {
       try {
@@ -85,7 +85,7 @@ export class Prover {
     }
     const sealKey = SEALED_PATHS.has(method.path) ? new SealKey() : undefined;
     for (let isFirst = true; ; isFirst = false) {
-      const { connection } = lane;
+      const { connection } = channel;
       try {
         const response = await send(unaryProof(this.#proving(route, method.path), request, sealKey?.jwk));
         return sealKey === undefined ? response : unsealed(response, sealKey);
@@ -98,25 +98,25 @@ export class Prover {
   }
 
   /** @throws LastmileError */
-  async stream(route: Route, path: string, patience: Patience): Promise<StreamProver> {
+  async stream(route: Route, path: string, context: CallContext): Promise<StreamProver> {
     if (this.#mode !== 'always') {
       return {
         metadata: metadataOf(route),
         signed: (message) => message,
         isCurrent: () => this.#mode !== 'always',
-        orRetry: (error) => (this.#startIfRequired(error) ? new Retryable(error) : error),
+        retryIfFixable: (error) => (this.#startIfRequired(error) ? new Retryable(error) : error),
       };
     }
-    if (!this.#nonces.has(route.lane.connection))
-      await this.call(route, GET_IDENTITY, Buffer.alloc(0), patience);
-    const { connection } = route.lane;
+    if (!this.#nonces.has(route.channel.connection))
+      await this.call(route, GET_IDENTITY, Buffer.alloc(0), context);
+    const { connection } = route.channel;
     const { proof, signed } = streamProof(this.#proving(route, path));
     const renewAt = this.#clocks.now() + PROVEN_STREAM_MS / 2;
     return {
       metadata: metadataOf(route, proof),
       signed,
       isCurrent: () => this.#clocks.now() < renewAt,
-      orRetry: (error) => {
+      retryIfFixable: (error) => {
         if (!isExpired(error)) return error;
         // If the cause is clock skew, the next nonce request reports it and the retries stop.
         this.#nonces.delete(connection);
@@ -137,14 +137,14 @@ export class Prover {
     return true;
   }
 
-  #proving({ lane, credential }: Route, path: string): Proving {
-    const key = lane.svid.privateKey;
+  #proving({ channel, credential }: Route, path: string): Proving {
+    const key = channel.svid.privateKey;
     if (algorithmOfKey(key) === undefined) throw invalidRequest(`a proof needs a key of ${WORKLOAD_KEYS}`);
     return {
       key,
       credential,
       htu: this.#brokerId + path,
-      nonce: this.#nonces.get(lane.connection),
+      nonce: this.#nonces.get(channel.connection),
       now: this.#clocks.wall(),
     };
   }

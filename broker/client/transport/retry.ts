@@ -5,7 +5,7 @@ import { deferred } from './deferred.ts';
 import { isRetryable, LastmileError, retryAfterMs } from './errors.ts';
 
 /** The deadline, cancellation signal and hooks of one call. */
-export interface Patience {
+export interface CallContext {
   /** The deadline, as a `performance.now()` value. */
   readonly deadlineAt: number;
   readonly signal: AbortSignal | undefined;
@@ -45,31 +45,31 @@ export function deadlineExceeded(performed: 'no' | 'unknown', cause?: unknown): 
 
 /**
  * Retries `attempt` on transient errors while the deadline allows. After a rate limit, it waits as long as the broker
- * specifies. A request that may have run is retried only if it has an idempotency key (`isNamed`). Throws the last
+ * specifies. A request that may have run is retried only if it has an idempotency key (`hasRequestId`). Throws the last
  * attempt's error, with `performed: unknown` instead of `no` if an earlier attempt may have run.
  */
 export async function withRetries<T>(
   attempt: () => Promise<T>,
   policy: RetryPolicy,
-  patience: Patience,
-  isNamed = false,
+  context: CallContext,
+  hasRequestId = false,
 ): Promise<T> {
   let mayHaveRun = false;
   for (let n = 0; ; n++) {
-    if (patience.signal?.aborted) throw cancelled(patience.signal, mayHaveRun ? 'unknown' : 'no');
+    if (context.signal?.aborted) throw cancelled(context.signal, mayHaveRun ? 'unknown' : 'no');
     try {
       return await attempt();
     } catch (error) {
       const worst = mayHaveRun ? afterUnknown(error) : error;
       const retryAfter = retryAfterMs(error);
-      if ((retryAfter === undefined && !isRetryable(error, isNamed)) || n + 1 >= policy.maxAttempts)
+      if ((retryAfter === undefined && !isRetryable(error, hasRequestId)) || n + 1 >= policy.maxAttempts)
         throw worst;
       // Refusals cost the broker work, so wait until the limit refills, and add jitter to spread the retries.
       const waitMs = (retryAfter ?? 0) + policy.backoff(n);
-      if (performance.now() + waitMs >= patience.deadlineAt) throw worst;
+      if (performance.now() + waitMs >= context.deadlineAt) throw worst;
       mayHaveRun ||= error instanceof LastmileError && error.performed !== 'no';
-      patience.onRetry?.(n + 1, error);
-      await pause(waitMs, patience.signal, mayHaveRun ? 'unknown' : 'no');
+      context.onRetry?.(n + 1, error);
+      await pause(waitMs, context.signal, mayHaveRun ? 'unknown' : 'no');
     }
   }
 }
@@ -100,16 +100,16 @@ async function pause(
 }
 
 /** Waits for `work` until the call's deadline or abort. It does not cancel the work. */
-export async function within<T>(
+export async function withinDeadline<T>(
   work: Promise<T>,
-  patience: Patience,
+  context: CallContext,
   performed: 'no' | 'unknown',
 ): Promise<T> {
-  const { signal } = patience;
+  const { signal } = context;
   const { promise: lost, reject } = deferred<never>();
   const timer = setTimeout(
     () => reject(deadlineExceeded(performed)),
-    Math.max(0, patience.deadlineAt - performance.now()),
+    Math.max(0, context.deadlineAt - performance.now()),
   );
   const abort = (): void => reject(cancelled(signal!, performed));
   signal?.addEventListener('abort', abort, { once: true });

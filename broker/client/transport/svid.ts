@@ -253,7 +253,7 @@ export class SvidSource {
   /** Refuses to replace a valid SVID with one that is not valid yet (a slow clock) or has expired (an old copy). */
   #requireValidReplacement(next: Svid): void {
     const now = this.#clocks.wall();
-    if (!isInTime(this.#current, now) || isInTime(next, now)) return;
+    if (!isValidAt(this.#current, now) || isValidAt(next, now)) return;
     const file = `the certificate in \`${this.#origin.names.certificateFile}\``;
     if (now >= next.notAfter) {
       throw refused('SVID_EXPIRED')(`${file} expired at ${new Date(next.notAfter).toISOString()}`);
@@ -265,6 +265,6 @@ export class SvidSource {
 }
 
 /** True if every certificate in the chain is valid at `now`, in milliseconds since the epoch. */
-export function isInTime(svid: Svid, now: number): boolean {
+export function isValidAt(svid: Svid, now: number): boolean {
   return now >= svid.notBefore && now < svid.notAfter;
 }

@@ -32,7 +32,7 @@ export type Traced = <T>(path: string, call: (traceparent?: string) => Promise<T
 /**
  * Spans record the method and the error reason. They omit key names, and error messages, which may contain key names.
  */
-export function tracedBy(api: OpenTelemetryApi | undefined, host: string): Traced {
+export function createTracer(api: OpenTelemetryApi | undefined, host: string): Traced {
   if (api === undefined) return (_path, call) => call();
   const tracer = api.trace.getTracer('lastmile-client');
   return async (path, call) => {

@@ -165,7 +165,7 @@ describe('an answer that cannot be read', () => {
     };
     const method = {
       path: '/lastmile.v1.KeyUse/GenerateRandom',
-      isNamed: false,
+      hasRequestId: false,
       request: { encode, decode },
       response: { encode, decode },
     };

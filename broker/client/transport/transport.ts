@@ -8,9 +8,9 @@ import type { Connection, Route, Routes, SvidState } from './connection.ts';
 import { LastmileError } from './errors.ts';
 import type { IdentityOptions } from './identity-options.ts';
 import { Prover } from './prover.ts';
-import { jitteredBackoff, type Patience, type RetryPolicy, withRetries } from './retry.ts';
+import { type CallContext, jitteredBackoff, type RetryPolicy, withRetries } from './retry.ts';
 import { CLOCKS, type SvidClocks } from './svid.ts';
-import { type OpenTelemetryApi, type Traced, tracedBy } from './tracing.ts';
+import { createTracer, type OpenTelemetryApi, type Traced } from './tracing.ts';
 import { writeAheadOn } from './write-ahead.ts';
 
 /** The options of `connect`: the broker's address and the workload's identity. */
@@ -97,7 +97,7 @@ interface DuplexCall<In, Out> {
   /** False when newer calls go over another connection: the SVID was renewed, or the gateway has sent GOAWAY. */
   readonly isCurrent: () => boolean;
   /** Returns the error to throw for a refused request. It is retryable if the SVID has since been renewed. */
-  readonly orRenewed: (error: unknown) => Promise<unknown>;
+  readonly retryIfRenewed: (error: unknown) => Promise<unknown>;
   /** Call this exactly once, when the stream has ended. */
   readonly release: () => void;
 }
@@ -106,7 +106,7 @@ interface DuplexCall<In, Out> {
 export interface UnaryMethod<In extends object, Out extends object> {
   readonly path: string;
   /** True if requests carry an idempotency key, which makes it safe to retry after a lost response. */
-  readonly isNamed: boolean;
+  readonly hasRequestId: boolean;
   /**
    * Returns the request with each field converted to its protobuf type.
    * @throws LastmileError REQUEST_INVALID
@@ -141,7 +141,7 @@ export class Transport {
     this.#routes = routes;
     this.#options = options;
     this.#seams = seams;
-    this.traced = tracedBy(options.openTelemetry, options.target.replace(/^\[|\]?:\d+(,.*)?$/g, ''));
+    this.traced = createTracer(options.openTelemetry, options.target.replace(/^\[|\]?:\d+(,.*)?$/g, ''));
     this.#prover = new Prover(options, { ...CLOCKS, ...seams });
     this.#deadlineMs = deadlineMsOf(options);
     this.#retry = {
@@ -151,7 +151,7 @@ export class Transport {
   }
 
   /** Returns a transport that shares this connection but has its own routes. Closing it leaves the connection open. */
-  sharing(
+  withRoutes(
     routesOf: (connection: Connection, options: ConnectOptions, seams: TransportSeams) => Routes,
   ): Transport {
     const routes = routesOf(this.#connection, this.#options, this.#seams);
@@ -170,7 +170,7 @@ export class Transport {
     return { ...svid, refusal: svid.refusal ?? this.#routes.refusal };
   }
 
-  patience(options: CallOptions, traceparent?: string): Patience {
+  callContext(options: CallOptions, traceparent?: string): CallContext {
     return {
       deadlineAt: performance.now() + Math.min(options.deadlineMs ?? this.#deadlineMs, MAX_DEADLINE_MS),
       signal: options.signal,
@@ -190,35 +190,40 @@ export class Transport {
     const complete = {
       ...checkedObject(request, 'input'),
       ...approvalFields(options),
-      ...(method.isNamed ? { requestId: requestIdFor(options) } : {}),
+      ...(method.hasRequestId ? { requestId: requestIdFor(options) } : {}),
     };
     const bytes = encoded(method.request, method.check?.(complete) ?? complete);
     return this.traced(method.path, (traceparent) => {
-      const patience = this.patience(options, traceparent);
-      return withRetries(() => this.#attempt(method, bytes, patience), this.#retry, patience, method.isNamed);
+      const context = this.callContext(options, traceparent);
+      return withRetries(
+        () => this.#attempt(method, bytes, context),
+        this.#retry,
+        context,
+        method.hasRequestId,
+      );
     });
   }
 
   async #attempt<In extends object, Out extends object>(
     method: UnaryMethod<In, Out>,
     request: Buffer,
-    patience: Patience,
+    context: CallContext,
   ): Promise<Out> {
-    const route = await this.#routes.take(patience);
+    const route = await this.#routes.acquire(context);
     try {
-      return await this.#prover.call(route, method, request, patience);
+      return await this.#prover.call(route, method, request, context);
     } catch (error) {
-      throw await this.#diagnose(error, route, patience);
+      throw await this.#diagnose(error, route, context);
     } finally {
-      route.lane.release();
+      route.channel.release();
     }
   }
 
-  #diagnose(error: unknown, route: Route, patience: Patience): Promise<unknown> {
-    this.#connection.refused(error, route.lane);
+  #diagnose(error: unknown, route: Route, context: CallContext): Promise<unknown> {
+    this.#connection.failOverIfNeeded(error, route.channel);
     return error instanceof LastmileError && error.reason === 'BROKER_UNREACHABLE'
-      ? this.#connection.whyNotConnected(route.lane, patience, error)
-      : this.#routes.orRenewed(error, route);
+      ? this.#connection.diagnoseFailure(route.channel, context, error)
+      : this.#routes.retryIfRenewed(error, route);
   }
 
   /** Waits for a connection and opens a bidirectional stream on it. */
@@ -226,16 +231,16 @@ export class Transport {
     path: string,
     request: Codec<In, never>,
     response: Codec<never, Out>,
-    patience: Patience,
+    context: CallContext,
   ): Promise<DuplexCall<In, Out>> {
-    const route = await this.#routes.take(patience);
-    const { lane } = route;
-    const proving = await this.#prover.stream(route, path, patience).catch(async (error: unknown) => {
-      throw await this.#diagnose(error, route, patience).finally(() => lane.release());
+    const route = await this.#routes.acquire(context);
+    const { channel } = route;
+    const proving = await this.#prover.stream(route, path, context).catch(async (error: unknown) => {
+      throw await this.#diagnose(error, route, context).finally(() => channel.release());
     });
-    const { connection } = lane;
+    const { connection } = channel;
     writeAheadOn(path);
-    const stream = lane.client.makeBidiStreamRequest<In, Out>(
+    const stream = channel.client.makeBidiStreamRequest<In, Out>(
       path,
       (message) => proving.signed(request.encode(message)),
       response.decode,
@@ -244,11 +249,11 @@ export class Transport {
     return {
       stream,
       isCurrent: () => this.#routes.isCurrent(route) && !connection.isOver && proving.isCurrent(),
-      orRenewed: (error) => {
-        this.#connection.refused(error, lane);
-        return this.#routes.orRenewed(proving.orRetry(error), route);
+      retryIfRenewed: (error) => {
+        this.#connection.failOverIfNeeded(error, channel);
+        return this.#routes.retryIfRenewed(proving.retryIfFixable(error), route);
       },
-      release: () => lane.release(),
+      release: () => channel.release(),
     };
   }
 

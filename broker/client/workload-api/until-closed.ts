@@ -14,7 +14,7 @@ import type { ChannelCredentials } from '@grpc/grpc-js';
  * The connector is private to grpc-js. If a version lacks it, the credentials stay unchanged, and at worst that
  * connection leaks.
  */
-export function untilClosed(credentials: ChannelCredentials): ChannelCredentials {
+export function preventDialAfterClose(credentials: ChannelCredentials): ChannelCredentials {
   if (typeof credentials._createSecureConnector !== 'function') return credentials;
   const create = credentials._createSecureConnector.bind(credentials);
   credentials._createSecureConnector = (...settings) => {

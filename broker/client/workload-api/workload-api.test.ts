@@ -76,7 +76,10 @@ describe('the Workload API client', () => {
   test.each([
     ['no SVID', { svids: [] }],
     ['no bundle', { svids: [{ ...good, bundle: undefined }] }],
-    ['does not match its private key', { svids: [x509SvidMessage({ ...first, key: second.key }, ours.certificate)] }],
+    [
+      'does not match its private key',
+      { svids: [x509SvidMessage({ ...first, key: second.key }, ours.certificate)] },
+    ],
     ['another SPIFFE ID', { svids: [{ ...good, spiffeId: `${ID}/other` }] }],
     ['a certificate cut short', { svids: [{ ...good, x509Svid: good.x509Svid.subarray(0, 99) }] }],
     ['PEM for DER', { svids: [{ ...good, bundle: Buffer.from(ours.certificate) }] }],

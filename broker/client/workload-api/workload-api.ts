@@ -11,7 +11,7 @@ import {
   workloadMessage,
   type X509Context,
 } from './messages.ts';
-import { untilClosed } from './until-closed.ts';
+import { preventDialAfterClose } from './until-closed.ts';
 
 /**
  * The kind of failure:
@@ -123,7 +123,7 @@ export class WorkloadApi {
     signal: AbortSignal,
   ): Promise<WorkloadApiError> {
     if (signal.aborted) return this.#ended({ code: status.CANCELLED, details: 'cancelled' });
-    const client = new Client(this.#target, untilClosed(credentials.createInsecure()), {
+    const client = new Client(this.#target, preventDialAfterClose(credentials.createInsecure()), {
       'grpc.use_local_subchannel_pool': 1,
       'grpc.enable_http_proxy': 0,
     });

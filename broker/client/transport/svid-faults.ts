@@ -15,9 +15,9 @@ type Fault = readonly [Reason, string];
 
 /**
  * Returns the first fault that the client can detect in its own SVID. It applies the commonly violated rules of
- * broker/identity/x509/x509-svid.ts, and own-svid.test.ts checks that the two agree.
+ * broker/identity/x509/x509-svid.ts, and svid-faults.test.ts checks that the two agree.
  */
-export function ownFault(svid: Svid, brokerId: string, now: number): Fault | undefined {
+export function findSvidFault(svid: Svid, brokerId: string, now: number): Fault | undefined {
   if (svid.isSelfSigned === true)
     return [
       'SVID_UNTRUSTED',

@@ -7,7 +7,7 @@ import { createTestPki, type IssuedSvid, type IssueOptions, type TestPki } from 
 import { IdentityError } from '../../identity/identity.ts';
 import { trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../identity/x509/x509-svid.ts';
-import { ownFault } from './own-svid.ts';
+import { findSvidFault } from './svid-faults.ts';
 
 const WORKLOAD = 'spiffe://example.org/ns/payments/sa/api';
 const BROKER = 'spiffe://example.org/lastmile/broker';
@@ -29,7 +29,7 @@ function bothSay({ chain, keyPem }: IssuedSvid) {
     notAfter: Number.POSITIVE_INFINITY,
     fingerprint: '',
   };
-  const client = ownFault(svid, BROKER, Date.now());
+  const client = findSvidFault(svid, BROKER, Date.now());
   try {
     verifyX509Svid(chain, trustBundleFromPem('example.org', pki.rootPem), Date.now());
     return { client, broker: undefined };

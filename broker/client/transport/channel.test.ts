@@ -1,8 +1,8 @@
 import { Metadata, status } from '@grpc/grpc-js';
 import { describe, expect, it } from 'vitest';
-import { untilClosed } from '../workload-api/until-closed.ts';
+import { preventDialAfterClose } from '../workload-api/until-closed.ts';
+import { call } from './channel.ts';
 import { fromServiceError } from './errors.ts';
-import { call } from './lane.ts';
 
 describe('with a grpc-js whose private parts have changed', () => {
   const callWith = (makeUnaryRequest, signal?) =>
@@ -35,8 +35,10 @@ describe('with a grpc-js whose private parts have changed', () => {
   });
 
   it('credentials stay usable', () => {
-    expect(untilClosed({})).toEqual({});
-    expect(untilClosed({ _createSecureConnector: () => ({}) })._createSecureConnector()).toEqual({});
+    expect(preventDialAfterClose({})).toEqual({});
+    expect(preventDialAfterClose({ _createSecureConnector: () => ({}) })._createSecureConnector()).toEqual(
+      {},
+    );
   });
 });
 

@@ -1,7 +1,7 @@
 /** Switches to a channel with a renewed SVID without failing any call. */
 
+import { type Channel, waitUntilConnected } from './channel.ts';
 import type { LastmileError } from './errors.ts';
-import { connected, type Lane } from './lane.ts';
 import type { Svid } from './svid.ts';
 
 /** Connect timeout for a replacement channel. */
@@ -10,9 +10,9 @@ const CONNECT_TIMEOUT_MS = 10_000;
 const REJECTED_SVID_RETRY_MS = 5000;
 
 interface RotatorOptions {
-  readonly make: (svid: Svid) => Lane;
+  readonly make: (svid: Svid) => Channel;
   /** Explains why the channel could not connect. */
-  readonly diagnose: (lane: Lane) => Promise<LastmileError>;
+  readonly diagnose: (channel: Channel) => Promise<LastmileError>;
   /** Returns monotonic milliseconds. */
   readonly now: () => number;
   /** Returns milliseconds since the epoch, for checking certificate validity. */
@@ -27,21 +27,21 @@ interface RotatorOptions {
  * valid, and all its roots are still in the bundle. Otherwise the switch is immediate, and callers see any error from
  * the broker. See transport-renewal.test.ts.
  */
-export class Lanes {
+export class ChannelRotator {
   readonly #options: RotatorOptions;
-  #lane: Lane;
-  /** The channel that is connecting in order to replace `#lane`. */
-  #successor: Lane | undefined;
+  #channel: Channel;
+  /** The channel that is connecting in order to replace `#channel`. */
+  #successor: Channel | undefined;
   #refusal: { readonly fingerprint: string; readonly error: LastmileError; readonly at: number } | undefined;
   #isClosed = false;
 
   constructor(options: RotatorOptions, svid: Svid) {
     this.#options = options;
-    this.#lane = options.make(svid);
+    this.#channel = options.make(svid);
   }
 
-  get current(): Lane {
-    return this.#lane;
+  get current(): Channel {
+    return this.#channel;
   }
 
   get isClosed(): boolean {
@@ -56,10 +56,10 @@ export class Lanes {
   /** Starts switching to the newest SVID. Calling it again with the same SVID has no effect. */
   adopt(svid: Svid): void {
     if (this.#isClosed) return;
-    if (svid.fingerprint === this.#lane.svid.fingerprint) {
+    if (svid.fingerprint === this.#channel.svid.fingerprint) {
       this.#dropSuccessor();
       this.#refusal = undefined;
-    } else if (!this.#lane.canServeBeside(svid, this.#options.wall())) {
+    } else if (!this.#channel.canServeAlongside(svid, this.#options.wall())) {
       this.replace(svid);
     } else if (this.#successor?.svid.fingerprint !== svid.fingerprint && !this.#wasJustRefused(svid)) {
       this.#dropSuccessor();
@@ -72,15 +72,15 @@ export class Lanes {
   replace(svid: Svid): void {
     this.#dropSuccessor();
     this.#refusal = undefined;
-    const old = this.#lane;
-    this.#lane = this.#options.make(svid);
+    const old = this.#channel;
+    this.#channel = this.#options.make(svid);
     old.retire();
   }
 
   close(): void {
     this.#isClosed = true;
     this.#dropSuccessor();
-    this.#lane.retire();
+    this.#channel.retire();
   }
 
   #wasJustRefused(svid: Svid): boolean {
@@ -91,26 +91,26 @@ export class Lanes {
   }
 
   /** Never rejects. */
-  async #promote(lane: Lane): Promise<void> {
-    const isUp = await connected(lane.client, {
+  async #promote(channel: Channel): Promise<void> {
+    const isUp = await waitUntilConnected(channel.client, {
       deadlineAt: performance.now() + CONNECT_TIMEOUT_MS,
       signal: undefined,
     }).catch(() => false);
-    if (this.#successor !== lane) return;
+    if (this.#successor !== channel) return;
     if (isUp) {
-      const old = this.#lane;
-      this.#lane = lane;
+      const old = this.#channel;
+      this.#channel = channel;
       this.#successor = undefined;
       this.#refusal = undefined;
       old.retire();
       return;
     }
     // Otherwise it would keep redialling.
-    lane.retire();
-    const error = await this.#options.diagnose(lane);
-    if (this.#successor !== lane) return;
+    channel.retire();
+    const error = await this.#options.diagnose(channel);
+    if (this.#successor !== channel) return;
     this.#dropSuccessor();
-    this.#refusal = { fingerprint: lane.svid.fingerprint, error, at: this.#options.now() };
+    this.#refusal = { fingerprint: channel.svid.fingerprint, error, at: this.#options.now() };
   }
 
   #dropSuccessor(): void {

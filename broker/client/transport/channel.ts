@@ -2,18 +2,18 @@
 
 import { Client, connectivityState, credentials, Metadata, type StatusObject, status } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
-import { untilClosed } from '../workload-api/until-closed.ts';
+import { preventDialAfterClose } from '../workload-api/until-closed.ts';
 import { deferred } from './deferred.ts';
 import { fromServiceError, LastmileError } from './errors.ts';
 import { brokerIdentityCheck, serverName, type Target } from './handshake.ts';
-import { cancelled, deadlineExceeded, type Patience } from './retry.ts';
-import { isInTime, type Svid } from './svid.ts';
+import { type CallContext, cancelled, deadlineExceeded } from './retry.ts';
+import { isValidAt, type Svid } from './svid.ts';
 
 /**
  * A reference-counted gRPC channel for one SVID. `Connection` retires it when it is replaced, and it closes after its
  * last call.
  */
-export class Lane {
+export class Channel {
   readonly client: Client;
   readonly svid: Svid;
   readonly target: Target;
@@ -26,7 +26,7 @@ export class Lane {
     this.target = target;
     this.client = new Client(
       target.host.includes(':') ? `[${target.host}]:${target.port}` : `${target.host}:${target.port}`,
-      untilClosed(
+      preventDialAfterClose(
         credentials.createFromSecureContext(svid.secureContext, {
           checkServerIdentity: brokerIdentityCheck(brokerId),
         }),
@@ -51,7 +51,7 @@ export class Lane {
     );
   }
 
-  take(): void {
+  retain(): void {
     this.#inUse++;
   }
 
@@ -87,8 +87,8 @@ export class Lane {
    * True if the channel can keep serving although `next` is available: it is connected, its SVID is valid at `wall`
    * (epoch milliseconds), and it trusts no root that `next` has dropped.
    */
-  canServeBeside(next: Svid, wall: number): boolean {
-    if (!this.isReady || !isInTime(this.svid, wall)) return false;
+  canServeAlongside(next: Svid, wall: number): boolean {
+    if (!this.isReady || !isValidAt(this.svid, wall)) return false;
     const trusted = new Set(next.trustBundle.map((root) => root.fingerprint256));
     return this.svid.trustBundle.every((root) => trusted.has(root.fingerprint256));
   }
@@ -102,14 +102,14 @@ export class Lane {
  * Waits for the channel to connect. Returns false if connecting fails.
  * @throws LastmileError if the deadline passes or the signal aborts
  */
-export async function connected(client: Client, patience: Patience): Promise<boolean> {
+export async function waitUntilConnected(client: Client, context: CallContext): Promise<boolean> {
   const channel = client.getChannel();
-  const { signal } = patience;
+  const { signal } = context;
   for (;;) {
     const state = channel.getConnectivityState(true);
     if (state === connectivityState.READY) return true;
     if (state === connectivityState.TRANSIENT_FAILURE || state === connectivityState.SHUTDOWN) return false;
-    const remainingMs = patience.deadlineAt - performance.now();
+    const remainingMs = context.deadlineAt - performance.now();
     if (remainingMs <= 0) throw deadlineExceeded('no');
     const { promise, resolve, reject } = deferred<void>();
     const abort = (): void => reject(cancelled(signal!, 'no'));
@@ -130,11 +130,11 @@ export function call<Out extends object>(
   path: string,
   request: Buffer,
   response: Codec<never, Out>,
-  patience: Patience,
+  context: CallContext,
   metadata: Metadata = new Metadata(),
 ): Promise<Out> {
-  const { signal } = patience;
-  const remainingMs = patience.deadlineAt - performance.now();
+  const { signal } = context;
+  const remainingMs = context.deadlineAt - performance.now();
   if (signal?.aborted) throw cancelled(signal, 'no');
   if (remainingMs <= 0) throw deadlineExceeded('no');
   const { promise, resolve, reject } = deferred<Out>();
