@@ -35,7 +35,7 @@ describe.each([...PROFILES.values()])('profile $name', (profile) => {
 
 describe('what is refused in production', () => {
   it.each([
-    ['nss', /not extractable/],
+    ['nss', /non-extractable/],
     ['p11-kit', /unencrypted/],
   ])('%s, and why', (name, why) => {
     expect(productionObjection(name)).toMatch(why);

@@ -86,7 +86,7 @@ describe('C8: what keeps a worker’s user from its token', () => {
 
   test('is told from what is not there', async () => {
     rmSync(join(directory, 'tokens'), { recursive: true });
-    expect(await said(token())).toEqual([`missing: there is no ${join(directory, 'tokens')}`]);
+    expect(await said(token())).toEqual([`missing: ${join(directory, 'tokens')} does not exist`]);
   });
 
   test('is found behind a link', async () => {

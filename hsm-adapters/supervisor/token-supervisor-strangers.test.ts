@@ -137,8 +137,14 @@ describe('a token that is not what lastmile.yaml requires', () => {
   const config = { require: { firmware: '>=7.8.4', mode: 'fips' } } as const;
 
   test.each([
-    [{ firmware: '7.7', mode: 'fips' }, 'requires firmware >=7.8.4, but the token reports "7.7": it'],
-    [{ firmware: '7.8', mode: 'fips' }, 'the token reports "7.8", which is not precise enough to decide: it'],
+    [
+      { firmware: '7.7', mode: 'fips' },
+      'requires firmware >=7.8.4, but the token reports "7.7": login withheld',
+    ],
+    [
+      { firmware: '7.8', mode: 'fips' },
+      'the token reports "7.8", which is not precise enough to decide: login withheld',
+    ],
     [{ firmware: '7.9', mode: 'unknown' }, 'requires the mode fips'],
   ] as const)('%j gets no PIN, is not learnt, and says why', async (info, why) => {
     const { token, worker, ledger, ...rest } = openToken({ config });

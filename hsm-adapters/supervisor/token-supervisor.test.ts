@@ -20,8 +20,8 @@ describe('configuration', () => {
     },
   );
 
-  test('refuses a profile that nobody wrote', async () => {
-    expect(() => openToken({ config: { profile: 'softhsm3' } })).toThrow('there are: softhsm2');
+  test('refuses an unknown profile', async () => {
+    expect(() => openToken({ config: { profile: 'softhsm3' } })).toThrow('available profiles: softhsm2');
   });
 
   test('the worker gets what is configured, and of this process nothing', async () => {
