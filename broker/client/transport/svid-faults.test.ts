@@ -42,7 +42,7 @@ function bothSay({ chain, keyPem }: IssuedSvid) {
 const issue = (options: IssueOptions) => pki.issue({ spiffeId: WORKLOAD, ...options });
 const { digitalSignature, keyAgreement, keyCertSign, cRLSign } = KeyUsageFlags;
 
-describe('F7: what a client says of its own SVID is what the broker refuses it for', () => {
+describe('the client reports the same SVID fault as the broker', () => {
   it.each<[string, () => Promise<IssuedSvid>, RegExp]>([
     ['expired', () => issue({ notAfter: new Date(Date.now() - 60_000) }), /expired/],
     ['two SPIFFE IDs', () => issue({ uris: [WORKLOAD, `${WORKLOAD}2`] }), /one/],

@@ -121,7 +121,7 @@ function checkAuthorities(authorities: readonly X509Certificate[]): Fault | unde
         'the extended key usage of a CA in the chain of our X.509-SVID lacks clientAuth',
       ];
     if (pathLength !== undefined && below > pathLength)
-      return ['SVID_UNTRUSTED', "the chain of our X.509-SVID exceeds a CA's path length constraint"];
+      return ['SVID_UNTRUSTED', 'the chain of our X.509-SVID is longer than the path length of a CA allows'];
   }
   return undefined;
 }
