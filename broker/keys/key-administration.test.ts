@@ -240,7 +240,7 @@ describe('F9: the public key of an object that is there', () => {
     expect(await failureOf(fixture.administration.importKey(bound(source(pem(spki())))))).toMatchObject({
       reason: 'KEY_UNUSABLE',
       performed: 'no',
-      message: expect.stringContaining('the public key object beside it has another'),
+      message: expect.stringContaining('the public key object beside it has a different one'),
     });
     const secret = bound({ ...source(pem(spki())), algorithms: ['A256GCM'] });
     expect(await failureOf(fixture.administration.importKey(secret))).toMatchObject({
@@ -298,7 +298,9 @@ describe('F10: an object that may do too much', () => {
   it('F10: that cannot be modified has another way out', async () => {
     place({ type: 'ec', curve: 'P-256' }, 'sign', { ...WIDE, modifiable: false });
     const refused = await failureOf(fixture.administration.importKey(bound()));
-    expect(refused.message).toMatch(/cannot be modified: make a copy .*lastmile keys create/);
+    expect(refused.message).toMatch(
+      /cannot be modified: use the vendor's tools to make a copy .*lastmile keys create/,
+    );
     expect(refused.message).not.toContain('--narrow');
   });
 });
@@ -325,7 +327,7 @@ describe('F15, F16: an object that permits some algorithms alone', () => {
     expect(await failureOf(ask('RS256', digest))).toMatchObject({
       reason: 'REQUEST_INVALID',
       performed: 'no',
-      message: expect.stringContaining('hand in the message'),
+      message: expect.stringContaining('send the message'),
     });
   });
 });

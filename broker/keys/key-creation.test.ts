@@ -131,7 +131,7 @@ describe('a plan that is wrong', () => {
     Object.assign(fixture.tokens[1]!.info, { algorithms: ['ES256'] });
     expect(await failureOf(create({ algorithms: ['ES384'] }))).toMatchObject({
       reason: 'OPERATION_UNSUPPORTED',
-      message: 'ES384: token two (fake) does not do it',
+      message: 'ES384: token two (fake) does not support it',
     });
   });
 

@@ -145,7 +145,7 @@ it('keeps the old key while the token of the new one is away', async () => {
   await fixture.pass(HOUR);
   await expectKeys([1]);
   expect(fixture.rotating.rotations.of(key)?.problem).toContain('no token can verify');
-  expect(logKeyWarnings(key, fixture.keys).join()).toContain('#1 signs alone');
+  expect(logKeyWarnings(key, fixture.keys).join()).toContain('only lastmile/log#1 signs');
   await rollBack();
   await expectKeys([1]);
 });

@@ -27,8 +27,8 @@ it('an audience that objects during the overlap holds the activation until the p
   await admin('RotateKey', { ...SWITCH, overruleWorkloads: true });
   bankTakes('ES256');
   await broker.pass(HOUR);
-  expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringContaining('bank takes ES256')]);
-  await expect(admin('ActivateKeyVersion', { version: 2 })).rejects.toThrow('bank takes ES256');
+  expect([inUse(), problem()]).toEqual(['1 ES256', expect.stringContaining('bank accepts ES256')]);
+  await expect(admin('ActivateKeyVersion', { version: 2 })).rejects.toThrow('bank accepts ES256');
   bankTakes('ES256, ES384');
   await broker.pass(HOUR);
   expect(inUse()).toBe('2 ES384');

@@ -41,7 +41,7 @@ describe('a PIN, with a store that is not at hand', () => {
     const ledger = ledgerIn(store, new RestrictionWrites());
     await ledger.recordAttempt(SERIAL, PIN, false);
     const atClose = ledger.close().then(outcome);
-    await expect(ledger.recordAttempt('another', PIN, false)).rejects.toThrow('ending');
+    await expect(ledger.recordAttempt('another', PIN, false)).rejects.toThrow('shutting down');
     await answered();
     await ledger.recordOutcome(SERIAL, PIN, 'accepted');
     expect(await atClose).toBe('accepted');
