@@ -228,7 +228,7 @@ describe('on a real file system', () => {
   });
 });
 
-describe('F1: a log that lacks something', () => {
+describe('a log with missing files', () => {
   const openFiles = (directory: string) =>
     fixture.open({ storage: new FileStorage(directory), indexPath: ':memory:' });
   let directory: string;
@@ -269,7 +269,7 @@ describe('F1: a log that lacks something', () => {
       const failed =
         path === 'tile/0/000' ? await rejectionOf(opened.reader.getReceipt(2), AuditError) : opened.failure;
       expect(failed).toMatchObject({ reason: 'AUDIT_INCONSISTENT' });
-      expect(failed!.message).toContain(`lacks something: ${path} is missing`);
+      expect(failed!.message).toContain(`is incomplete: ${path} is missing`);
       expect(failed!.message).not.toContain('inconsistent');
       await opened.close();
       writeFileSync(join(directory, path), bytes);

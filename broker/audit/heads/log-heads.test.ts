@@ -98,7 +98,7 @@ it('is found out when it commits to earlier heads, and proves nothing against th
   });
 });
 
-it.each(['damaged', 'of another history'])('passes over a snapshot that is %s', async (why) => {
+it.each(['damaged', 'different history'])('passes over a snapshot that is %s', async (why) => {
   const other = new AuditLogFixture();
   await (await other.open()).append(draftOf('w0'));
   await other.close();

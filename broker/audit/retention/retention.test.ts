@@ -192,7 +192,7 @@ it.each<[string, (log: Sequencer) => unknown, RegExp]>([
   [
     "would go to another log's archive",
     () => new Archive(aged.archive).claim('other', () => undefined),
-    /that of other/,
+    /belongs to other/,
   ],
   [
     'would go to the log itself',

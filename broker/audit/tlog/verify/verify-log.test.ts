@@ -1,4 +1,4 @@
-// Longer than most: whatever can be done to a published log is done to the same one, and has to be told apart from the rest.
+// Applies each kind of damage to the same published log, and checks that verification tells them apart.
 
 import { generateKeyPairSync, type KeyObject, sign } from 'node:crypto';
 import fc from 'fast-check';
@@ -117,8 +117,8 @@ describe('verifyLog', () => {
 
   it.each([
     ['a gap in the numbers of a subject', { seq: 9000 }, 'where number'],
-    ['a broken chain', { prev: 'AAAA' }, 'does not go on from'],
-    ['a wrong index', { leaf: 1 }, 'says that it is entry 1'],
+    ['a broken chain', { prev: 'AAAA' }, 'is not linked to the previous entry'],
+    ['a wrong index', { leaf: 1 }, 'claims to be entry 1'],
     ['another version', { v: 2 }, 'not an entry of version 1'],
   ])('finds %s, although the key of the log signed it', async (_, wrong, message) => {
     const found = await problems(
@@ -177,7 +177,7 @@ describe('A1: a verdict does not rest on a list that is cut', () => {
     // What matters comes first, whatever was found before it.
     expect(report.findings[0]).toMatchObject({
       severity: 'problem',
-      message: 'the first 5000 entries are not what the checkpoint signed',
+      message: 'the first 5000 entries do not match the signed checkpoint',
     });
     const shown = report.findings.filter(({ kind }) => kind === 'clock').length;
     expect(shown + report.leftOut.clock!).toBe(2500);
@@ -213,12 +213,12 @@ describe('A1: a verdict does not rest on a list that is cut', () => {
     const signature = sign(null, Buffer.from(text), privateKey);
     const note = Buffer.from(formatNote({ text, signatures: [{ ...key, signature }] }));
     expect(await problems(new Map([['checkpoint', note]]))).toContain(
-      'the first 0 entries are not what the checkpoint signed',
+      'the first 0 entries do not match the signed checkpoint',
     );
   });
 });
 
-describe('F1: what is not there is not called changed', () => {
+describe('missing data is reported as incomplete, not changed', () => {
   const logs = new Map<number, Map<string, Uint8Array>>();
   const at = (size: number): Map<string, Uint8Array> => {
     let log = logs.get(size);
@@ -283,7 +283,7 @@ describe('F1: what is not there is not called changed', () => {
     // Of a subject, entries may be lost with the bundle; none may be there twice.
     const twice = writeLog(600, (fields) => (fields['leaf'] === 599 ? { ...fields, seq: 180 } : fields));
     twice.delete('tile/entries/000');
-    expect(await problems(twice)).toEqual(['entry number 180 of w2, where number 199 is due']);
+    expect(await problems(twice)).toEqual(['entry number 180 of w2, where number 199 is expected']);
   });
 
   it('reads again where the log grows faster than it reads', async () => {
@@ -342,7 +342,7 @@ describe('A16: a tile has exactly the length that its name says', () => {
   });
 });
 
-describe('A9: checkpoints that were kept elsewhere', () => {
+describe('externally stored checkpoints', () => {
   const noteOf = (files: ReadonlyMap<string, Uint8Array>): string =>
     Buffer.from(files.get('checkpoint')!).toString();
   const against = (files: ReadonlyMap<string, Uint8Array>, ...notes: string[]) =>
@@ -367,7 +367,7 @@ describe('A9: checkpoints that were kept elsewhere', () => {
     const report = await against(writeLog(300), noteOf(writeLog(200)), noteOf(writeLog(301)));
     expect(report).toMatchObject({ verdict: 'changed', kept: [{ name: 'kept-0', treeSize: 200 }] });
     expect(report.findings[0]?.message).toContain(
-      'the log ends at 300 entries, and kept-1 was signed over 301',
+      'the log ends at 300 entries, but kept-1 was signed over 301',
     );
   });
 
@@ -378,7 +378,7 @@ describe('A9: checkpoints that were kept elsewhere', () => {
     expect(await problems(rewritten)).toEqual([]);
     const report = await against(rewritten, noteOf(writeLog(10)), noteOf(writeLog(12)));
     expect(report).toMatchObject({ verdict: 'changed', kept: [{ name: 'kept-0', treeSize: 10 }] });
-    expect(report.findings[0]?.message).toBe('the first 12 entries are not what kept-1 signed');
+    expect(report.findings[0]?.message).toBe('the first 12 entries do not match kept-1');
   });
 
   it('prove nothing when another key signed them, or somebody changed them, or they are of another log', async () => {
@@ -460,7 +460,7 @@ describe('A9: checkpoints that were kept elsewhere', () => {
     expect((await check(log, rewritten)).verdict).toBe('changed');
     expect((await check(log)).verdict).toBe('changed');
     expect((await check(log, noteOf(writeLog(200)))).findings[0]?.message).toContain(
-      'no checkpoint is given that the earlier key',
+      'no given checkpoint is signed by the earlier key',
     );
     // Whoever has found the lost key signs no newer log with it.
     const stolen = new Map(log).set('checkpoint', Buffer.from(signedByLost(noteOf(log))));
