@@ -1,26 +1,30 @@
 /**
- * Commands of `lastmile` in what people are told to do: errors, warnings, notes and descriptions name them through here.
+ * Formats the `lastmile` commands that errors, warnings and descriptions suggest.
  *
- * That makes all of them findable: test/conformance/advised-commands.test.ts holds each against the command line itself,
- * and refuses a text that names one in another way. Needs nothing, so that everybody may say what to do next.
+ * Every suggested command must go through this file, so that test/conformance/advised-commands.test.ts can find it and
+ * check it against the CLI. That test rejects commands written any other way. The file has no imports, so any module
+ * can use it.
  */
 
-/** Between backticks: `tokens undrain ${name} --reason '…'`. What is filled in is one word each, quoted for a shell. */
+/**
+ * Formats a command in backticks: `tokens undrain ${name} --reason '…'`. Each interpolated value becomes one
+ * shell-quoted word.
+ */
 export function lastmile(parts: TemplateStringsArray, ...words: readonly (string | number)[]): string {
   return `\`${lastmileLine(parts, ...words)}\``;
 }
 
-/** The same without backticks, for a line of its own. */
+/** Like `lastmile`, without the backticks, for a command on its own line. */
 export function lastmileLine(parts: TemplateStringsArray, ...words: readonly (string | number)[]): string {
   return `lastmile ${parts.reduce((line, part, index) => `${line}${shellWord(String(words[index - 1]))}${part}`)}`;
 }
 
-/** A command as a subject, and not to be run as it stands: `commandName('policy explain')`. */
+/** Formats the name of a command that the text only mentions: `commandName('policy explain')`. */
 export function commandName(path: string): string {
   return `\`lastmile ${path}\``;
 }
 
-/** A word of a command that a person copies: as a shell takes it for one, whatever a token has put into its serial. */
+/** Quotes `text` as one shell word. Users paste these commands, and values such as a token's serial are untrusted. */
 export function shellWord(text: string): string {
   return /^[\w=.:/+@,-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }

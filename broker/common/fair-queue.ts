@@ -1,19 +1,19 @@
 /**
- * Weighted fair queueing by start tags (start-time fair queueing; Goyal, Vin and Cheng, 1996): each flow gets its
- * share of what is dispatched, whatever the others ask for, and one that was idle has nothing saved up.
+ * A weighted fair queue (start-time fair queueing; Goyal, Vin and Cheng, 1996). Each flow gets its share of dispatches
+ * regardless of other flows' demand, and an idle flow accumulates no credit.
  *
- * A flow is a workload. Items of one flow keep their order unless one cannot be served now.
+ * Each workload is one flow. The items of a flow stay in order unless one cannot be served now.
  */
 export class FairQueue<T> {
   readonly #flows = new Map<string, Flow<T>>();
-  /** Binary heap of flows with items, the smallest start tag first. */
+  /** Min-heap of the non-empty flows, ordered by start tag. */
   readonly #heap: Flow<T>[] = [];
   readonly #weightOf: (flow: string) => number;
-  /** Start tag of what was dispatched last. */
+  /** The start tag of the last dispatched item. */
   #virtualTime = 0;
   #size = 0;
 
-  /** `weightOf` is asked for every item: at least 1. */
+  /** `weightOf` is called for every item. Weights below 1 count as 1. */
   constructor(weightOf: (flow: string) => number) {
     this.#weightOf = weightOf;
   }
@@ -30,7 +30,7 @@ export class FairQueue<T> {
     return this.#heap.length;
   }
 
-  /** How many items are taken, at the least, before one that `name` would push now. */
+  /** Returns a lower bound on the number of items that would be dispatched before a new item of flow `name`. */
   ahead(name: string): number {
     const own = this.lengthOf(name);
     if (own === 0) return 0;
@@ -58,8 +58,9 @@ export class FairQueue<T> {
   }
 
   /**
-   * Takes the first item, in fair order, that `serve` accepts; a flow whose next item it does not is passed over.
-   * Whether one was taken.
+   * Removes the first item, in fair order, that `serve` accepts. Skips a flow if `serve` rejects its first item.
+   *
+   * @returns true if an item was removed
    */
   take(serve: (item: T) => boolean): boolean {
     const passed: Flow<T>[] = [];
@@ -84,23 +85,23 @@ export class FairQueue<T> {
     return taken;
   }
 
-  /** Removes what `isDone` says is over, wherever it waits: it costs its flow nothing. */
+  /** Removes all items for which `isDone` is true, without charging their flows. */
   sweep(isDone: (item: T) => boolean): void {
     const before = this.#heap.splice(0);
     for (const flow of before) {
       this.#size -= flow.remove(isDone);
       if (flow.length > 0) this.#add(flow);
     }
-    // Only now: retiring forgets every flow when nobody waits, and those behind were not back in their places.
+    // Retire flows only after the heap is rebuilt, because `#retire` clears all flows if the heap is empty.
     for (const flow of before) if (flow.length === 0) this.#retire(flow);
-    // Only a flow that is ahead of the others has something to be remembered for.
+    // An empty flow needs to be kept only while its tag is ahead of the virtual time.
     for (const [name, flow] of this.#flows) {
       if (flow.length === 0 && flow.tag <= this.#virtualTime) this.#flows.delete(name);
     }
   }
 
   #retire(flow: Flow<T>): void {
-    // With nobody waiting there is nobody to be fair to: tags may start over.
+    // The queue is empty, so the tags can restart at zero.
     if (this.#heap.length === 0) {
       this.#flows.clear();
       this.#virtualTime = 0;
@@ -166,7 +167,7 @@ class Flow<T> {
   }
 
   shift(): void {
-    // What has left is not kept alive by its place.
+    // Clear the slot so that the item can be garbage-collected.
     this.#items[this.#head++] = undefined;
     if (this.#head === this.#items.length) {
       this.#items = [];

@@ -1,6 +1,6 @@
 /**
- * What lastmile.yaml leads to, judged: is it there, who else can read or change it, and is it made for development? When
- * the broker starts, and again for whatever is read while it serves.
+ * Checks the files that lastmile.yaml references for existence, ownership, permissions and development-only material.
+ * The checks run at startup and again on each reload.
  */
 
 import { X509Certificate } from 'node:crypto';
@@ -14,34 +14,38 @@ import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
 import type { Place, PlaceKind } from './paths.ts';
 
-/** Stands beside everything that `lastmile init` makes for development. */
+/** Name of the marker file that `lastmile init` writes next to development material. */
 export const DEVELOPMENT_MARKER = 'DEVELOPMENT';
 
 export type FileFinding = string | undefined;
 
-/** Where findings go. */
+/** Collects configuration problems. */
 export interface Findings {
-  /** Nothing for `undefined`. */
+  /** Ignores an undefined `message`. */
   add(path: YamlPath, message: FileFinding, expected?: string): void;
 }
 
-/** What is asked of the places of one kind. */
+/** The checks that apply to one kind of path. */
 interface Care {
-  /** Nobody else may read it; otherwise nobody else may change it. */
+  /** Other users must not be able to read it. Without this flag they only must not be able to change it. */
   readonly isSecret?: true;
-  /** The broker does not start without it. Others are the trouble of whoever reads them. */
+  /** The broker refuses to start without it. Other missing files are reported by the component that reads them. */
   readonly isNeeded?: true;
-  /** Refused in production where it stands beside the marker of `lastmile init`. */
+  /** Rejected in production if `DEVELOPMENT_MARKER` is in the same directory. */
   readonly isMarked?: true;
-  /** Looked at in development, too: who else may touch the file itself, not the directories above it. */
+  /**
+   * The file's own permissions are checked in development too. Its parent directories are checked only in production.
+   */
   readonly isAlways?: true;
-  /** A directory, or what may be one. */
+  /** The path may be a directory. */
   readonly isDirectory?: true;
-  /** A token's worker may own it, and what leads to it: it can do with that token what it likes in any case. */
+  /**
+   * A token worker may own it and its parent directories, because the worker already has full control of that token.
+   */
   readonly mayBeWorkers?: true;
 }
 
-/** Whoever can change what stands here decides what the broker does, or is told what only it may know. */
+/** Access to these paths would let another user control the broker or learn its secrets. */
 const CARE: Readonly<Record<PlaceKind, Care>> = {
   configuration: { isAlways: true },
   policy: { isNeeded: true, isMarked: true, isAlways: true },
@@ -65,20 +69,20 @@ const CARE: Readonly<Record<PlaceKind, Care>> = {
   'token-log': {},
   'state-directory': { isDirectory: true },
   'log-directory': { isDirectory: true },
-  // Nothing that is read back, and written so that its directory's owner gains nothing: see telemetry/metrics.ts.
+  // Never read back, and written so that the directory's owner cannot exploit the write: see telemetry/metrics-file.ts.
   metrics: { isDirectory: true },
   'sink-file': {},
 };
 
-/** What of the configuration decides how strict it is. */
+/** The settings that determine how strict the checks are. */
 export interface Judging {
   readonly profile: 'development' | 'production';
   readonly isolation: { readonly uidBase: number };
 }
 
-/** Adds what is wrong with each of them, where it stands in lastmile.yaml. */
+/** Checks each path, and reports its problems at its position in lastmile.yaml. */
 export function lookAtPlaces(places: readonly Place[], config: Judging, findings: Findings): void {
-  // A directory that others can change is told of once, not once for each of what is below it.
+  // Report an unsafe directory once, not once for each file below it.
   const causes = new Set<string>();
   for (const place of places) {
     for (const finding of findingsAt(place, config)) {
@@ -89,14 +93,14 @@ export function lookAtPlaces(places: readonly Place[], config: Judging, findings
   }
 }
 
-/** Why what stands there now is not to be used; undefined when nothing is wrong. */
+/** Returns the reason why the file at this path must not be used, or undefined if it passes. */
 export function objectionTo(place: Place, config: Judging): FileFinding {
   return findingsAt(place, config)[0]?.message;
 }
 
 interface PlaceFinding {
   readonly message: string;
-  /** The directory that is the cause: the place itself, or one above. */
+  /** The offending directory: the path itself or one of its ancestors. */
   readonly about?: string;
 }
 
@@ -124,17 +128,18 @@ function findingsAt(place: Place, config: Judging): readonly PlaceFinding[] {
 function findTouchable({ kind, path }: Place, production: boolean, owners: Owners): FileFinding {
   const { isSecret, isDirectory } = CARE[kind];
   if (isSecret === true) return findExposed(path);
-  // The directory in which the metrics are is on the way; the file is replaced and never read. A sink's is the courier's.
+  // The metrics file is replaced and never read, so only its parent directories matter. A sink file belongs to the
+  // egress process.
   if (kind === 'metrics' || kind === 'sink-file') return undefined;
-  // A hook is run by the courier, whoever its group is.
+  // The egress process executes hooks, so a hook must not be group-writable even in development.
   return findChangeable(path, production || kind === 'hook', { isDirectory: isDirectory === true, owners });
 }
 
-/** Users that may own a place beside root and the broker's own. */
+/** Returns the users that may own the path, besides root and the broker's user. */
 function ownersOf(kind: PlaceKind, { isolation }: Judging): Owners {
   if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
   if (CARE[kind].mayBeWorkers !== true) return undefined;
-  // As process-users.ts deals them out: ten for other roles, then the workers.
+  // Matches the allocation in process-users.ts: ten user ids for other roles, then the workers.
   return { from: isolation.uidBase + 10, to: isolation.uidBase + 1009 };
 }
 
@@ -144,7 +149,10 @@ function findMissing(path: string): FileFinding {
   return found.isFile() ? undefined : `${path} is not a file`;
 }
 
-/** What no worker of this token can do without. A start goes on with the other tokens; a reload is refused. */
+/**
+ * Lists the missing files that the token's worker needs. Startup continues with the other tokens, but a reload is
+ * rejected.
+ */
 export function missingFilesOf({ name, module, pin, directory }: TokenConfig): readonly string[] {
   return [
     findMissing(module),
@@ -153,7 +161,7 @@ export function missingFilesOf({ name, module, pin, directory }: TokenConfig): r
   ].flatMap((finding) => (finding === undefined ? [] : [`tokens[${name}]: ${finding}`]));
 }
 
-/** A secret must be the broker's or root's, and nobody else's to read. Nothing is found about what is not there. */
+/** Checks that a secret is owned by the broker's user or root, and is inaccessible to others. A missing file passes. */
 function findExposed(path: string): FileFinding {
   const found = status(path);
   if (found === undefined) return undefined;
@@ -166,12 +174,13 @@ function findExposed(path: string): FileFinding {
   return owner === undefined ? undefined : `${path} belongs to user ${owner}, who can read it`;
 }
 
-/** User ids that may own something beside root and this process's own. */
+/** User ids that are acceptable as owners, besides root and this process's user. */
 type Owners = { readonly from: number; readonly to: number } | 'anybody' | undefined;
 
 /**
- * What decides must not be changed by others. `groups`: not by the file's group either. Nothing is found about what is
- * not there.
+ * Checks that other users cannot change the file. A missing file passes.
+ *
+ * @param groups also reject a group-writable file
  */
 export function findChangeable(
   path: string,
@@ -191,11 +200,11 @@ export function findChangeable(
 }
 
 /**
- * Whoever can change a directory on the way to a file can put another file in its place. Every directory from the root
- * down and every link of the way has to belong to root or to this process, and no directory may be writable by its group
- * or by all; by all, where its sticky bit keeps everybody to what is his own, as in /tmp.
+ * Checks the directories and symbolic links that `path` resolves through, because write access to any of them allows
+ * replacing the file. Each must be owned by root, this process's user or one of `owners`. A directory must not be
+ * group- or world-writable unless it has the sticky bit, like /tmp.
  *
- * @returns what was found first, and of which directory or link
+ * @returns the first problem, with the directory or link that causes it
  */
 export function findUnsafeWay(
   path: string,
@@ -209,7 +218,7 @@ export function findUnsafeWay(
     ),
   ];
   for (const [about, stats] of onTheWay) {
-    // What it ends at is judged as what it is, not as part of the way.
+    // The target itself has its own checks.
     if (about === end && !stats.isSymbolicLink()) continue;
     const mode = stats.mode & 0o7777;
     const isShared = stats.isDirectory() && (mode & 0o022) !== 0 && (mode & 0o1000) === 0;
@@ -229,13 +238,13 @@ export function findUnsafeWay(
 
 export function findDevelopmentMarker(path: string): FileFinding {
   const marker = join(dirname(path), DEVELOPMENT_MARKER);
-  // One that cannot be looked at throws: it is not one that is missing.
+  // Throws if the marker cannot be examined, so that an error is not mistaken for a missing marker.
   return status(marker) !== undefined
     ? `${path} was made for development (${marker} says so) and is refused in production`
     : undefined;
 }
 
-/** Roots whose name says that they are for development, in case the marker was left behind. */
+/** Detects development roots by their subject name, in case a bundle was copied without the marker. */
 export function findDevelopmentRoot(path: string): FileFinding {
   let text: string;
   try {
@@ -247,7 +256,7 @@ export function findDevelopmentRoot(path: string): FileFinding {
   const isJson = text.trimStart().startsWith('{');
   const { blocks, unused } = pemCertificates([text]);
   const forServers = pemCertificates([text], 'serverAuth').blocks;
-  // Whether a SPIFFE bundle is well-formed is for its reader to say.
+  // The SPIFFE bundle parser checks the syntax later.
   const certificates = isJson
     ? [...text.matchAll(/"x5c"\s*:\s*\[\s*"([^"]*)"/g)].map(([, der = '']) => Buffer.from(der, 'base64'))
     : [...new Set([...blocks, ...forServers])];

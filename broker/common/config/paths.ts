@@ -1,7 +1,9 @@
 /**
- * Every path that lastmile.yaml can hold, told by its schema: what it leads to, and so what is looked at when the broker
- * starts and while it serves. No list of them is kept anywhere else: a path of a new kind does not compile until
- * `file-checks.ts` and `server/reload/files-in-force.ts` have decided about it, and a new text that may be one fails a test.
+ * Classifies the paths in lastmile.yaml. The schema marks each path with a kind, which selects the checks at startup
+ * and reload.
+ *
+ * There is no other list of paths. A new kind does not compile until `file-checks.ts` and
+ * `server/reload/files-in-force.ts` handle it, and a test fails on a new string setting that has not been classified.
  */
 
 import { join, resolve } from 'node:path';
@@ -14,43 +16,46 @@ export type PlaceKind =
   | 'policy'
   | 'witness-policy'
   | 'trust-bundle'
-  /** PEM, with intermediates; of the broker or of the pages. */
+  /** The PEM certificate chain of the broker or of the approval pages. */
   | 'certificate'
   | 'private-key'
-  /** Who a webhook's receiver is trusted by. */
+  /** CA certificates that verify a webhook receiver. */
   | 'roots'
   /** The public keys of an OIDC issuer. */
   | 'jwks'
-  /** Read by a token's worker alone. */
+  /** Read only by the token's worker. */
   | 'pin'
-  /** Read by the courier alone. */
+  /** Read only by the egress process. */
   | 'webhook-secret'
-  /** Of a cluster's database. */
+  /** The password of the cluster's database. */
   | 'password'
-  /** A systemd credential, by its name. */
+  /** A systemd credential, given by name. */
   | 'password-credential'
   | 'pin-credential'
   | 'webhook-credential'
-  /** Run, and not read by us. */
+  /** Executed, never read. */
   | 'pin-command'
   | 'hook'
   /** Loaded into a token's worker. */
   | 'module'
-  /** What a variable of a module's environment leads to: often its configuration. */
+  /** A path in an environment variable of a module, often the module's configuration file. */
   | 'module-variable'
   | 'token-directory'
-  /** An HSM's own log of uses. No worker may be able to change it: it is what shows a worker's misdeeds. */
+  /**
+   * An HSM's own usage log. Workers must not be able to change it, because it is the evidence against a compromised
+   * worker.
+   */
   | 'token-log'
   | 'state-directory'
   | 'log-directory'
-  /** Written for others to read. */
+  /** Output for other programs. */
   | 'sink-file'
   | 'metrics';
 
-/** Marks what in the schema is a path. For lists it is the first, for records every value. */
+/** Records which schemas describe paths. In a list the first element is the path; in a record every value is one. */
 const placeKinds = z.registry<{ readonly kind: PlaceKind }>();
 
-/** The same schema, known to lead to a file or directory of that kind. */
+/** Marks `schema` as a path of this kind, and returns it. */
 export function leadsTo<T extends z.ZodType>(kind: PlaceKind, schema: T): T {
   placeKinds.add(schema, { kind });
   return schema;
@@ -59,28 +64,31 @@ export function leadsTo<T extends z.ZodType>(kind: PlaceKind, schema: T): T {
 export const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096));
 export const credential = (kind: PlaceKind) =>
   leadsTo(kind, z.string().regex(/^[A-Za-z0-9._-]{1,255}$/, 'must be the name of a systemd credential'));
-/** A program by its absolute path, and its arguments. */
+/** A command line: the absolute path of a program, then its arguments. */
 export const program = (kind: PlaceKind) =>
   leadsTo(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
 
-/** One path as one lastmile.yaml has it. */
+/** A path found in lastmile.yaml. */
 export interface Place {
   readonly kind: PlaceKind;
-  /** Where it stands: `tokens[0].pin.file`; empty for the file itself. */
+  /** The setting, such as `tokens[0].pin.file`. Empty for lastmile.yaml itself. */
   readonly key: string;
   readonly yaml: YamlPath;
   /** Absolute. */
   readonly path: string;
 }
 
-/** Where systemd puts credentials when the environment does not say (systemd.exec(5)). */
+/** The default directory of systemd credentials (systemd.exec(5)). */
 const CREDENTIALS = '/run/credentials';
 
 export function credentialFile(name: string): string {
   return resolve(process.env['CREDENTIALS_DIRECTORY'] ?? CREDENTIALS, name);
 }
 
-/** All places of a document that `schema` has accepted, in its order. `directory`: where relative paths start. */
+/**
+ * Returns all paths in a document that is valid for `schema`, in schema order. Relative paths resolve against
+ * `directory`.
+ */
 export function placesOf(schema: z.ZodType, document: unknown, directory: string): readonly Place[] {
   return [...marked(schema, document, [])].flatMap(({ kind, value, yaml }): Place[] => {
     const place = (path: string, at: YamlPath = yaml): Place => ({ kind, key: keyOf(at), yaml: at, path });
@@ -95,7 +103,7 @@ export function placesOf(schema: z.ZodType, document: unknown, directory: string
       case 'webhook-credential':
         return [place(credentialFile(value as string))];
       case 'module-variable': {
-        // The module reads relative ones where its worker stands.
+        // The module resolves relative paths against its worker's working directory.
         const from = resolve(
           directory,
           String(valueAt(document, [...yaml.slice(0, -1), 'directory']) ?? '.'),
@@ -110,7 +118,7 @@ export function placesOf(schema: z.ZodType, document: unknown, directory: string
   });
 }
 
-/** Every text of a schema and what it leads to, for the test that none is forgotten. Lists show as `[]`. */
+/** Yields every string setting with its path kind, so that a test can detect unmarked paths. Lists appear as `[]`. */
 export function* textsOf(
   schema: z.ZodType,
   path = '',
@@ -147,7 +155,7 @@ function* marked(
   }
 }
 
-/** What an optional, defaulted or transformed value is in the file. */
+/** Unwraps an optional, defaulted or transformed schema to its input schema. */
 function inside(schema: z.ZodType): z.ZodType | undefined {
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault)
     return schema.unwrap() as z.ZodType;
@@ -173,7 +181,7 @@ function valueAt(document: unknown, path: YamlPath): unknown {
   );
 }
 
-/** `['tokens', 0, 'pin', 'file']` as people write it: `tokens[0].pin.file`. */
+/** Formats `['tokens', 0, 'pin', 'file']` as `tokens[0].pin.file`. */
 function keyOf(path: YamlPath): string {
   return path
     .map((part, i) => (typeof part === 'number' ? `[${part}]` : i === 0 ? part : `.${part}`))

@@ -1,4 +1,4 @@
-/** The kinds of values that lastmile.yaml has beside plain text and numbers. */
+/** Schemas for the durations, sizes, addresses and other structured values in lastmile.yaml. */
 
 import { isIP } from 'node:net';
 import { z } from 'zod';
@@ -17,7 +17,7 @@ function quantity(text: string, form: RegExp, units: Readonly<Record<string, num
   return Number(amount) * (units[unit] ?? Number.NaN);
 }
 
-/** `10s`, `500ms`, `15m`, `2h`, `1d`; milliseconds once parsed. */
+/** Parses a duration such as `500ms`, `10s`, `15m`, `2h` or `1d` into milliseconds. */
 export function duration(range: { min: string; max: string }) {
   const [min, max] = [range.min, range.max].map((text) => quantity(text, DURATION, MS)) as [number, number];
   return z
@@ -30,7 +30,7 @@ export function duration(range: { min: string; max: string }) {
     .transform((text) => quantity(text, DURATION, MS));
 }
 
-/** `64KiB`, `1MiB`; bytes once parsed. */
+/** Parses a size such as `64KiB` or `1MiB` into bytes. */
 export function size(range: { min: string; max: string }) {
   const [min, max] = [range.min, range.max].map((text) => quantity(text, SIZE, BYTES)) as [number, number];
   return z
@@ -43,20 +43,20 @@ export function size(range: { min: string; max: string }) {
     .transform((text) => quantity(text, SIZE, BYTES));
 }
 
-// What another check refused already is not refused here once more.
+// NaN passes, because the format check has already reported it.
 function within(value: number, min: number, max: number): boolean {
   return Number.isNaN(value) || (value >= min && value <= max);
 }
 
-/** The name of a log, and so of its broker. */
+/** An audit log's origin, which also identifies its broker. */
 export function logOrigin() {
   return z.string().regex(/^[^\s+]{1,255}$/u, 'must be 1 to 255 characters without spaces and plus signs');
 }
 
 export interface ListenAddress {
-  /** An IP address; never a name, which could come to mean another interface. */
+  /** An IP address. Host names are not allowed, because a name could later resolve to another interface. */
   readonly host: string;
-  /** 0: any free one. */
+  /** 0 selects any free port. */
   readonly port: number;
 }
 
@@ -81,14 +81,14 @@ export function isLoopback(host: string): boolean {
   return host === '::1' || (isIP(host) === 4 && host.startsWith('127.'));
 }
 
-/** `host:port` as a client takes it: IPv6 in brackets. */
+/** Formats `host:port`, with an IPv6 address in brackets. */
 export function formatAddress({ host, port }: ListenAddress): string {
   return joinHostPort(host, port);
 }
 
 export const region = (): z.ZodString => z.string().regex(REGION, REGION_RULE);
 
-/** An IP address, or a network in CIDR notation. Not all of them: that would let every client say who it is. */
+/** An IP address or a CIDR network. `/0` is rejected, because it would let any client spoof its address. */
 export function network() {
   return z.string().refine((text) => {
     const [, address = '', prefix] = /^([0-9a-fA-F:.]+)(?:\/([1-9]\d{0,2}))?$/.exec(text) ?? [];

@@ -1,12 +1,13 @@
 /**
- * What goes between the broker's thread and a verifying thread: one buffer each way, transferred, not copied.
+ * Encodes the messages between the main thread and a verifier thread. Each is one buffer, transferred without copying.
  *
- * Towards the thread, records of a 12-byte head and two runs of bytes, integers little-endian:
+ * A request batch is a sequence of records. Each has a 12-byte header and two byte strings; integers are little-endian:
  *   kind u8 | algorithm u8 | key number u16 | first length u32 | second length u32 | first | second
- * `KEY` puts an SPKI (first) under a number, over whatever had it; the other kinds ask about data (first) and signature
- * (second) under the number's key. Records are taken in order, so a number means what the last `KEY` before it said.
+ * A `KEY` record assigns an SPKI (first) to a key number, replacing any earlier key. The other kinds request
+ * verification of data (first) and a signature (second) with that key. Records are processed in order, so a number
+ * refers to the latest `KEY`.
  *
- * Back: one verdict octet for each question in order, then, for each that is an error, length u16 | UTF-8 text.
+ * A response has one verdict byte per request, in order, followed by `length u16 | UTF-8 text` for each error verdict.
  */
 
 import { SIGNATURE_ALGORITHMS, type SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
@@ -31,7 +32,7 @@ interface VerdictError {
 }
 export type Verdict = boolean | VerdictError;
 
-/** Records gathered for one posting. Bytes are copied when added: the caller may reuse its buffers at once. */
+/** Builds one request batch. It copies its inputs, so the caller can reuse its buffers immediately. */
 export class BatchWriter {
   #bytes = new Uint8Array(2048);
   #view = new DataView(this.#bytes.buffer);
@@ -47,7 +48,7 @@ export class BatchWriter {
     this.#add(kind, algorithm, number, input.data, input.signature);
   }
 
-  /** The records, to be transferred; the writer is used up. */
+  /** Returns the buffer to transfer. The writer cannot be used afterwards. */
   take(): ArrayBuffer {
     return this.#bytes.buffer.transfer(this.#length);
   }
@@ -81,7 +82,7 @@ interface BatchReader {
   ): void;
 }
 
-/** Reads records in order; the bytes handed out are views. Throws RangeError on anything that is no batch. */
+/** Passes the records to `reader` in order, as views into `buffer`. Throws RangeError if the batch is malformed. */
 export function readBatch(buffer: ArrayBuffer, reader: BatchReader): void {
   const view = new DataView(buffer);
   for (let at = 0; at < buffer.byteLength; ) {

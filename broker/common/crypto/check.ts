@@ -1,4 +1,4 @@
-/** Checks signatures by each algorithm, with public keys that are made ready once. */
+/** Implements signature verification for each algorithm, with public keys that are parsed and validated once. */
 
 import { constants, createPublicKey, type KeyObject, publicDecrypt, verify } from 'node:crypto';
 import {
@@ -15,23 +15,27 @@ import { isPkcs1Encoding, isPssEncoding } from './rsa-encoding.ts';
 import { VerifierError } from './verifier-error.ts';
 import type { VerifyInput } from './verify-input.ts';
 
-/** By OpenSSL's names. */
+/** OpenSSL's curve names. */
 const OPENSSL_CURVES = {
   'P-256': 'prime256v1',
   'P-384': 'secp384r1',
   'P-521': 'secp521r1',
 } as const satisfies Record<Curve, string>;
 
-/** Whether `signature` is one over `data`. Bytes and lengths, however wrong, make it false and never throw. */
+/** Returns true if `signature` is valid for `data`. Malformed input returns false and never throws. */
 type Check = (data: Uint8Array, signature: Uint8Array) => boolean;
 
-/** A public key made ready for one algorithm. */
+/** The verification functions for one public key and algorithm. */
 type Checks = Readonly<Record<VerifyInput['content'], Check>>;
 
 /**
- * Makes an SPKI (DER, RFC 5280 section 4.1.2.7) ready for `algorithm`. Throws `VerifierError`: `key-rejected` for a key
- * that is malformed, followed by other bytes, of another kind or curve, or RSA below the floor. The `digest` check of
- * Ed25519 and ML-DSA throws `unsupported`: they have no such mode but different algorithms (Ed25519ph, HashML-DSA).
+ * Parses an SPKI (DER, RFC 5280 section 4.1.2.7) and returns its verification functions for `algorithm`.
+ *
+ * For Ed25519 and ML-DSA the `digest` function throws `unsupported`: their pre-hash variants (Ed25519ph, HashML-DSA)
+ * are separate algorithms.
+ *
+ * @throws VerifierError `key-rejected` if the key is malformed, has trailing bytes, has the wrong type or curve, or is
+ * a weak RSA key
  */
 export function prepare(publicKey: Uint8Array, algorithm: SignatureAlgorithm): Checks {
   const key = parse(publicKey);
@@ -51,7 +55,10 @@ export function prepare(publicKey: Uint8Array, algorithm: SignatureAlgorithm): C
   }
 }
 
-/** Keys made ready, by the identity of their bytes' object, for as long as that object is in use elsewhere. */
+/**
+ * Caches the results of `prepare`. The cache key is the identity of the SPKI array, and an entry lives as long as that
+ * array.
+ */
 export class CheckCache {
   readonly #keys = new WeakMap<Uint8Array, Map<SignatureAlgorithm, Checks>>();
 
@@ -82,7 +89,7 @@ function parse(publicKey: Uint8Array): KeyObject {
   } catch (error) {
     throw new VerifierError('key-rejected', 'public key is not a well-formed SPKI', error);
   }
-  // OpenSSL ignores what follows the structure.
+  // OpenSSL ignores trailing bytes.
   if (!canonical.equals(publicKey))
     throw new VerifierError('key-rejected', 'public key is not canonical DER');
   return key;
@@ -104,7 +111,7 @@ function ecdsa(key: KeyObject, algorithm: string, curve: Curve, hash: HashName):
   };
 }
 
-/** `kind`: by OpenSSL's name. */
+/** For algorithms that sign only whole messages. `kind` is OpenSSL's name for the key type. */
 function wholeMessage(key: KeyObject, algorithm: string, kind: string): Checks {
   if (key.asymmetricKeyType !== kind)
     throw new VerifierError('key-rejected', `${algorithm} needs a key of the kind ${kind}`);
@@ -119,7 +126,7 @@ function wholeMessage(key: KeyObject, algorithm: string, kind: string): Checks {
 function rsa(key: KeyObject, algorithm: string, scheme: 'pkcs1' | 'pss', hash: HashName): Checks {
   const bits = key.asymmetricKeyDetails?.modulusLength ?? 0;
   const exponent = key.asymmetricKeyDetails?.publicExponent ?? 0n;
-  // 'rsa-pss' keys carry parameters of their own, which the token's key does not.
+  // Reject 'rsa-pss' keys: they carry their own parameters, which a token's key does not have.
   if (key.asymmetricKeyType !== 'rsa') {
     throw new VerifierError('key-rejected', `${algorithm} needs an RSA key`);
   }
@@ -131,7 +138,7 @@ function rsa(key: KeyObject, algorithm: string, scheme: 'pkcs1' | 'pss', hash: H
     ? { key, padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: HASH_BYTES[hash] }
     : { key, padding: constants.RSA_PKCS1_PADDING };
   const rawOptions = { key, padding: constants.RSA_NO_PADDING };
-  // RSAVP1 is defined below the modulus only (RFC 8017, section 5.2.2); OpenSSL would throw above it.
+  // RSAVP1 is defined only for values below the modulus (RFC 8017, section 5.2.2). OpenSSL would throw on a larger one.
   const isInRange = (signature: Uint8Array) =>
     signature.length === modulus.length && Buffer.compare(signature, modulus) < 0;
   return {

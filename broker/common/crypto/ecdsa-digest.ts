@@ -1,10 +1,10 @@
 /**
- * Verifies ECDSA over a ready digest with Node's OpenSSL, which itself takes messages only.
+ * Verifies ECDSA over a precomputed digest with Node's OpenSSL binding, which accepts only messages.
  *
- * (r, s) is good with the key Q over the digest z if r is the x of R, where s·R = z·G + r·Q. Let e be the digest of any
- * message, and Q' = Q + ((z − e) / r)·G. Then e·G + r·Q' is the same sum: (r, s) is good with Q over z exactly if it is good
- * with Q' over that message. OpenSSL is asked this, and the verdict is its own. Whatever went wrong in making Q' would make
- * it a point off the curve or a key that has signed nothing, and the signature would be refused.
+ * (r, s) is valid for key Q and digest z if r is the x coordinate of R, where s·R = z·G + r·Q. Let e be the digest of a
+ * fixed message, and Q' = Q + ((z − e) / r)·G. Then e·G + r·Q' is the same sum, so (r, s) is valid for Q and z exactly
+ * if it is valid for Q' and the fixed message. OpenSSL verifies the latter. An error in computing Q' fails closed: it
+ * yields a point off the curve or an unrelated key, and the signature is rejected.
  */
 
 import { createECDH, createPublicKey, hash, type KeyObject, verify } from 'node:crypto';
@@ -20,8 +20,8 @@ const CURVES = {
 const MESSAGE = new Uint8Array(0);
 
 /**
- * For a public key on this curve: the check of a signature (r ‖ s, each as long as the field) over a digest as
- * long as the hash.
+ * Returns a function that verifies a signature over a digest with `key`. The caller checks the lengths: r and s in r ‖
+ * s each have the field's length, and the digest has the hash's length.
  */
 export function ecdsaDigestCheck(
   key: KeyObject,
@@ -31,7 +31,7 @@ export function ecdsaDigestCheck(
   const { library, timesGenerator } = CURVES[curve];
   const { Point } = library;
   const { Fn, Fp } = Point;
-  // By way of a JWK: a key that came with a compressed point is exported with one.
+  // Convert through a JWK to get an uncompressed point. A key that was imported compressed is also exported compressed.
   const whole = createPublicKey({ key: key.export({ format: 'jwk' }), format: 'jwk' });
   const spki = whole.export({ format: 'der', type: 'spki' });
   const beforeCoordinates = spki.subarray(0, -2 * Fp.BYTES);
@@ -44,7 +44,8 @@ export function ecdsaDigestCheck(
     if (!Fn.isValidNot0(r)) return false;
     const scalar = Fn.create((integer(digest) - messageDigest) * Fn.inv(r));
     const moved = point.add(timesGenerator?.(scalar) ?? Point.BASE.multiplyUnsafe(scalar));
-    // Infinity is no key. Only who has the private key can choose digest and r so that they lead there.
+    // The point at infinity is not a valid key. Only the holder of the private key can choose a digest and r that
+    // produce it.
     if (moved.is0()) {
       const options = { prehash: false, lowS: false, format: 'compact' } as const;
       return library.verify(signature, digest, encodedPoint, options);
@@ -56,7 +57,10 @@ export function ecdsaDigestCheck(
   };
 }
 
-/** OpenSSL has assembler for this curve, and is 15 times faster at it than the library. On the others it is slower. */
+/**
+ * Computes scalar·G with OpenSSL, whose P-256 assembly is 15 times faster than the library. On the other curves it is
+ * slower.
+ */
 function timesGeneratorOfP256(scalar: bigint): InstanceType<typeof p256.Point> {
   const { Point } = p256;
   if (scalar === 0n) return Point.ZERO;

@@ -1,9 +1,9 @@
-/** Compares what an RSA signature opens to with the encodings of a digest (RFC 8017). */
+/** Checks the encoded message recovered from an RSA signature against a digest (RFC 8017). */
 
 import { createHash, timingSafeEqual } from 'node:crypto';
 import type { HashName } from '../../../hsm-adapters/algorithms.ts';
 
-// DER of DigestInfo up to the digest itself (RFC 8017, section 9.2, note 1).
+// The DER prefix of DigestInfo (RFC 8017, section 9.2, note 1).
 const DIGEST_INFO = {
   sha256: Buffer.from('3031300d060960864801650304020105000420', 'hex'),
   sha384: Buffer.from('3041300d060960864801650304020205000430', 'hex'),
@@ -11,8 +11,9 @@ const DIGEST_INFO = {
 } as const satisfies Record<HashName, Buffer>;
 
 /**
- * Whether `encoded`, as long as the modulus, is the EMSA-PKCS1-v1_5 encoding of `digest` (RFC 8017, sections 8.2.2 and
- * 9.2). The expected encoding is built and compared whole: parsing the padding is where forgeries came from.
+ * Returns true if `encoded`, which has the modulus' length, is the EMSA-PKCS1-v1_5 encoding of `digest` (RFC 8017,
+ * sections 8.2.2 and 9.2). It builds and compares the complete expected encoding, because parsing the padding is a
+ * known source of forgeries.
  */
 export function isPkcs1Encoding(encoded: Uint8Array, digest: Uint8Array, hash: HashName): boolean {
   const prefix = DIGEST_INFO[hash];
@@ -29,8 +30,8 @@ export function isPkcs1Encoding(encoded: Uint8Array, digest: Uint8Array, hash: H
 }
 
 /**
- * EMSA-PSS-VERIFY (RFC 8017, section 9.1.2) over a digest already made, with a salt as long as the hash and MGF1 of the
- * same hash. `encoded` is as long as the modulus; `encodedBits` is the modulus' bits less one.
+ * Implements EMSA-PSS-VERIFY (RFC 8017, section 9.1.2) for a precomputed digest. The salt has the hash's length, and
+ * MGF1 uses the same hash. `encoded` has the modulus' length, and `encodedBits` is the modulus' bit length minus one.
  */
 export function isPssEncoding(
   encoded: Uint8Array,
@@ -40,7 +41,7 @@ export function isPssEncoding(
 ): boolean {
   const length = Math.ceil(encodedBits / 8);
   const surplus = encoded.length - length;
-  // A modulus of 8k+1 bits has an encoding one octet shorter than itself (section 8.1.2, step 2c).
+  // For a modulus of 8k+1 bits, the encoding is one byte shorter than the modulus (section 8.1.2, step 2c).
   if (surplus < 0 || encoded.subarray(0, surplus).some((octet) => octet !== 0)) return false;
   const em = encoded.subarray(surplus);
   const hashLength = digest.length;

@@ -1,4 +1,7 @@
-/** Compares bytes, in constant time for equal lengths: how much of a MAC or a plaintext was right must not show. */
+/**
+ * Compares byte strings of equal length in constant time, so that timing does not reveal how much of a MAC or plaintext
+ * matched.
+ */
 
 import { timingSafeEqual } from 'node:crypto';
 

@@ -9,22 +9,25 @@ import type { VerifyInput } from './verify-input.ts';
 import { VerifyingThread } from './verifying-thread.ts';
 
 interface SignatureVerifierOptions {
-  /** Default: 1, or 2 where there are at least 4 processors. */
+  /** Defaults to 1, or to 2 with at least 4 processors. */
   readonly threads?: number;
-  /** Questions that may wait, over all threads. */
+  /** Maximum number of pending verifications across all threads. */
   readonly maxPending?: number;
-  /** Octets of data and signatures that may wait, over all threads. */
+  /** Maximum bytes of pending data and signatures across all threads. */
   readonly maxPendingBytes?: number;
-  /** Public keys that each thread remembers. */
+  /** Number of public keys that each thread caches. */
   readonly maxKeys?: number;
   /**
-   * A quick question that meets no other is answered on the caller's own thread. Default: false. There and back again
-   * costs more than an ES256 verification, and while nothing else waits, nobody is kept waiting by it.
+   * Runs a fast verification on the calling thread when nothing is pending. Defaults to false. A round trip to a thread
+   * costs more than an ES256 verification, and with an empty queue the inline work delays no other verification.
    */
   readonly isIdleInline?: boolean;
 }
 
-/** Under 0.1 ms each, with RSA keys up to 4096 bits and messages of a few KiB. */
+/**
+ * Algorithms too slow to run inline. The others take under 0.1 ms with RSA keys up to 4096 bits and messages of a few
+ * KiB.
+ */
 const SLOW: ReadonlySet<SignatureAlgorithm> = new Set(['ES384', 'ES512', ...ML_DSA]);
 const QUICK: ReadonlySet<SignatureAlgorithm> = new Set(
   SIGNATURE_ALGORITHMS.filter((algorithm) => !SLOW.has(algorithm)),
@@ -43,13 +46,12 @@ function isQuick({ algorithm, content, data, signature }: VerifyInput): boolean 
 }
 
 /**
- * Verifies signatures off the event loop, on threads of its own. Questions of one turn of the event loop go to a thread
- * in one posting and come back in one. With `isIdleInline` the first of a turn that is quick, with nothing pending, is
- * answered at once.
+ * Verifies signatures on a pool of worker threads. The requests of one event loop turn are batched into one message per
+ * thread. With `isIdleInline`, the first fast request of a turn runs inline if nothing is pending.
  *
  * Invariants:
- *   - a promise resolves to true only if the signature verified; no verdict is a rejection, never a verdict
- *   - a thread that dies rejects all it was asked and takes nothing more; another takes its place
+ * - A promise resolves to true only if the signature is valid. If verification cannot complete, the promise rejects.
+ * - When a thread dies, all its pending requests reject and a new thread replaces it.
  */
 export class SignatureVerifier {
   readonly #threads: (VerifyingThread | undefined)[];
@@ -58,7 +60,7 @@ export class SignatureVerifier {
   readonly #maxKeys: number;
   readonly #isIdleInline: boolean;
   readonly #inline = new CheckCache();
-  /** This turn of the event loop has had its question. */
+  /** True once a verification has run inline in this event loop turn. */
   #hasAnswered = false;
   #isClosed = false;
 
@@ -82,8 +84,8 @@ export class SignatureVerifier {
   }
 
   /**
-   * False for a signature that does not verify, whatever is wrong with it, its length included. Rejects with
-   * `VerifierError` where there is no verdict: the signature must then be withheld.
+   * Resolves to false for any invalid signature, including one of the wrong length. Rejects with `VerifierError` if
+   * verification could not complete; the caller must then withhold the signature.
    */
   verify(input: VerifyInput): Promise<boolean> {
     if (this.#isClosed) return Promise.reject(new VerifierError('closed', 'verifier is closed'));
@@ -118,7 +120,7 @@ export class SignatureVerifier {
     }
   }
 
-  /** Ends the threads; what is pending rejects with `closed`. */
+  /** Terminates the threads. Pending verifications reject with `closed`. */
   async close(): Promise<void> {
     this.#isClosed = true;
     const error = new VerifierError('closed', 'verifier was closed');
@@ -130,7 +132,7 @@ export class SignatureVerifier {
       maxKeys: this.#maxKeys,
       lost: (lost) => {
         this.#threads[index] = undefined;
-        // One that never worked would fail again at once, and so on for ever: its successor waits to be asked.
+        // Avoid a restart loop: a thread that never responded is replaced only on the next request.
         if (!this.#isClosed && lost.hasAnswered) this.#start(index);
       },
     });
@@ -139,7 +141,7 @@ export class SignatureVerifier {
   }
 }
 
-/** The same verdict on the caller's own thread, for proofs of keys and for tests. Throws what `verify` rejects with. */
+/** Verifies synchronously on the calling thread, for key self-tests and tests. Throws where `verify` would reject. */
 export function verifyNow(input: VerifyInput): boolean {
   return prepare(input.publicKey, input.algorithm)[input.content](input.data, input.signature);
 }

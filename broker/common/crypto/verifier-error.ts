@@ -1,11 +1,11 @@
 /**
- * Why no verdict was reached. A signature that does not verify is no error, it is `false`; whoever gets one of these
- * knows nothing about the signature and must withhold it.
+ * The reasons why a verification could not complete. An invalid signature is not an error: it yields `false`. After an
+ * error the signature's validity is unknown, and the caller must withhold it.
  *
- * - `key-rejected`: the public key is malformed, too weak, or of another kind than the algorithm.
- * - `unsupported`: the algorithm has no such mode (Ed25519 and ML-DSA over a digest).
- * - `queue-full`: too much is waiting already; nothing was queued.
- * - `thread-lost`: the verifying thread died, broke over this question, or answered what makes no sense.
+ * - `key-rejected`: the public key is malformed, too weak, or does not match the algorithm.
+ * - `unsupported`: the algorithm cannot verify a digest (Ed25519 and ML-DSA).
+ * - `queue-full`: the queue is at its limit, and the request was not added.
+ * - `thread-lost`: the verifier thread died, threw on this request, or sent a malformed response.
  * - `closed`: the verifier was closed.
  */
 export type VerifierErrorReason = 'key-rejected' | 'unsupported' | 'queue-full' | 'thread-lost' | 'closed';

@@ -1,6 +1,6 @@
 /**
- * The entry of a verifying thread: answers each batch with its verdicts, in order. Whatever it throws outside a single
- * question ends the thread, and with it everything in flight is rejected.
+ * Entry point of a verifier thread, which answers each batch with its verdicts in order. An exception outside a single
+ * verification ends the thread, and all its pending requests reject.
  */
 
 import { parentPort } from 'node:worker_threads';
@@ -15,7 +15,7 @@ const checks = new CheckCache();
 function answer(batch: ArrayBuffer): Verdict[] {
   const verdicts: Verdict[] = [];
   readBatch(batch, {
-    // Copied: a view would keep the whole batch alive for as long as the key is known.
+    // Copy the key: a view would keep the whole batch in memory while the key is cached.
     key: (number, spki) => keys.set(number, spki.slice()),
     question: (number, algorithm, content, data, signature) => {
       try {

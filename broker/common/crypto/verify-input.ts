@@ -1,14 +1,14 @@
-/** What a verifier is asked: a signature, and what it is said to be over. */
+/** The input to a signature verification. */
 
 import type { SignatureAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 
 export interface VerifyInput {
   readonly algorithm: SignatureAlgorithm;
-  /** SPKI, DER. Known by the object's identity: pass the same object for the same key, and never change its bytes. */
+  /** A DER SPKI. Caches use the array's identity, so pass the same array for the same key and never modify it. */
   readonly publicKey: Uint8Array;
-  /** Whether `data` is the message, or the digest that the algorithm makes of it. Ed25519 and ML-DSA know messages only. */
+  /** Whether `data` is the message or its digest. Ed25519 and ML-DSA accept only messages. */
   readonly content: 'message' | 'digest';
   readonly data: Uint8Array;
-  /** ECDSA: r || s, each as long as the field. RSA: as long as the modulus. */
+  /** For ECDSA, r || s, each of the field's length. For RSA, a value of the modulus' length. */
   readonly signature: Uint8Array;
 }

@@ -1,4 +1,4 @@
-/** One verifying thread, as the thread of the broker sees it. */
+/** The main thread's handle to one verifier thread. */
 
 import { Worker } from 'node:worker_threads';
 import { BatchWriter, readVerdicts } from './batch.ts';
@@ -11,18 +11,18 @@ interface Question {
   readonly reject: (error: VerifierError) => void;
 }
 
-/** Started from source or from a build, with the extension that this very file has. */
+/** Uses this file's extension, so that it works from source and from a build. */
 const ENTRY = new URL(
   import.meta.url.endsWith('.ts') ? './verifier-thread.ts' : './verifier-thread.js',
   import.meta.url,
 );
 
 /**
- * One verifying thread as the broker's thread sees it. It lives once: after `lost` was called, everything asked has been
- * rejected and nothing more may be asked.
+ * Sends batches to one verifier thread and settles their promises. It cannot be restarted: once `lost` has been called,
+ * all pending and later requests reject.
  *
- * Keys are numbered by the identity of their bytes' object, at most `maxKeys` at a time; the one unused for longest
- * gives up its number first.
+ * The thread caches up to `maxKeys` public keys, numbered here by the identity of their arrays. A new key reuses the
+ * number of the least recently used one.
  */
 export class VerifyingThread {
   readonly #worker: Worker;
@@ -33,7 +33,7 @@ export class VerifyingThread {
   #latestKey: Uint8Array | undefined;
   #batch: BatchWriter | undefined;
   #gathered: Question[] = [];
-  /** Batches posted and not answered, oldest first. */
+  /** Batches awaiting a response, oldest first. */
   readonly #posted: Question[][] = [];
   #pending = 0;
   #pendingBytes = 0;
@@ -63,12 +63,12 @@ export class VerifyingThread {
     return this.#pending;
   }
 
-  /** Octets of data and signatures that wait. */
+  /** Bytes of pending data and signatures. */
   get pendingBytes(): number {
     return this.#pendingBytes;
   }
 
-  /** Whether it ever worked: one that did not is not worth replacing before somebody asks. */
+  /** True if the thread has ever responded. Otherwise it is replaced only on demand. */
   get hasAnswered(): boolean {
     return this.#hasAnswered;
   }
@@ -87,7 +87,7 @@ export class VerifyingThread {
     return new Promise((resolve, reject) => this.#gathered.push({ bytes, resolve, reject }));
   }
 
-  /** Ends the thread; what is pending rejects with `error`. */
+  /** Terminates the thread. Pending verifications reject with `error`. */
   async end(error: VerifierError): Promise<void> {
     this.#rejectAll(error);
     await this.#worker.terminate();
@@ -140,7 +140,7 @@ export class VerifyingThread {
         else question.reject(new VerifierError(verdict.reason, verdict.message));
       });
     } catch (error) {
-      // Which answer belongs to which question is no longer known: none of them may be believed.
+      // Verdicts can no longer be matched to requests, so none can be trusted.
       this.#fail('verifying thread answered out of turn', error);
       return;
     }

@@ -1,10 +1,10 @@
-/** What a caller is told of a token's trouble, and whether another try may help. */
+/** Maps token adapter errors to failures for callers and operators, and decides which are retryable. */
 
 import { AdapterError, type AdapterReason, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { Failure } from './failure.ts';
 
-/** What a caller is told of a token's trouble: a reason and one sentence, never a CKR name. */
+/** Callers get a reason and a fixed message, never a CKR name. */
 const PUBLIC: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> = {
   REQUEST_INVALID: {
     reason: 'REQUEST_INVALID',
@@ -39,7 +39,7 @@ export function toFailure(error: unknown): Failure {
   return new Failure('INTERNAL', 'internal error', { performed: 'unknown', cause: error });
 }
 
-/** Another session or token may do better, and the bytes are the same. */
+/** Returns true if the same request may succeed on another session or token. */
 export function isWorthAnotherAttempt(error: unknown): boolean {
   if (!(error instanceof AdapterError)) return false;
   switch (error.reason) {
@@ -55,8 +55,10 @@ export function isWorthAnotherAttempt(error: unknown): boolean {
 }
 
 /**
- * Operators are told what the token said. `writing`: the token that was making an object. Modules have no code for
- * storage that cannot be written: it comes as a failure like others, or as an object of which a part is missing.
+ * Like `toFailure`, but includes the token's own error for operators.
+ *
+ * @param writing the token that was creating an object, if any. Modules have no error code for unwritable storage: they
+ * report a generic failure or create an incomplete object, so the message adds a hint
  */
 export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failure {
   if (error instanceof Failure) return error;

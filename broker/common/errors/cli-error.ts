@@ -1,22 +1,22 @@
 /** The exit codes of `lastmile`, and the error that ends a command with one. */
 
-/** What a command ends with; `lastmile --help` lists them. */
+/** `lastmile --help` lists these codes. */
 export const EXIT = {
   ok: 0,
-  /** Refused or failed: the reason is on standard error. */
+  /** The request was refused or failed. The reason is on standard error. */
   failed: 1,
-  /** The command line, a file or a profile is wrong; nothing was sent. */
+  /** The command line, a file or a client profile is invalid. Nothing was sent. */
   usage: 2,
-  /** No answer: the broker is away, or the answer did not come in time. */
+  /** The broker is unreachable or did not respond in time. */
   unreachable: 3,
-  /** The answer is there, and it is: no. A signature, MAC, ciphertext, receipt or log does not verify. */
+  /** Verification of a signature, MAC, ciphertext, receipt or audit log failed. */
   unverified: 4,
-  /** Nothing that is there is wrong, and something is not there: files of a log, or a broker's confirmation. */
+  /** No error was found, but something is missing, such as audit log files or a broker's confirmation. */
   incomplete: 5,
 } as const;
 export type ExitCode = (typeof EXIT)[keyof typeof EXIT];
 
-/** Ends a command: what failed, what to do next, and with which code. */
+/** Ends a command with a message, an exit code and an optional hint. */
 export class CliError extends Error {
   override readonly name: string = 'CliError';
   readonly exitCode: ExitCode;

@@ -1,10 +1,10 @@
-/** Recognises a full disk in errors of SQLite and the file system, so that operators are told the cause. */
+/** Recognises a full disk in SQLite and file system errors, so that messages can name the cause. */
 
 import { Failure } from './failure.ts';
 
 const SQLITE_FULL = 13;
 
-/** Also looks at the chain of causes. */
+/** Also checks the error's chain of causes. */
 export function isDiskFull(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { code, errcode = 0 } = error as { readonly code?: unknown; readonly errcode?: number };
@@ -13,14 +13,14 @@ export function isDiskFull(error: unknown): boolean {
   );
 }
 
-/** Why a write to the state failed, for a message. */
+/** Describes a failed write to the state, for use in a message. */
 export function whyNotStored(cause: unknown): string {
   return isDiskFull(cause)
     ? "the state's disk is full (see deploy/runbooks/disk-full.md)"
     : 'the state cannot be written';
 }
 
-/** Replaces an internal error that a full disk caused by a failure that says so. */
+/** Converts an internal error that a full disk caused into `STATE_UNAVAILABLE` with an explanation. */
 export function namingFullDisk(failure: Failure): Failure {
   if (failure.reason !== 'INTERNAL' || !isDiskFull(failure)) return failure;
   const { performed, cause } = failure;

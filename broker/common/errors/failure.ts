@@ -1,4 +1,4 @@
-/** What a caller is told when it is refused or something fails, thrown wherever that is found out. */
+/** A refusal or error that is returned to the caller. Any layer may throw it. */
 
 import type { Performed, Reason } from '../../proto/reasons.ts';
 
@@ -6,7 +6,7 @@ export class Failure extends Error {
   override readonly name = 'Failure';
   readonly reason: Reason;
   readonly performed: Performed;
-  /** For ErrorInfo: only strings that the caller may see. */
+  /** Sent in ErrorInfo, so it must contain only values that the caller may see. */
   readonly metadata: Readonly<Record<string, string>>;
 
   constructor(
@@ -21,34 +21,34 @@ export class Failure extends Error {
   }
 }
 
-/** What the caller's identity lacks, as a `Decision` says it. */
+/** The requirements that the caller's identity does not meet, from a `Decision`. */
 interface Lacking {
   readonly missing?: readonly string[] | undefined;
   readonly lacksProof?: boolean | undefined;
 }
 
-/** The same for what no rule allows and for a key that is not there: neither is told from the other. */
+/** Used both for a policy denial and for a missing key, so that callers cannot distinguish them. */
 export function denied({ missing, lacksProof }: Lacking = {}): Failure {
-  // `Decision.missing` is about the caller's identity, and says nothing of whether the key exists.
+  // `Decision.missing` describes the caller's identity. It does not reveal whether the key exists.
   const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
-  // For programs: the SDK signs its requests from then on.
+  // The SDK starts signing its requests when it sees this.
   const metadata = lacksProof === true ? { proof: 'required' } : {};
   return new Failure('POLICY_DENIED', `the policy does not allow this${why}`, { metadata });
 }
 
-/** The same for everything that can be wrong with a ciphertext. */
+/** Used for every kind of invalid ciphertext, so that callers cannot distinguish them. */
 export function ciphertextRejected(): Failure {
   return new Failure('CIPHERTEXT_REJECTED', 'ciphertext rejected');
 }
 
-/** Anything unforeseen: "internal error" for the caller, the cause for the operator's log. */
+/** Wraps an unexpected error. The caller sees "internal error", and the cause goes to the operational log. */
 export function asFailure(error: unknown): Failure {
   return error instanceof Failure
     ? error
     : new Failure('INTERNAL', 'internal error', { performed: 'unknown', cause: error });
 }
 
-/** Nothing was done, and the same request will be served by the broker that comes next. */
+/** The request was not performed, and can be retried at the replacement broker. */
 export function brokerEnding(): Failure {
   return new Failure('BUSY', 'this broker is ending or being replaced: send the request again');
 }

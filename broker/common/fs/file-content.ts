@@ -1,4 +1,4 @@
-/** A file as it was when it was read, or why it could not be. */
+/** Reads a file together with its hash, and returns read errors as values. */
 
 import { createHash } from 'node:crypto';
 import { constants, statSync } from 'node:fs';
@@ -6,24 +6,23 @@ import { open } from 'node:fs/promises';
 import { InputFileError } from '../text/decode.ts';
 import { readOpenFile } from '../text/read-file.ts';
 
-/** What a file was when it was read. */
 export interface FileContent {
   readonly path: string;
-  /** Undefined: it could not be read. */
+  /** Undefined if the read failed. */
   readonly bytes: Buffer | undefined;
-  /** SHA-256, hex; empty when it could not be read. */
+  /** SHA-256 in hex. Empty if the read failed. */
   readonly sha256: string;
-  /** Why it could not be read, with the path in it; empty when it could. */
+  /** The error message, which names the path. Empty on success. */
   readonly problem: string;
 }
 
 /**
- * Reads a file whole. What stands in its place and is none (a directory, a pipe that nobody writes to) is told of, and
- * not waited for; a file that grows while it is read costs no more than `maxBytes`.
+ * Reads a whole file, up to `maxBytes` even if it grows meanwhile. A directory or a named pipe is reported as a
+ * problem, without blocking.
  */
 export async function readContent(path: string, maxBytes: number): Promise<FileContent> {
   try {
-    // Not blocking: opening a named pipe would wait for its writer.
+    // Without O_NONBLOCK, opening a named pipe would wait for a writer.
     await using handle = await open(path, constants.O_RDONLY | constants.O_NONBLOCK);
     if (!(await handle.stat()).isFile()) throw new InputFileError(`${path} is not a file`);
     const bytes = await readOpenFile(handle, path, maxBytes);
@@ -33,7 +32,10 @@ export async function readContent(path: string, maxBytes: number): Promise<FileC
   }
 }
 
-/** For a file that this process must not read: a text that changes when the file is written, replaced, or given another mode. */
+/**
+ * Returns a string that changes when the file is written, replaced or has its mode changed. Use it to watch files that
+ * this process must not read.
+ */
 export function stampOf(path: string): string {
   try {
     const { dev, ino, size, ctimeNs } = statSync(path, { bigint: true });

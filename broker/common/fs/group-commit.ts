@@ -1,8 +1,9 @@
-/** Lets many share one durable write. */
+/** Implements group commit: concurrent callers share one durable write. */
 
 /**
- * `write` is given all items that came in one turn of the event loop, or while the write before was under way, and returns a
- * result for each in their order. When it rejects, so do all of them.
+ * Returns a function that adds an item to the next batch. A batch holds the items from one event loop turn, or those
+ * that arrived during the previous write. `write` must return one result per item, in order. If it rejects, all calls
+ * in the batch reject.
  */
 export function groupCommit<In, Out>(
   write: (items: readonly In[]) => Promise<readonly Out[]>,

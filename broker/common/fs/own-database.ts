@@ -1,26 +1,27 @@
-/** Tells SQLite files of ours from those that something else has made. */
+/** Distinguishes Lastmile's SQLite files from those of other applications. */
 
 import { closeSync, openSync, readSync, renameSync, rmSync } from 'node:fs';
 import { open } from 'node:fs/promises';
 import type { DatabaseSync } from 'node:sqlite';
 
-/** What an SQLite file of ours is known by: its place alone makes it nobody's to change, drop tables in, or remove. */
+/** Identifies one of Lastmile's databases. A path alone does not prove that a file is safe to change or remove. */
 export interface OwnDatabase {
-  /** `PRAGMA application_id`, four letters as a number; nothing else of ours has it. */
+  /** `PRAGMA application_id`: four ASCII letters as a number, unique to this kind of database. */
   readonly applicationId: number;
-  /** Tables that every version had which wrote no id yet. */
+  /** Tables that identify a database from an older version, which set no application id. */
   readonly tables: readonly string[];
 }
 
-/** There is a database in our place that something else has made. */
+/** The file at the expected path is another application's database. */
 export class ForeignDatabaseError extends Error {
   override readonly name = 'ForeignDatabaseError';
 }
 
 /**
- * Makes a new database ours. To be called before anything else that writes, `journal_mode` included.
+ * Sets the application id of a new or older Lastmile database. Call it before any other write, including
+ * `journal_mode`.
  *
- * @throws ForeignDatabaseError when it is something else's; nothing was changed then
+ * @throws ForeignDatabaseError if the database belongs to another application; it is left unchanged
  */
 export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase): void {
   const id = db.prepare('PRAGMA application_id').get()?.['application_id'];
@@ -39,8 +40,7 @@ export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase):
 }
 
 /**
- * Takes a damaged file that is built again out of its place: one that is ours is removed, one that does not say
- * whose it is gets another name beside.
+ * Makes way for rebuilding a damaged database. Deletes the file if it has our application id, and otherwise renames it.
  */
 export function clearDamaged(file: string, own: OwnDatabase): void {
   if (headerOf(file)?.applicationId === own.applicationId) {
@@ -59,13 +59,16 @@ export function clearDamaged(file: string, own: OwnDatabase): void {
 }
 
 const MAGIC = 'SQLite format 3\0';
-/** Of `application_id` in the header of a database (sqlite.org/fileformat2.html, section 1.3), big-endian. */
+/** Offset of the big-endian `application_id` in the database header (sqlite.org/fileformat2.html, section 1.3). */
 const ID_OFFSET = 68;
 
-/** Of `user_version`, likewise. */
+/** Offset of `user_version`. */
 const VERSION_OFFSET = 60;
 
-/** Undefined: it is no database. Not for one that this process has open: closing the file would end its locks. */
+/**
+ * Reads the header, or returns undefined if the file is not a SQLite database. Do not use it on a database that this
+ * process has open: closing the descriptor would release its locks.
+ */
 export function headerOf(
   file: string,
 ): { readonly applicationId: number; readonly userVersion: number } | undefined {
@@ -80,7 +83,7 @@ export function headerOf(
   return { applicationId: header.readUInt32BE(ID_OFFSET), userVersion: header.readUInt32BE(VERSION_OFFSET) };
 }
 
-/** Gives a database that nobody has open another `application_id`, and changes no other byte. Durable when it resolves. */
+/** Durably overwrites the `application_id` of a closed database, and changes no other byte. */
 export async function putApplicationId(file: string, applicationId: number): Promise<void> {
   await using handle = await open(file, 'r+');
   const bytes = Buffer.alloc(4);

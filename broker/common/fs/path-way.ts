@@ -1,39 +1,39 @@
-/** The way to a file: every directory and link that decides which file a path means. */
+/** Resolves a path step by step, and lists every directory and symbolic link involved. */
 
 import { lstatSync, readlinkSync, type Stats } from 'node:fs';
 import { lstat, readlink } from 'node:fs/promises';
 import { dirname, join, resolve } from 'node:path';
 
-/** One name that is looked up on the way to a file, in a directory that is itself no link. */
+/** The lookup of one name. `directory` contains no symbolic links. */
 interface PathStep {
   readonly directory: string;
   readonly name: string;
-  /** Of the name itself, links not followed; undefined: it is not there, and the way ends here. */
+  /** The result of lstat. Undefined if the name does not exist, which ends the resolution. */
   readonly stats: Stats | undefined;
 }
 
 /**
- * Every name that decides which file a path means: each directory from the root down, each symbolic link, and what the
- * links lead to, in the order in which the kernel looks them up. Whoever can write to one of those directories can put
- * another file in the place of this one, and a change in any of them can make the path mean another file.
+ * Every lookup that resolves a path, in the kernel's order: each directory from the root, each symbolic link, and the
+ * components of its target. Write access to any of these directories allows replacing the file, and a change in any of
+ * them can redirect the path.
  */
 export interface PathWay {
   readonly root: Stats;
   readonly steps: readonly PathStep[];
-  /** What the path means: absolute, without links. Undefined: nothing is there, or the links form a circle. */
+  /** The resolved absolute path. Undefined if it does not exist or the links form a loop. */
   readonly end: string | undefined;
 }
 
-/** As many as Linux follows (path_resolution(7)). */
+/** The limit on Linux (path_resolution(7)). */
 const MAX_LINKS = 40;
 
 interface Found {
   readonly stats: Stats;
-  /** Of a symbolic link. */
+  /** Set for a symbolic link. */
   readonly target: string | undefined;
 }
 
-/** @throws the system's error for anything but a name that is not there */
+/** @throws any system error other than a missing name */
 export function pathWaySync(path: string): PathWay {
   const walk = walkTo(path);
   let step = walk.next();
@@ -51,7 +51,7 @@ export function pathWaySync(path: string): PathWay {
   return step.value;
 }
 
-/** @throws the system's error for anything but a name that is not there */
+/** @throws any system error other than a missing name */
 export async function pathWay(path: string): Promise<PathWay> {
   const walk = walkTo(path);
   let step = walk.next();
@@ -69,7 +69,7 @@ export async function pathWay(path: string): Promise<PathWay> {
   return step.value;
 }
 
-/** Yields what is to be looked at next, and is told what is there. */
+/** Yields each path to examine and receives the result, so that the sync and async versions share the algorithm. */
 function* walkTo(path: string): Generator<string, PathWay, Found | undefined> {
   const root = yield '/';
   if (root === undefined) throw new Error('there is no root directory');
@@ -79,7 +79,7 @@ function* walkTo(path: string): Generator<string, PathWay, Found | undefined> {
   let links = 0;
   for (let name = left.shift(); name !== undefined; name = left.shift()) {
     if (name === '..') {
-      // `directory` has no links in it: its parent is where the kernel goes.
+      // `directory` contains no links, so its lexical parent is its real parent.
       directory = dirname(directory);
       continue;
     }
@@ -105,6 +105,6 @@ function namesOf(path: string): string[] {
 
 function isAbsence(error: unknown): boolean {
   const { code } = error as NodeJS.ErrnoException;
-  // A name below a file is not there either.
+  // ENOTDIR means that a parent is a regular file, so the name does not exist either.
   return code === 'ENOENT' || code === 'ENOTDIR';
 }

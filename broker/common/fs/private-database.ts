@@ -1,20 +1,21 @@
-/** Opens SQLite databases that nobody else can read. */
+/** Opens SQLite databases that other users cannot read. */
 
 import { chmodSync, closeSync, constants, openSync, statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
 import { claimDatabase, type OwnDatabase } from './own-database.ts';
 
-/** What SQLite keeps of one database. The others get the mode of the first, when SQLite makes them. */
+/** The files of one database. SQLite creates the auxiliary files with the mode of the main file. */
 const SUFFIXES = ['', '-wal', '-shm', '-journal'];
 const OWNER_ONLY = 0o600;
 
 /**
- * Opens a database of ours for this process alone, one that nobody else can read, whatever this process's umask is.
- * Files of earlier versions, which were made as the umask had it, are made so, too.
+ * Opens a database in exclusive locking mode, accessible only to its owner regardless of the umask. Also restricts the
+ * mode of files that older versions created under the umask.
  *
- * @param path `:memory:` for one without files
- * @throws ForeignDatabaseError when something else has made it, which is then as it was, its mode included; the system's
- *   error when a file of another user would have to be changed; what SQLite throws, also when another process has it open
+ * @param path `:memory:` for an in-memory database
+ * @throws ForeignDatabaseError if the database belongs to another application; its content and mode are left unchanged
+ * @throws a system error if another user's file needs a mode change, or a SQLite error, as when another process has it
+ * open
  */
 export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSync {
   if (path !== ':memory:') make(path);
@@ -30,11 +31,14 @@ export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSyn
   }
 }
 
-/** Primary result codes (sqlite.org/rescode.html); an extended one has them in its lowest byte. */
+/** Primary result codes (sqlite.org/rescode.html). They are the low byte of an extended code. */
 const SQLITE_BUSY = 5;
 const SQLITE_FULL = 13;
 
-/** Why a database of the broker could not be opened or written, for an operator: only a lock is blamed on another broker. */
+/**
+ * Explains to an operator why a database could not be opened or written. Suggests another broker only for a lock
+ * conflict.
+ */
 export function whyNotOpened(cause: unknown): string {
   if (!(cause instanceof Error)) return String(cause);
   const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
@@ -44,16 +48,16 @@ export function whyNotOpened(cause: unknown): string {
   return cause.message;
 }
 
-/** In SQLite's own temporary file, which has no name and goes with the process. */
+/** Opens a database in an unnamed temporary file, which disappears when the process exits. */
 export function openNamelessDatabase(): DatabaseSync {
   return new DatabaseSync('');
 }
 
 /**
- * Holds the lock of an empty file that nobody else can open. Node has no flock(2); SQLite takes a lock of fcntl(2), which ends
- * with its process.
+ * Locks an empty file that only its owner can open. Node has no flock(2), so this uses SQLite's fcntl(2) lock, which is
+ * released when the process exits.
  *
- * @throws the system's error; what SQLite throws, SQLITE_BUSY when somebody else has it
+ * @throws a system or SQLite error; SQLITE_BUSY if the lock is already held
  */
 export function lockPrivateFile(path: string): Disposable {
   make(path);
@@ -63,7 +67,7 @@ export function lockPrivateFile(path: string): Disposable {
   return opened.move();
 }
 
-/** SQLite would make it, and cannot be told with which mode. */
+/** Creates the file before SQLite does, because SQLite has no option for the mode. */
 function make(path: string): void {
   try {
     closeSync(openSync(path, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, OWNER_ONLY));
@@ -72,7 +76,7 @@ function make(path: string): void {
   }
 }
 
-// Not by a descriptor: closing one would end the locks that another database of this process has on the file (fcntl(2)).
+// Works by path, because closing a descriptor would release this process's other locks on the file (fcntl(2)).
 function tighten(path: string): void {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (stats?.isFile() === true && (stats.mode & 0o077) !== 0) chmodSync(path, OWNER_ONLY);

@@ -1,6 +1,6 @@
 /**
- * Files that are there whole or not at all. Who writes over a file has looked whether it is its own to write over: a
- * place alone says nothing about that.
+ * Creates files durably and replaces them atomically. Before replacing a file, the caller must check that it is the
+ * caller's own: the path alone does not prove that.
  */
 
 import { randomBytes } from 'node:crypto';
@@ -8,19 +8,22 @@ import { type FileHandle, lstat, open, readFile, realpath, rename, rm } from 'no
 import { basename, dirname, join } from 'node:path';
 
 interface ReplaceOptions {
-  /** Of a file that is not there yet; one that is keeps its mode and its owner. Default 0600. */
+  /** The mode of a new file; defaults to 0600. An existing file keeps its mode and owner. */
   readonly mode?: number;
-  /** False: a link in the place is replaced itself, where it may be somebody else's trap. Default true: it stays one. */
+  /**
+   * Whether to follow a symbolic link; defaults to true. Use false to replace the link itself, where another user could
+   * plant one.
+   */
   readonly throughLink?: boolean;
-  /** What the caller read and found to be its own: a file that holds anything else by now is left as it is. */
+  /** The content that the caller read earlier. The file is not replaced if it has changed since. */
   readonly expected?: Uint8Array;
 }
 
 /**
- * Puts `content` in the place of a file: readers see the old one or the new one, never a part, and the new one is
- * durable once this resolves. A link stays one. A crash leaves the old file, and at most a hidden one beside it.
+ * Replaces a file atomically and durably: readers see either the old or the new content. By default a symbolic link is
+ * kept and its target is replaced. A crash leaves the old file and at most a hidden temporary file.
  *
- * @returns false when the file is not `expected`; nothing was written then
+ * @returns false, without writing, if the content differs from `expected`
  */
 export async function replaceFile(
   file: string,
@@ -36,7 +39,7 @@ export async function replaceFile(
       await handle.chmod((existing?.mode ?? mode) & 0o777);
       if (existing !== undefined && process.getuid?.() === 0) await handle.chown(existing.uid, existing.gid);
     });
-    // Right before the rename: what others write in between cannot be seen, but hardly fits in between.
+    // Compare just before the rename. A concurrent write between the two goes undetected, but the window is small.
     if (expected !== undefined && !(await holds(place, expected))) {
       await rm(temporary);
       return false;
@@ -51,9 +54,9 @@ export async function replaceFile(
 }
 
 /**
- * Makes a file that is not there yet, durable once this resolves. A crash may leave a part of it.
+ * Creates a new file durably. A crash may leave it incomplete.
  *
- * @returns false when there is something of that name; it is left as it is
+ * @returns false if the name already exists; that file is left unchanged
  */
 export async function createFile(file: string, content: string | Uint8Array, mode = 0o600): Promise<boolean> {
   try {
@@ -66,7 +69,7 @@ export async function createFile(file: string, content: string | Uint8Array, mod
   return true;
 }
 
-/** Whether this is the name of what `replaceFile` left half written beside a file that `isOurs` names. */
+/** Returns true if `name` is a temporary file that `replaceFile` left for a file whose name satisfies `isOurs`. */
 export function isLeftover(name: string, isOurs: (name: string) => boolean): boolean {
   const [, file] = /^\.(.+)\.[0-9a-f]{12}$/.exec(name) ?? [];
   return file !== undefined && isOurs(file);
@@ -104,7 +107,7 @@ async function writeNew(
       await handle.close();
     }
   } catch (error) {
-    // Ours: it was not there before.
+    // Safe to remove, because this call created it.
     await rm(file, { force: true });
     throw error;
   }

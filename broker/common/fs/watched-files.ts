@@ -1,4 +1,4 @@
-/** Watches files, and tells when any of them holds something else. */
+/** Watches files for content changes. */
 
 import { type FSWatcher, watch } from 'node:fs';
 import { stat } from 'node:fs/promises';
@@ -6,49 +6,48 @@ import { type FileContent, readContent } from './file-content.ts';
 import { pathWay } from './path-way.ts';
 
 export interface WatchedFilesOptions {
-  /** Read together: a change of one shows all of them as they are then. */
+  /** These files are read together. If one changes, the callback gets the current content of all. */
   readonly paths: readonly string[];
-  /** Of each; a larger one counts as one that cannot be read. */
+  /** Size limit per file. A larger file counts as unreadable. */
   readonly maxBytes: number;
-  /** In place of `readContent`. Files without `sha256` are compared by `problem`. */
+  /** Replaces `readContent`. Results with an empty `sha256` are compared by `problem`. */
   readonly read?: ((path: string) => FileContent) | undefined;
-  /** SHA-256 in hex by path, of what the caller has read before: other content is a change. */
+  /** The SHA-256 (hex), by path, of content that the caller has already read. Any other content counts as a change. */
   readonly known?: ReadonlyMap<string, string> | undefined;
   /**
-   * Some of them hold something else than at the last call, or can be read no more, or again. One call at a time. When it
-   * rejects, what it was shown counts as not seen: it is called again at the next look.
+   * Called when a file has changed, or has become unreadable or readable. Calls never overlap. If it rejects, it is
+   * called again at the next check.
    */
   readonly changed?: ((files: readonly FileContent[]) => void | Promise<void>) | undefined;
-  /** After every look, whether anything has changed or not. For what depends on the time as well. */
+  /** Called after every check, even without a change, for logic that also depends on time. */
   readonly looked?: ((files: readonly FileContent[]) => void) | undefined;
-  /** Told of what makes changes be noticed later than they could be, and of errors of the two above. */
+  /** Receives errors from the two callbacks above, and problems that delay change detection. */
   readonly onTrouble: (message: string, error: unknown) => void;
   readonly intervalMs?: number | undefined;
-  /** `fs.watch`, but for tests. */
+  /** Replaces `fs.watch` in tests. */
   readonly watchDirectory?: typeof watch | undefined;
 }
 
-/** Where no event comes (network file systems, mounts over a file), a change is seen after so long. */
+/** The polling interval, for changes that produce no event (network file systems, mounts over a file). */
 const INTERVAL_MS = 10_000;
-/** Who writes a file, or two that belong together, is seen several times; reading begins when it has been quiet so long … */
+/** The debounce delay. Writing a file, or two related files, produces several events. */
 const QUIET_MS = 50;
-/** … and at the latest so long after the first event. */
+/** The maximum debounce delay, counted from the first event. */
 const LATEST_MS = 1_000;
-/** A way that changes again and again while it is followed is looked at again at the next interval. */
+/** Limits the attempts to watch a path whose resolution keeps changing. The next poll tries again. */
 const MAX_TURNS = 8;
 
 /**
- * Notices when files change by what is in them, however that came about: written in place, replaced by another file, by
- * a symbolic link of the way that points elsewhere (as a kubelet swaps `..data`), by a directory put in another's place,
- * gone and come back.
+ * Detects content changes from any cause: a write in place, a rename, a retargeted symbolic link (as when a kubelet
+ * swaps `..data`), a replaced directory, or deletion and re-creation.
  *
- * Events of every directory on the way only say when to look; what decides is the content. A look at intervals finds
- * what no event told of.
+ * It watches every directory that a path resolves through, but events only trigger a comparison of the content. Polling
+ * finds the changes that produce no event.
  */
 export class WatchedFiles {
   readonly #options: WatchedFilesOptions;
   readonly #known: Map<string, string>;
-  /** By directory, device and inode: another directory under the same path needs another watcher. */
+  /** Keyed by path, device and inode, because a replaced directory needs a new watcher. */
   readonly #watchers = new Map<string, { watcher: FSWatcher | undefined; names: ReadonlySet<string> }>();
   #timer: NodeJS.Timeout | undefined;
   #interval: NodeJS.Timeout | undefined;
@@ -62,18 +61,18 @@ export class WatchedFiles {
     this.#known = new Map(options.known);
   }
 
-  /** Resolves when the files have been looked at and everything on the way to them is watched. */
+  /** Resolves once the watchers are installed and the first check has finished. */
   start(): Promise<void> {
     this.#interval ??= setInterval(() => void this.look(), this.#options.intervalMs ?? INTERVAL_MS).unref();
     return this.look();
   }
 
   /**
-   * Looks now. Resolves when whatever was in the files when this was called has been seen, and `changed`, if there was
-   * something to tell, has ended. Does not reject.
+   * Checks the files now. Resolves once a check that began after this call has finished, including its `changed`
+   * callback. Never rejects.
    */
   look(): Promise<void> {
-    // One that runs may have read already.
+    // A check in progress may already have read the files, so queue another.
     this.#next ??= this.#running.then(() => {
       this.#next = undefined;
       this.#running = this.#lookOnce();
@@ -82,7 +81,7 @@ export class WatchedFiles {
     return this.#next;
   }
 
-  /** The next look calls `changed`, whatever it finds. */
+  /** Makes the next check call `changed` unconditionally. */
   forget(): void {
     this.#known.clear();
   }
@@ -103,7 +102,7 @@ export class WatchedFiles {
     } catch (error) {
       onTrouble('directories of watched files cannot be looked at', error);
     }
-    // After the watchers are there: what changes from now on is an event.
+    // Read after installing the watchers, so that any later change produces an event.
     const files = await Promise.all(paths.map((path) => read?.(path) ?? readContent(path, maxBytes)));
     if (this.#isClosed) return;
     try {
@@ -117,7 +116,7 @@ export class WatchedFiles {
     }
   }
 
-  /** Watches every directory on the ways, as they are now. */
+  /** Watches every directory that the paths currently resolve through. */
   async #watchWays(): Promise<void> {
     for (let turn = 0; turn < MAX_TURNS; turn++) {
       const wanted = await this.#directories();
@@ -133,12 +132,12 @@ export class WatchedFiles {
         if (known === undefined) this.#watchers.set(key, { watcher: this.#watcher(key, directory), names });
         else known.names = names;
       }
-      // A way may have become another one before its new directories were watched.
+      // Repeat until stable: a path may have been redirected before its new directories were watched.
       if (isAll) return;
     }
   }
 
-  /** What decides which files the paths mean: names, by the directory in which they stand. */
+  /** Returns the directories that the paths resolve through, each with the names that matter in it. */
   async #directories(): Promise<Map<string, { directory: string; names: Set<string> }>> {
     const names = new Map<string, Set<string>>();
     for (const path of this.#options.paths) {
@@ -159,7 +158,7 @@ export class WatchedFiles {
     const { onTrouble, watchDirectory = watch } = this.#options;
     try {
       const watcher = watchDirectory(directory, { persistent: false }, (_event, name) => {
-        // Without a name it may have been one of ours.
+        // An event without a name may concern a watched file.
         if (name === null || this.#watchers.get(key)?.names.has(name) !== false) this.#lookSoon();
       });
       watcher.on('error', (error) => {
@@ -168,7 +167,7 @@ export class WatchedFiles {
       });
       return watcher;
     } catch (error) {
-      // As when the system allows no more watchers, or this user may not read the directory: the interval is left.
+      // For example, the system's watcher limit is reached or the directory is unreadable. Polling still works.
       onTrouble(`${directory} cannot be watched, so that changes are seen later`, error);
       return undefined;
     }
@@ -199,7 +198,7 @@ async function identityOf(directory: string): Promise<string | undefined> {
     const { dev, ino } = await stat(directory, { bigint: true });
     return `${dev} ${ino}`;
   } catch (error) {
-    // It has just gone: the directory above tells when it comes back.
+    // The directory was just removed. Its parent's watcher fires when it reappears.
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return undefined;
     throw error;
   }

@@ -1,7 +1,7 @@
 /**
- * Opens the outbound connections of the fetcher and the courier, directly or through a CONNECT tunnel.
+ * Opens the outbound connections of the fetcher and the egress process, directly or through a CONNECT tunnel.
  *
- * Node's `proxyEnv` covers HTTP requests only. Syslog needs a raw stream, and `https_spiffe` must check the server's
+ * Node's `proxyEnv` covers only HTTP requests. Syslog needs a raw stream, and `https_spiffe` must check the server's
  * X.509-SVID between the handshake and the request.
  */
 
@@ -23,7 +23,10 @@ export interface ConnectOptions {
   readonly tls: ConnectionOptions;
 }
 
-/** Resolves after the TLS handshake, if the URL has one. `signal` destroys the socket, also later. */
+/**
+ * Resolves once connected, after the TLS handshake if the scheme uses TLS. Aborting `signal` destroys the socket at any
+ * time.
+ */
 export async function connect(
   url: URL,
   { egress, tls }: ConnectOptions,
@@ -42,7 +45,8 @@ export async function connect(
 }
 
 async function established(socket: Socket, event: string, signal: AbortSignal): Promise<Socket> {
-  // The socket's current user handles its errors. This listener keeps one between two users from ending the process.
+  // The socket's current owner handles its errors. This listener keeps an error during a handover from crashing the
+  // process.
   addAbortSignal(signal, socket).on('error', () => undefined);
   await once(socket, event);
   return socket;

@@ -1,4 +1,7 @@
-/** The outbound HTTP client of the fetcher and the courier: one request per connection, bounded, without redirects. */
+/**
+ * The outbound HTTP client of the fetcher and the egress process: one request per connection, with limits and without
+ * redirects.
+ */
 
 import { request as httpRequest, type IncomingHttpHeaders, type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
@@ -8,7 +11,7 @@ export interface HttpRequest extends ConnectOptions {
   readonly headers: Readonly<Record<string, string>>;
   /** With a body the method is POST, otherwise GET. */
   readonly body?: string | Buffer;
-  /** For everything from the name lookup to the last byte. */
+  /** Covers the whole request, from the DNS lookup to the last byte. */
   readonly timeoutMs: number;
   /** Runs before anything is sent, and throws to refuse the server. */
   readonly checkPeer?: (socket: Socket) => void;
@@ -68,7 +71,7 @@ async function readBody(response: IncomingMessage, maxBytes: number, signal: Abo
     length += chunk.length;
     if (length > maxBytes) break;
   }
-  // A body without a length ends with the connection, so a timeout would pass for its end.
+  // A body without a length ends when the connection closes, so a timeout could be mistaken for its end.
   signal.throwIfAborted();
   return Buffer.concat(chunks);
 }

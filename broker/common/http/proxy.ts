@@ -1,8 +1,11 @@
-/** Decides which outbound connections use the forward proxy. Opens none, so the broker can check its settings with it. */
+/**
+ * Decides which outbound connections use the forward proxy. It opens no sockets, so the broker can use it to validate
+ * settings.
+ */
 
 import { BlockList, isIP } from 'node:net';
 
-/** `egress` of lastmile.yaml. */
+/** The `egress` section of lastmile.yaml. */
 export interface Egress {
   /** `http://HOST:PORT`. */
   readonly proxy: string;
@@ -13,7 +16,7 @@ type Matcher = (host: string, port: number) => boolean;
 
 const DEFAULT_PORTS: Readonly<Record<string, number>> = { 'http:': 80, 'https:': 443 };
 
-/** The address of a URL as sockets take it: IPv6 without brackets, and an explicit port. */
+/** Returns a URL's socket address: IPv6 without brackets, and an explicit port. */
 export function addressOf({ protocol, hostname, port }: URL): { host: string; port: number } {
   return {
     host: hostname.toLowerCase().replace(/^\[|\]$/g, ''),
@@ -25,7 +28,10 @@ export function usesTls({ protocol }: URL): boolean {
   return protocol === 'https:' || protocol === 'tls:';
 }
 
-/** Undefined for a direct connection. Cleartext URLs are for loopback only, and a proxy would take them off the machine. */
+/**
+ * Returns the proxy, or undefined for a direct connection. Cleartext URLs are loopback-only, so they never use the
+ * proxy.
+ */
 export function proxyFor(url: URL, egress: Egress | undefined): URL | undefined {
   if (egress === undefined || !usesTls(url)) return undefined;
   const { host, port } = addressOf(url);

@@ -1,14 +1,14 @@
-/** The operator's log. */
+/** The operational log, which is the broker's diagnostic output. */
 
 import { pino } from 'pino';
 
 export type LogLevel = 'info' | 'warn' | 'error';
-/** Constant message, fields beside it: what varies is never part of the text. */
+/** `message` must be constant. Put variable data in `fields`. */
 export type Log = (level: LogLevel, message: string, fields?: Record<string, string | number>) => void;
 
 /**
- * The operator's log: JSON lines on standard error. It is not the audit trail, and nothing in it is a record.
- * Names under which a secret could come by mistake are cut out here, at the one place that writes.
+ * Creates a logger that writes JSON lines to standard error. It is separate from the audit log and is not evidence.
+ * Fields whose names suggest a secret are redacted here, at the single point of output.
  */
 export function createLog(): Log {
   const logger = pino(
@@ -28,7 +28,7 @@ export function createLog(): Log {
 
 const LEVELS: readonly LogLevel[] = ['info', 'warn', 'error'];
 
-/** A log that passes on the lines of level `first` and above, until another level is set. */
+/** Wraps `log` so that it drops lines below a minimum level, initially `first`. */
 export function fromLevel(first: LogLevel, log: Log): { log: Log; setLogLevel(level: LogLevel): void } {
   let least = first;
   return {

@@ -1,22 +1,22 @@
 /**
- * Every metric that is read from the broker when it is asked for: its name, its meaning and its labels.
+ * Defines the name, description and labels of every metric that is read from the broker at collection time.
  *
- * The value of a label comes from a closed list or from the operator's own files, never from a request. None names a workload or a
- * key: who used what is the log's to tell, to auditors.
+ * Label values come from a fixed set or from the operator's configuration, never from a request. No label names a
+ * workload or a key: that information belongs in the audit log, which only auditors can read.
  */
 
 import type { Attributes } from '@opentelemetry/api';
 import { VERSION } from './version.ts';
 
-/** One value of a metric and what tells it from others of its name. */
+/** One value of a metric, with its labels. */
 interface Sample {
   readonly value: number;
   readonly attributes?: Attributes;
 }
 
-/** Where each metric is read from, when it is asked for. All counts are since the start of the broker. */
+/** The functions that supply the metrics at collection time. Counters run from the broker's start. */
 export interface MetricSources {
-  /** Absent: this broker is alone. */
+  /** Absent on a standalone broker. */
   readonly cluster?: (() => ClusterMetrics) | undefined;
   readonly requests: () => Iterable<{
     readonly method: string;
@@ -40,21 +40,20 @@ export interface MetricSources {
   readonly sinks: () => readonly SinkMetrics[];
   readonly heads: () => { readonly subjects: number; readonly newest: { readonly leaf: number } | undefined };
   readonly reconciliation: () => { readonly findings: number; readonly problems: number };
-  /** Versions that no token can use now, and those with fewer replicas to use than they were made with. */
+  /** Counts the key versions that no token can use, and those with fewer usable replicas than at creation. */
   readonly keys: () => { readonly unusable: number; readonly short: number };
-  /** Of the publication gateway, by HTTP status. */
+  /** Responses of the publication gateway, by HTTP status. */
   readonly publicationAnswers: () => Iterable<readonly [status: string, count: number]>;
-  /** Spans and data points that the collector has taken, and by reason those that it will not get. */
+  /** Spans and data points that the collector accepted, and those that were dropped, by reason. */
   readonly otlp: () => readonly {
     readonly signal: string;
     readonly exported: number;
     readonly dropped: Readonly<Record<string, number>>;
   }[];
-  /** Uses of emergency access since the start. */
   readonly emergencyUses: () => number;
-  /** By reason, each of them from the start: an alert has to see the first one come. */
+  /** By reason. Every reason is present from the start, so that an alert detects the first increase. */
   readonly wrongHolders: () => Readonly<Record<string, number>>;
-  /** Operations that wait for a session of any token. */
+  /** Operations waiting for a session, across all tokens. */
   readonly queued: () => number;
   readonly gateways: () => Iterable<{ readonly name: string; readonly restarts: number }>;
   readonly approvals: () => {
@@ -64,17 +63,17 @@ export interface MetricSources {
     readonly isStopped: boolean;
   };
   readonly courier: () => { readonly queued: number; readonly lost: number };
-  /** For each source, such as `broker.certificate`, the certificate that ends first. Milliseconds of the Unix epoch. */
+  /** The first certificate to expire for each source, such as `broker.certificate`. Times are Unix milliseconds. */
   readonly certificates: () => Iterable<{
     readonly source: string;
     readonly notBefore: number;
     readonly notAfter: number;
   }>;
-  /** Without those that cannot be asked now. */
+  /** Omits disks that cannot be queried now. */
   readonly disks: () => Promise<readonly DiskMetrics[]>;
-  /** By the kind of file: whether what is written differs from what the broker goes by. */
+  /** By kind of file: true if the file on disk differs from the version that the broker uses. */
   readonly filesNotInForce: () => Promise<Readonly<Record<string, boolean>>>;
-  /** By the part of the broker: how many warnings `status` has of it. */
+  /** The number of `status` warnings, by component. */
   readonly problems: () => Readonly<Record<string, number>>;
   /** By kind. */
   readonly freezes: () => Readonly<Record<string, number>>;
@@ -90,11 +89,11 @@ interface DiskMetrics {
 interface TokenMetrics {
   readonly name: string;
   readonly state: string;
-  /** All that there are. */
+  /** All possible states. */
   readonly states: readonly string[];
   readonly inFlight: number;
   readonly sessions: number;
-  /** Of its module, per operation. */
+  /** The time that the module takes per operation. */
   readonly serviceSeconds: number;
   /** By CKR name, or by reason. */
   readonly errors: Iterable<readonly [error: string, count: number]>;
@@ -102,7 +101,7 @@ interface TokenMetrics {
 }
 
 export interface ClusterMetrics {
-  /** May be infinite. */
+  /** The age of the local replica. May be infinite. */
   readonly viewAgeSeconds: number;
   readonly graceSeconds: number;
   readonly version: number;
@@ -125,7 +124,7 @@ interface SinkMetrics {
 }
 
 interface Metric {
-  /** OpenTelemetry's: Prometheus has underscores for the dots, and `_total` behind a counter. */
+  /** The OpenTelemetry name. Prometheus replaces dots with underscores, and appends `_total` to counters. */
   readonly name: string;
   readonly kind: 'counter' | 'gauge';
   readonly description: string;

@@ -1,4 +1,4 @@
-/** The metrics in a file that is replaced whole, for the textfile collector of a node exporter. */
+/** Writes the metrics atomically to a file, for the node exporter's textfile collector. */
 
 import { lstat } from 'node:fs/promises';
 import { readContent } from '../fs/file-content.ts';
@@ -25,7 +25,7 @@ export async function startMetricsFile({
   async function write(): Promise<void> {
     if (!isOwn) await requireOwn(file);
     isOwn = true;
-    // Readable for others: nothing in it is secret, and collectors are not root.
+    // World-readable, because it holds no secrets and collectors do not run as root.
     await replaceFile(file, await metrics.text(), { mode: 0o644, throughLink: false });
   }
   let writing = Promise.resolve();
@@ -44,12 +44,13 @@ export async function startMetricsFile({
 }
 
 /**
- * A file that is something else is not written over: a slip in the configuration costs a line of the log, and no more.
+ * Checks that the file is empty or holds Lastmile's metrics, so that a mistyped path logs an error instead of
+ * destroying data.
  *
- * @throws Error with what to do
+ * @throws Error if the file has other content or is unreadable
  */
 async function requireOwn(file: string): Promise<void> {
-  // The directory may be somebody else's: what a link leads to is not even looked at, and is not written to either.
+  // Another user may own the directory, so a symbolic link is never followed, for reading or for writing.
   if ((await lstat(file).catch(notThere))?.isFile() !== true) return;
   const { bytes, problem } = await readContent(file, MAX_METRICS_BYTES);
   if (bytes?.length === 0 || /^# HELP lastmile_/m.test(bytes?.toString('latin1') ?? '')) return;

@@ -1,8 +1,9 @@
 /**
- * The metrics of the broker, collected by OpenTelemetry's SDK for whoever takes them out: the file, the metrics gateway, the courier.
+ * Collects the broker's metrics with the OpenTelemetry SDK, for the metrics file, the metrics gateway and the egress
+ * process.
  *
- * The SDK is loaded by the first collection, so that a broker that nobody watches pays nothing. Nothing stays registered globally and no
- * exporter is started: the broker opens neither a listener nor an outbound connection.
+ * The first collection loads the SDK, so an unmonitored broker pays nothing for it. Nothing stays registered globally
+ * and no exporter is started: the broker opens neither a listener nor an outbound connection.
  */
 
 import type { Histogram, Meter } from '@opentelemetry/api';
@@ -27,12 +28,18 @@ export class Metrics {
     this.#sources = sources;
   }
 
-  /** Milliseconds from a request's arrival in the broker to its answer. Recorded from the first collection on. */
+  /**
+   * Records the time from a request's arrival in the broker to its response. Does nothing before the first collection.
+   */
   took(method: string, milliseconds: number): void {
     this.#duration?.record(milliseconds / 1000, { method });
   }
 
-  /** Counters and the histogram are cumulative. Callers at the same time share one collection. @throws what a source throws */
+  /**
+   * Collects all metrics. Counters and the histogram are cumulative. Concurrent callers share one collection.
+   *
+   * @throws the error of a failing source
+   */
   collect(): Promise<ResourceMetrics> {
     this.#collecting ??= this.#started()
       .then((sdk) => sdk.collect())
@@ -42,7 +49,7 @@ export class Metrics {
     return this.#collecting;
   }
 
-  /** A collection in the text format of Prometheus, version 0.0.4. */
+  /** Collects the metrics in the Prometheus text format, version 0.0.4. */
   async text(): Promise<string> {
     return (await this.#started()).serialize(await this.collect());
   }
@@ -64,7 +71,7 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
     protected override onShutdown = (): Promise<void> => Promise.resolve();
   }
   const reader = new Reader({
-    // A cumulative gauge would go on with the last value of a token, sink or certificate that is gone.
+    // A cumulative gauge would keep reporting the last value of a removed token, sink or certificate.
     aggregationTemporalitySelector: (type) =>
       type === sdk.InstrumentType.OBSERVABLE_GAUGE
         ? sdk.AggregationTemporality.DELTA
@@ -80,7 +87,7 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
       for (const { value, attributes } of await read()) result.observe(value, attributes);
     });
   }
-  // No prefix, no timestamps, no labels of the resource, `target_info`, and no label of the one scope that there is.
+  // Include `target_info`. Omit the prefix, timestamps, resource labels and scope label.
   const serializer = new PrometheusSerializer(undefined, false, undefined, false, true);
   return {
     duration: meter.createHistogram('lastmile.request.duration.seconds', {
@@ -96,13 +103,16 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
   };
 }
 
-/** Every exporter is named, as none, and the SDK sees no `OTEL_*`: those would make it call out, or turn the metrics off. */
+/**
+ * Starts the SDK without exporters, and hides `OTEL_*` variables, which could make it open connections or disable the
+ * metrics.
+ */
 function meterOf(
   { NodeSDK, api, resourceFromAttributes }: Awaited<ReturnType<typeof loadMetricsSdk>>,
   reader: MetricReader,
 ): Meter {
   const { env } = process;
-  // Nothing else runs until it is put back.
+  // Safe, because this function restores it synchronously.
   process.env = {};
   try {
     new NodeSDK({
@@ -116,13 +126,13 @@ function meterOf(
     return api.metrics.getMeter('lastmile');
   } finally {
     process.env = env;
-    // The meter stays good, and the next SDK of this process finds the place free.
+    // Unregister the globals so that another SDK instance can start in this process. The meter stays valid.
     api.metrics.disable();
     api.context.disable();
   }
 }
 
-/** Takes some hundred milliseconds the first time. For who wants the first collection to be quick. */
+/** Loads the SDK, which takes a few hundred milliseconds once. Call it early to make the first collection fast. */
 export async function loadMetricsSdk() {
   const [{ NodeSDK }, sdk, { PrometheusSerializer }, { resourceFromAttributes }, api] = await Promise.all([
     import('@opentelemetry/sdk-node'),

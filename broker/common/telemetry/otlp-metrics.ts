@@ -1,8 +1,11 @@
-/** A collection of metrics as OTLP's ExportMetricsServiceRequest, in protobuf. */
+/** Encodes collected metrics as an OTLP ExportMetricsServiceRequest in protobuf. */
 
 import type { ResourceMetrics } from '@opentelemetry/sdk-metrics';
 
-/** @param resource its attributes, in place of the collection's own. @returns `points`: how many data points it has */
+/**
+ * @param resource replaces the collection's resource attributes
+ * @returns the encoded request and its number of data points
+ */
 export async function otlpMetrics(
   { scopeMetrics }: ResourceMetrics,
   resource: Readonly<Record<string, string>>,

@@ -1,10 +1,10 @@
-/** How requests ended, by method and outcome, since the start. What `status` and the metrics are read from. */
+/** Counts requests by method and outcome since startup, for `status` and the metrics. */
 export class RequestCounter {
   readonly #counts = new Map<string, Map<string, number>>();
 
   /**
-   * @param method as in an entry's operation, `KeyUse.Sign`
-   * @param outcome `OK`, or the reason that the caller was told
+   * @param method the operation name used in audit entries, such as `KeyUse.Sign`
+   * @param outcome `OK`, or the reason returned to the caller
    */
   count(method: string, outcome: string, times = 1): void {
     let outcomes = this.#counts.get(method);

@@ -12,7 +12,9 @@ const manifest = JSON.parse(readFileSync(new URL('package.json', ROOT), 'utf8'))
 
 export const VERSION: string = manifest.version;
 
-/** The commit of the build or clone, with `-dirty` if tracked files differ from it. Undefined if git cannot tell. */
+/**
+ * Returns the commit of the build or clone, with `-dirty` if tracked files differ from it. Undefined if it is unknown.
+ */
 export function sourceCommit(): string | undefined {
   // Without this check, git would report a repository that merely contains the installation.
   if (manifest.gitHead !== undefined || !existsSync(new URL('.git', ROOT))) return manifest.gitHead;

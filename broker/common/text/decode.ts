@@ -1,17 +1,17 @@
 /** Decodes text as editors and shells save it. Pure, so that the policy, the SDK and every process can share it. */
 
-/** A file that cannot be used. The message names the file and the cause. */
+/** An unusable input file. The message names the file and the cause. */
 export class InputFileError extends Error {
   override readonly name = 'InputFileError';
 }
 
 /**
- * Decodes UTF-8, or UTF-16 with a byte-order mark. Drops the mark and turns CRLF and CR into LF.
- * Never use it for bytes that are signed, encrypted or hashed as given.
+ * Decodes UTF-8, or UTF-16 with a byte-order mark. Drops the mark and turns CRLF and CR into LF. Never use it for bytes
+ * that are signed, encrypted or hashed as given.
  *
- * @param name of the input, for the error
- * @param invalid what to do with malformed sequences. Replace them where they can only be in comments, as in a PEM file
- *   with a Latin-1 header; refuse them where they could change a name or a secret.
+ * @param name names the input in errors
+ * @param invalid how to handle malformed sequences. Replace them where they can only be in comments, as in a PEM file
+ * with a Latin-1 header. Refuse them where they could change a name or a secret
  * @throws InputFileError
  */
 export function decodeText(

@@ -3,11 +3,14 @@
 export type PemPurpose = 'clientAuth' | 'serverAuth';
 
 interface PemCertificates {
-  /** Each with the label `CERTIFICATE`, not yet parsed. */
+  /** Unparsed PEM blocks, each with the label `CERTIFICATE`. */
   readonly blocks: readonly string[];
-  /** A block begins and does not end, as while a file is written. Part of a trust bundle is a different trust bundle. */
+  /**
+   * True if a block has no END line, as while the file is being written. A truncated trust bundle must not pass for a
+   * complete one.
+   */
   readonly isCutOff: boolean;
-  /** For each block that is not in `blocks`: its line and the reason. */
+  /** The line number and reason for each skipped block. */
   readonly unused: readonly string[];
 }
 
@@ -16,7 +19,7 @@ const LABELS = ['CERTIFICATE', 'X509 CERTIFICATE', TRUSTED];
 /** DER of the object identifiers, in hex. */
 const USAGES = { clientAuth: '2b06010505070302', serverAuth: '2b06010505070301', any: '551d2500' };
 
-/** @param purpose decides whether the trust settings of a `TRUSTED CERTIFICATE` allow it */
+/** Extracts the certificates. A `TRUSTED CERTIFICATE` is skipped unless its trust settings allow `purpose`. */
 export function pemCertificates(
   texts: readonly string[],
   purpose: PemPurpose = 'clientAuth',
@@ -41,7 +44,7 @@ type PemBlock = { readonly line: number } & (
   | { readonly problem: string }
 );
 
-/** @param labels blocks with another label are skipped; by default none is */
+/** @param labels the labels to accept; by default, all */
 export function* pemBlocks(text: string, labels?: readonly string[]): Generator<PemBlock> {
   let open: { readonly label: string; readonly line: number } | undefined;
   let body: string[] = [];
@@ -75,7 +78,7 @@ export function pastedPemBlocks(text: string): { readonly label: string; readonl
   return [...pemBlocks(lines)].flatMap((block) => ('problem' in block ? [] : block));
 }
 
-/** The DER of each complete block in `pastedPemBlocks` that has one of these labels. */
+/** Returns the DER of each complete block from `pastedPemBlocks` that has one of these labels. */
 export function pastedDer(text: string, ...labels: readonly string[]): Buffer[] {
   return pastedPemBlocks(text).flatMap(({ label, body = '' }) =>
     labels.includes(label) && /^[A-Za-z0-9+/=\s]+$/.test(body) ? [Buffer.from(body, 'base64')] : [],
@@ -118,7 +121,9 @@ function trustedBody(base64: string, purpose: PemPurpose): string | undefined {
   return certificate.whole.toString('base64').replace(/.{64}(?=.)/g, '$&\n');
 }
 
-/** Where the content of the DER value at that offset lies; undefined if it has another tag or a wrong length. */
+/**
+ * Locates the content of the DER value at offset `at`. Returns undefined if its tag differs or its length is invalid.
+ */
 export function derElement(
   der: Buffer,
   at: number,
@@ -132,7 +137,7 @@ export function derElement(
   return end > der.length ? undefined : { start, end };
 }
 
-/** Consecutive DER values; undefined if a length is wrong. */
+/** Splits consecutive DER values. Returns undefined if a length is invalid. */
 function derValues(bytes: Buffer): { readonly whole: Buffer; readonly content: Buffer }[] | undefined {
   const values = [];
   for (let at = 0; at < bytes.length; ) {
@@ -144,7 +149,7 @@ function derValues(bytes: Buffer): { readonly whole: Buffer; readonly content: B
   return values;
 }
 
-/** Why a text has no certificate, to append to an error. */
+/** Formats the first skip reason as a suffix for a "no certificate" error. */
 export function unusedSuffix([first]: readonly string[]): string {
   return first === undefined ? '' : `; ${first}`;
 }

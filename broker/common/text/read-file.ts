@@ -45,14 +45,14 @@ class BoundedBuffer {
   }
 }
 
-/** The exact bytes of an open file. @throws InputFileError above the limit, or the system's error */
+/** Reads the exact bytes of an open file. @throws InputFileError above the limit, or a system error */
 export async function readOpenFile(handle: FileHandle, path: string, maxBytes: number): Promise<Buffer> {
   const buffer = new BoundedBuffer(path, (await handle.stat()).size, maxBytes);
   while (buffer.filled((await handle.read(buffer.free, 0, buffer.free.length, null)).bytesRead));
   return buffer.content;
 }
 
-/** The exact bytes of a file or pipe. @throws InputFileError above the limit, or the system's error */
+/** Reads the exact bytes of a file or pipe. @throws InputFileError above the limit, or a system error */
 export async function readBytes(path: string, maxBytes: number = MAX_SMALL_FILE_BYTES): Promise<Buffer> {
   const handle = await open(path);
   return await readOpenFile(handle, path, maxBytes).finally(() => handle.close());
@@ -69,7 +69,7 @@ export function readBytesSync(path: string, maxBytes: number = MAX_SMALL_FILE_BY
   }
 }
 
-/** A text file, decoded by `decodeText`. @throws InputFileError, or the system's error */
+/** Reads a text file and decodes it with `decodeText`. @throws InputFileError, or a system error */
 export async function readText(path: string, maxBytes?: number): Promise<string> {
   return decodeText(await readBytes(path, maxBytes), path);
 }

@@ -1,4 +1,7 @@
-/** The parts of OTLP's messages that are the same for many spans, in protobuf. Field numbers: opentelemetry/proto/trace/v1/trace.proto. */
+/**
+ * Encodes the OTLP protobuf fields that many spans share. Field numbers are from
+ * opentelemetry/proto/trace/v1/trace.proto.
+ */
 
 import protobuf from 'protobufjs';
 
@@ -8,13 +11,13 @@ const STATUS_CODE_ERROR = 2;
 
 type Attributes = Readonly<Record<string, string>>;
 
-/** A field of wire type LEN: text, or a message of these parts. */
+/** Encodes a length-delimited field whose content is the concatenation of `parts`. */
 function field(number: number, ...parts: readonly (string | Uint8Array)[]): Uint8Array {
   const content = Buffer.concat(parts.map((part) => (typeof part === 'string' ? Buffer.from(part) : part)));
   return Buffer.concat([fieldHead(number, content.length), content]);
 }
 
-/** What precedes so many bytes of such a field. */
+/** Encodes the tag and length of a length-delimited field. */
 export function fieldHead(number: number, length: number): Uint8Array {
   return protobuf.Writer.create()
     .uint32((number << 3) | 2)
@@ -62,7 +65,10 @@ export function errorFields(reason: string): Uint8Array {
   return Buffer.concat([attributeFields({ 'error.type': reason }), status]);
 }
 
-/** Span.attributes with an integer, up to its value: a varint of `valueBytes`, which is to follow. */
+/**
+ * Encodes an integer Span.attributes entry without its value. The caller appends the value as a varint of `valueBytes`
+ * bytes.
+ */
 export function integerAttributeHead(key: string, valueBytes: number): Uint8Array {
   const value = Buffer.concat([Buffer.of(3 << 3), Buffer.alloc(valueBytes)]);
   return field(9, field(1, key), field(2, value)).subarray(0, -valueBytes);

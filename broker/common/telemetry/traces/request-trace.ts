@@ -1,59 +1,59 @@
-/** What is noted of one request on its way through gateway, broker and worker, and becomes its spans afterwards. */
+/** Records the timing of one request across gateway, broker and worker, for later conversion into spans. */
 
 import type { TokenCall, TokenTrace } from '../../../../hsm-adapters/adapter.ts';
 import type { Method } from '../../../proto/methods.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 
-/** The steps of a request in the broker. One ends where the next begins. */
+/** The steps of a request in the broker. Each ends when the next begins. */
 type StepName = 'consume' | 'queue' | 'token' | 'verify' | 'entry';
 
-/** Moments are `performance.now()` of the broker. */
+/** Times are the broker's `performance.now()`. */
 interface Step {
   readonly name: StepName;
   readonly start: number;
   end: number;
-  /** Its name in lastmile.yaml. */
+  /** The token's name in lastmile.yaml. */
   readonly token: string | undefined;
-  /** Of a closed list. */
+  /** One of a fixed set of values. */
   error: string | undefined;
-  /** What the token's worker did meanwhile. */
+  /** The PKCS#11 calls that the token's worker made during this step. */
   calls: { readonly name: TokenCall; readonly start: number; readonly end: number }[] | undefined;
 }
 
 /** W3C Trace Context, in lower-case hex. */
 export interface TraceContext {
   readonly traceId: string;
-  /** The caller's span; undefined: the trace begins here. */
+  /** The caller's span, or undefined if the trace begins here. */
   readonly parentId: string | undefined;
 }
 
 export interface Tracer {
-  /** Undefined: this request is not traced. @param traceparent as the caller sent it; empty: none */
+  /** Returns undefined if the request is not traced. `traceparent` is the caller's value, or empty. */
   sample(workload: string, traceparent: string): TraceContext | undefined;
   record(trace: RequestTrace, context: TraceContext, method: Method): void;
 }
 
-/** A request takes five, or ten with a second attempt. Each change of the policy while it waits adds two. */
+/** A request has five steps, or ten with a retry. Each policy change while it waits adds two. */
 const MAX_STEPS = 32;
 const OPENING: ReadonlySet<string | undefined> = new Set(['Decrypt', 'ReEncrypt']);
-/** For a request to arrive whole. */
+/** The longest plausible time for a gateway to receive a complete request. */
 const MAX_IN_GATEWAY_MS = 3_600_000;
 
 /**
- * Plain numbers in one object, because spans of OpenTelemetry's SDK would cost a tenth of what a signature costs in all.
+ * Stores plain numbers, because OpenTelemetry SDK spans would add a tenth to the total cost of a signature.
  *
- * Moments that a gateway or a worker tells are not believed: each is moved into the time that the broker's own clock leaves
- * for it. Nothing else of theirs is kept but the two ids of a `traceparent`.
+ * Timestamps from gateways and workers are untrusted, so each is clamped to the interval that the broker's own clock
+ * allows. The only other data kept from those processes is the two ids of a `traceparent`.
  */
 export class RequestTrace implements TokenTrace {
-  /** The gateway had its headers; of a stream, its message. */
+  /** When the gateway received the headers or, on a stream, the message. */
   readonly arrivedAt: number;
   readonly receivedAt: number = performance.now();
   answeredAt = 0;
-  /** The gateway handed the answer to HTTP/2. */
+  /** When the gateway passed the response to HTTP/2. */
   departedAt = 0;
   readonly steps: Step[] = [];
-  /** What the caller was told; undefined: it was served. */
+  /** The failure reason returned to the caller, or undefined on success. */
   reason: Reason | undefined;
   leafIndex: number | undefined;
   readonly #traceparent: string;
@@ -74,7 +74,7 @@ export class RequestTrace implements TokenTrace {
     return this.#context?.traceId;
   }
 
-  /** Without this it is not traced. Nor are probes, and calls that wait for news. */
+  /** Makes the request eligible for tracing. Health checks and watch calls are never traced. */
   admit(tracer: Tracer | undefined, workload: string, method: Method): void {
     if (method.service === 'Health' || method.isWatch) return;
     this.#tracer = tracer;
@@ -82,7 +82,9 @@ export class RequestTrace implements TokenTrace {
     this.#method = method;
   }
 
-  /** Itself if the request is traced, which the first call decides. @param traceparent of a message of a stream */
+  /**
+   * Returns `this` if the request is traced. The first call decides. `traceparent` is that of a stream message, if any.
+   */
   ifSampled(traceparent = ''): this | undefined {
     if (!this.#isDecided)
       this.#context = this.#tracer?.sample(this.#workload, traceparent || this.#traceparent);
@@ -91,7 +93,7 @@ export class RequestTrace implements TokenTrace {
   }
 
   enter(name: StepName, token?: string): void {
-    // Work goes on after its caller has gone.
+    // Work can continue after the caller has disconnected.
     if (this.answeredAt !== 0) return;
     const now = this.leave();
     if (this.steps.length >= MAX_STEPS) return;
@@ -99,7 +101,7 @@ export class RequestTrace implements TokenTrace {
     this.steps.push(this.#open);
   }
 
-  /** Ends the step that is under way. @returns now */
+  /** Ends the current step, and returns the current time. */
   leave(error?: string): number {
     const now = performance.now();
     if (this.#open === undefined) return now;
@@ -109,7 +111,7 @@ export class RequestTrace implements TokenTrace {
     return now;
   }
 
-  /** The entry is durable. A refusal that is only counted has no `leafIndex`. */
+  /** Called when the audit entry is durable. A refusal that is only counted has no `leafIndex`. */
   recorded(leafIndex?: number): void {
     this.leave();
     this.leafIndex = leafIndex;
@@ -128,11 +130,14 @@ export class RequestTrace implements TokenTrace {
     step.calls.push({ name: this.#call, start, end: within(ended, start, now) });
   }
 
-  /** The broker has answered, or nobody waits any more. @returns whether `departed` is to follow */
+  /**
+   * Called when the broker has responded or the caller has disconnected. Returns true if `departed` must be called
+   * next.
+   */
   answered(): boolean {
     if (this.ifSampled() === undefined) return false;
     this.answeredAt = this.leave(this.reason);
-    // How far a ciphertext got would tell whoever sent it what is wrong with it: also if he leaves before he is told.
+    // The steps would reveal why a ciphertext was rejected. Drop them even if the caller cancels before the response.
     const isLeft = this.reason === 'CANCELLED' && OPENING.has(this.#method?.name);
     const isRejected = this.steps.some(({ error }) => error === 'CIPHERTEXT_REJECTED');
     if (isLeft || isRejected || this.reason === 'CIPHERTEXT_REJECTED') {
@@ -142,14 +147,14 @@ export class RequestTrace implements TokenTrace {
     return true;
   }
 
-  /** The last call. @param at undefined: the gateway has not said when */
+  /** Completes and records the trace. Omit `at` if the gateway did not report when it sent the response. */
   departed(at = this.answeredAt): void {
     this.departedAt = within(at, this.answeredAt, performance.now());
     if (this.#context && this.#method) this.#tracer?.record(this, this.#context, this.#method);
   }
 }
 
-/** NaN becomes `least`. */
+/** Clamps a time to the range. NaN becomes `least`. */
 function within(moment: number, least: number, most: number): number {
   return moment > least ? Math.min(moment, most) : least;
 }

@@ -1,31 +1,33 @@
-/** Decides which requests are traced: by chance, or on a caller's word as far as its allowance goes. */
+/** Decides which requests are traced: at random, or at the caller's request within a rate limit. */
 
 import { randomFillSync } from 'node:crypto';
 import type { TraceContext } from './request-trace.ts';
 
-/** `telemetry.traces` of lastmile.yaml. */
+/** The `telemetry.traces` section of lastmile.yaml. */
 export interface Sampling {
   /** From 0 to 1. */
   readonly ratio: number;
   readonly followsCallers: boolean;
-  /** Requests a second that are traced because their `traceparent` says so. */
+  /** Maximum requests per second and workload that are traced because their `traceparent` has the sampled flag. */
   readonly perWorkload: number;
 }
 
-/** W3C Trace Context, section 3.2. Versions after 00 may go on behind the flags. */
+/** W3C Trace Context, section 3.2. Versions after 00 may have more fields after the flags. */
 const TRACEPARENT = /^(?!ff)([\da-f]{2})-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-[\da-f]([\da-f])(-|$)/;
 /**
- * V8 keeps the whole of a string for as long as a part of it lives, and the ids live on with the answer to a `request_id`.
- * In a stream's message it could have megabytes.
+ * A V8 substring keeps its whole parent string alive, and the ids stay in the response cache for a `request_id`.
+ * Without a limit, a `traceparent` in a stream message could pin megabytes.
  */
 const MAX_TRACEPARENT_LENGTH = 128;
-/** All workloads together get the allowances of so many: one rule may admit any number of SPIFFE IDs. */
+/**
+ * The total limit, as a multiple of `perWorkload`. It is needed because one rule can admit any number of SPIFFE IDs.
+ */
 const WORKLOADS = 10;
 const TRACE_ID_BYTES = 16;
 
 export class Sampler {
   readonly #sampling: Sampling;
-  /** In the current second. No larger than what all may have. */
+  /** Traces per workload in the current second. The total limit bounds the map's size. */
   readonly #taken = new Map<string, number>();
   #takenByAll = 0;
   #second = 0;
@@ -36,7 +38,10 @@ export class Sampler {
     this.#sampling = sampling;
   }
 
-  /** Undefined: not traced. A `traceparent` that is malformed counts as none (section 3.2.2). @param now milliseconds */
+  /**
+   * Returns undefined if the request is not traced. Ignores a malformed `traceparent` (section 3.2.2). `now` is in
+   * milliseconds.
+   */
   sample(workload: string, traceparent: string, now: number): TraceContext | undefined {
     const match = traceparent.length > MAX_TRACEPARENT_LENGTH ? null : TRACEPARENT.exec(traceparent);
     const [, version, traceId, parentId, flags = '0', more] = match ?? [];
@@ -49,7 +54,7 @@ export class Sampler {
     return isTraced ? { traceId, parentId } : undefined;
   }
 
-  /** Not by the trace id, as OpenTelemetry's own sampler does: callers choose that. */
+  /** Unlike OpenTelemetry's sampler, this does not use the trace id, because callers choose it. */
   #isDrawn(): boolean {
     return Math.random() < this.#sampling.ratio;
   }

@@ -1,4 +1,4 @@
-/** Turns the notes of requests into spans, and many of those into one ExportTraceServiceRequest of OTLP. */
+/** Converts request traces into spans, and batches them into one OTLP ExportTraceServiceRequest. */
 
 import type { Method } from '../../../proto/methods.ts';
 import { VERSION } from '../version.ts';
@@ -14,7 +14,7 @@ import {
 } from './otlp-fields.ts';
 import type { RequestTrace, TraceContext } from './request-trace.ts';
 
-/** Makes each value once. For keys of a closed list. */
+/** Memoises `make`. The cache is unbounded, so the keys must come from a fixed set. */
 function remembered<Key>(make: (key: Key) => Uint8Array): (key: Key) => Uint8Array {
   const made = new Map<Key, Uint8Array>();
   return (key) => made.get(key) ?? made.set(key, make(key)).get(key)!;
@@ -33,19 +33,19 @@ const ofError = remembered(errorFields);
 const ofLeaf = remembered((bytes: number) => integerAttributeHead('lastmile.log.leaf_index', bytes));
 
 const SCOPE = scopeField('lastmile', VERSION);
-/** As a span's parent: the caller's span, or none. Ours are numbered from 0 within their request. */
+/** Special parent values: the caller's span, and no parent. A request's own spans are numbered from 0. */
 const CALLER = -1;
 const NOBODY = -2;
-/** More than any span takes: names are bounded by the contract and by the schema of lastmile.yaml. */
+/** An upper bound on a span's size. The API and the schema of lastmile.yaml limit the length of names. */
 const SPAN_ROOM = 1024;
 const WORD = 2 ** 32;
 
 /** The ids of the request whose spans are being written. */
 class Ids {
-  /** The trace's, then the caller's span's. */
+  /** The trace id, followed by the id of the caller's span. */
   readonly bytes = Buffer.alloc(24);
   readonly view = new DataView(this.bytes.buffer, this.bytes.byteOffset);
-  /** The first of our spans' ids, in halves. The others count on from it. */
+  /** The two halves of the request's first span id. Its other spans use consecutive ids. */
   high = 0;
   low = 0;
 
@@ -58,8 +58,8 @@ class Ids {
 }
 
 /**
- * The spans of one kind of process: ScopeSpans.spans, written in place. Fields of a message may come in any order, so a span
- * is its ids and times, followed by bytes that were encoded once.
+ * Writes the ScopeSpans.spans of one kind of process directly into a buffer. Protobuf allows fields in any order, so a
+ * span is written as its ids and times, followed by pre-encoded fields.
  */
 class Spans {
   readonly #resource: Uint8Array;
@@ -74,12 +74,12 @@ class Spans {
     this.#ids = ids;
   }
 
-  /** @param start milliseconds of the Unix epoch, like `end` */
+  /** `start` and `end` are Unix milliseconds. */
   begin(number: number, parent: number, start: number, end: number, fields: Uint8Array): void {
     if (this.#bytes.length - this.length < SPAN_ROOM) this.#grow();
     const { view: ids, high, low } = this.#ids;
     this.#spanAt = this.length;
-    // Its tag, and two bytes for its length.
+    // Reserve one byte for the tag and two for the length.
     this.length += 3;
     this.#id(0x0a10, ids.getUint32(0), ids.getUint32(4));
     this.#view.setUint32(this.length, ids.getUint32(8));
@@ -109,13 +109,13 @@ class Spans {
   end(error?: string): void {
     if (error !== undefined) this.add(ofError(error));
     const length = this.length - this.#spanAt - 3;
-    // A varint may be longer than its value needs.
+    // The length always takes two bytes, because protobuf accepts non-minimal varints.
     this.#bytes[this.#spanAt] = 0x12;
     this.#bytes[this.#spanAt + 1] = (length & 127) | 128;
     this.#bytes[this.#spanAt + 2] = length >> 7;
   }
 
-  /** ExportTraceServiceRequest.resource_spans, in parts that are valid until the next span begins. */
+  /** Returns ExportTraceServiceRequest.resource_spans in parts, which are valid until the next `begin`. */
   take(): Uint8Array[] {
     if (this.length === 0) return [];
     const spans = this.#bytes.subarray(0, this.length);
@@ -133,7 +133,10 @@ class Spans {
     this.length += 10;
   }
 
-  /** fixed64, nanoseconds. A double holds them to a quarter of a microsecond, and costs less than a BigInt. */
+  /**
+   * Writes nanoseconds as fixed64. A double is accurate to a quarter of a microsecond here, and is cheaper than a
+   * BigInt.
+   */
   #time(tag: number, milliseconds: number): void {
     const nanoseconds = milliseconds * 1e6;
     const high = Math.floor(nanoseconds / WORD);
@@ -156,7 +159,7 @@ export class SpanBatch {
   readonly #broker: Spans;
   readonly #worker: Spans;
   #spans = 0;
-  /** Where `performance.now()` is 0, in milliseconds of the Unix epoch. */
+  /** The Unix time, in milliseconds, at which `performance.now()` was 0. */
   #origin = 0;
 
   /** @param resource the attributes that all processes have in common */
@@ -195,7 +198,7 @@ export class SpanBatch {
     this.#spans += next;
   }
 
-  /** All that was added since the last call. */
+  /** Returns the spans added since the last call, and empties the batch. */
   take(): { readonly body: Buffer; readonly spans: number } {
     const spans = this.#spans;
     this.#spans = 0;
@@ -206,7 +209,10 @@ export class SpanBatch {
   }
 }
 
-/** `timeOrigin` is finer than `Date.now()`, and is right until the system's clock is set. */
+/**
+ * Prefers `timeOrigin`, which is more precise than `Date.now()`, unless the system clock has been adjusted since
+ * startup.
+ */
 function clockOrigin(): number {
   const now = Date.now() - performance.now();
   return Math.abs(now - performance.timeOrigin) < 2 ? performance.timeOrigin : now;
