@@ -26,7 +26,7 @@ export interface Findings {
 }
 
 /** The checks that apply to one kind of path. */
-interface Care {
+interface PathRequirements {
   /** Other users must not be able to read it. Without this flag they only must not be able to change it. */
   readonly isSecret?: true;
   /** The broker refuses to start without it. Other missing files are reported by the component that reads them. */
@@ -46,7 +46,7 @@ interface Care {
 }
 
 /** Access to these paths would let another user control the broker or learn its secrets. */
-const CARE: Readonly<Record<PlaceKind, Care>> = {
+const REQUIREMENTS: Readonly<Record<PlaceKind, PathRequirements>> = {
   configuration: { isAlways: true },
   policy: { isNeeded: true, isMarked: true, isAlways: true },
   'trust-bundle': { isNeeded: true, isMarked: true, isAlways: true },
@@ -98,20 +98,20 @@ export function objectionTo(place: Place, config: Judging): FileFinding {
   return findingsAt(place, config)[0]?.message;
 }
 
-interface PlaceFinding {
+interface PathFinding {
   readonly message: string;
   /** The offending directory: the path itself or one of its ancestors. */
   readonly about?: string;
 }
 
-function findingsAt(place: Place, config: Judging): readonly PlaceFinding[] {
+function findingsAt(place: Place, config: Judging): readonly PathFinding[] {
   const { kind, path } = place;
-  const { isNeeded, isAlways, isMarked, isDirectory } = CARE[kind];
+  const { isNeeded, isAlways, isMarked, isDirectory } = REQUIREMENTS[kind];
   const production = config.profile === 'production';
   const missing = isNeeded === true ? findMissing(path) : undefined;
-  const problems: (string | PlaceFinding | undefined)[] = [missing];
+  const problems: (string | PathFinding | undefined)[] = [missing];
   if (missing === undefined && (isAlways === true || production)) {
-    const message = findTouchable(place, production, ownersOf(kind, config));
+    const message = findUnsafePermissions(place, production, ownersOf(kind, config));
     problems.push(message === undefined || isDirectory !== true ? message : { message, about: path });
   }
   if (production) {
@@ -125,9 +125,9 @@ function findingsAt(place: Place, config: Judging): readonly PlaceFinding[] {
   });
 }
 
-function findTouchable({ kind, path }: Place, production: boolean, owners: Owners): FileFinding {
-  const { isSecret, isDirectory } = CARE[kind];
-  if (isSecret === true) return findExposed(path);
+function findUnsafePermissions({ kind, path }: Place, production: boolean, owners: Owners): FileFinding {
+  const { isSecret, isDirectory } = REQUIREMENTS[kind];
+  if (isSecret === true) return findExposedSecret(path);
   // The metrics file is replaced and never read, so only its parent directories matter. A sink file belongs to the
   // egress process.
   if (kind === 'metrics' || kind === 'sink-file') return undefined;
@@ -138,7 +138,7 @@ function findTouchable({ kind, path }: Place, production: boolean, owners: Owner
 /** Returns the users that may own the path, besides root and the broker's user. */
 function ownersOf(kind: PlaceKind, { isolation }: Judging): Owners {
   if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
-  if (CARE[kind].mayBeWorkers !== true) return undefined;
+  if (REQUIREMENTS[kind].mayBeWorkers !== true) return undefined;
   // Matches the allocation in process-users.ts: ten user ids for other roles, then the workers.
   return { from: isolation.uidBase + 10, to: isolation.uidBase + 1009 };
 }
@@ -162,7 +162,7 @@ export function missingFilesOf({ name, module, pin, directory }: TokenConfig): r
 }
 
 /** Checks that a secret is owned by the broker's user or root, and is inaccessible to others. A missing file passes. */
-function findExposed(path: string): FileFinding {
+function findExposedSecret(path: string): FileFinding {
   const found = status(path);
   if (found === undefined) return undefined;
   if (!found.isFile()) return `${path} is not a file`;
@@ -211,26 +211,26 @@ export function findUnsafeWay(
   owners?: Owners,
 ): { readonly message: string; readonly about: string } | undefined {
   const { root, steps, end } = pathWaySync(path);
-  const onTheWay: readonly (readonly [string, Stats])[] = [
+  const components: readonly (readonly [string, Stats])[] = [
     ['/', root],
     ...steps.flatMap(({ directory, name, stats }) =>
       stats === undefined ? [] : [[join(directory, name), stats] as const],
     ),
   ];
-  for (const [about, stats] of onTheWay) {
+  for (const [about, stats] of components) {
     // The target itself has its own checks.
     if (about === end && !stats.isSymbolicLink()) continue;
     const mode = stats.mode & 0o7777;
     const isShared = stats.isDirectory() && (mode & 0o022) !== 0 && (mode & 0o1000) === 0;
     if (isShared && !(owners === 'anybody' && (mode & 0o002) === 0)) {
-      const message = `${about} can be changed by others (mode ${octal(mode)}), and with it what ${path} is: run \`chmod go-w ${about}\``;
+      const message = `${about} can be changed by others (mode ${octal(mode)}), which lets them replace ${path}: run \`chmod go-w ${about}\``;
       return { about, message };
     }
     const owner = foreignOwner(stats, owners);
     if (owner !== undefined)
       return {
         about,
-        message: `${about} belongs to user ${owner}, who can put something else in the place of ${path}`,
+        message: `${about} belongs to user ${owner}, who can replace ${path}`,
       };
   }
   return undefined;

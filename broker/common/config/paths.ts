@@ -53,11 +53,11 @@ export type PlaceKind =
   | 'metrics';
 
 /** Records which schemas describe paths. In a list the first element is the path; in a record every value is one. */
-const placeKinds = z.registry<{ readonly kind: PlaceKind }>();
+const pathKinds = z.registry<{ readonly kind: PlaceKind }>();
 
 /** Marks `schema` as a path of this kind, and returns it. */
 export function leadsTo<T extends z.ZodType>(kind: PlaceKind, schema: T): T {
-  placeKinds.add(schema, { kind });
+  pathKinds.add(schema, { kind });
   return schema;
 }
 
@@ -90,7 +90,7 @@ export function credentialFile(name: string): string {
  * `directory`.
  */
 export function placesOf(schema: z.ZodType, document: unknown, directory: string): readonly Place[] {
-  return [...marked(schema, document, [])].flatMap(({ kind, value, yaml }): Place[] => {
+  return [...markedValues(schema, document, [])].flatMap(({ kind, value, yaml }): Place[] => {
     const place = (path: string, at: YamlPath = yaml): Place => ({ kind, key: keyOf(at), yaml: at, path });
     switch (kind) {
       case 'pin-command':
@@ -123,7 +123,7 @@ export function* textsOf(
   schema: z.ZodType,
   path = '',
 ): Generator<{ readonly path: string; readonly kind: PlaceKind | undefined }> {
-  const kind = placeKinds.get(schema)?.kind;
+  const kind = pathKinds.get(schema)?.kind;
   if (kind !== undefined || schema instanceof z.ZodString) yield { path, kind };
   else if (schema instanceof z.ZodObject) {
     for (const [name, inner] of Object.entries(schema.shape)) {
@@ -131,32 +131,35 @@ export function* textsOf(
     }
   } else if (schema instanceof z.ZodArray) yield* textsOf(schema.element as z.ZodType, `${path}[]`);
   else if (schema instanceof z.ZodRecord) yield* textsOf(schema.valueType as z.ZodType, `${path}{}`);
-  else if (inside(schema) !== undefined) yield* textsOf(inside(schema) as z.ZodType, path);
-  else if (!isPlain(schema)) throw new Error(`${path}: a schema of a kind that nobody has looked at`);
+  else if (innerSchema(schema) !== undefined) yield* textsOf(innerSchema(schema) as z.ZodType, path);
+  else if (!isPlain(schema)) throw new Error(`${path}: unsupported schema type`);
 }
 
-function* marked(
+function* markedValues(
   schema: z.ZodType,
   value: unknown,
   yaml: YamlPath,
 ): Generator<{ readonly kind: PlaceKind; readonly value: unknown; readonly yaml: YamlPath }> {
   if (value === undefined) return;
-  const kind = placeKinds.get(schema)?.kind;
+  const kind = pathKinds.get(schema)?.kind;
   if (kind !== undefined) yield { kind, value, yaml };
   else if (schema instanceof z.ZodObject) {
     for (const [name, inner] of Object.entries(schema.shape))
-      yield* marked(inner as z.ZodType, (value as Readonly<Record<string, unknown>>)[name], [...yaml, name]);
+      yield* markedValues(inner as z.ZodType, (value as Readonly<Record<string, unknown>>)[name], [
+        ...yaml,
+        name,
+      ]);
   } else if (schema instanceof z.ZodArray) {
     for (const [i, element] of (value as readonly unknown[]).entries())
-      yield* marked(schema.element as z.ZodType, element, [...yaml, i]);
+      yield* markedValues(schema.element as z.ZodType, element, [...yaml, i]);
   } else {
-    const inner = inside(schema);
-    if (inner !== undefined) yield* marked(inner, value, yaml);
+    const inner = innerSchema(schema);
+    if (inner !== undefined) yield* markedValues(inner, value, yaml);
   }
 }
 
 /** Unwraps an optional, defaulted or transformed schema to its input schema. */
-function inside(schema: z.ZodType): z.ZodType | undefined {
+function innerSchema(schema: z.ZodType): z.ZodType | undefined {
   if (schema instanceof z.ZodOptional || schema instanceof z.ZodDefault || schema instanceof z.ZodPrefault)
     return schema.unwrap() as z.ZodType;
   return schema instanceof z.ZodPipe ? (schema.in as z.ZodType) : undefined;

@@ -94,7 +94,7 @@ export function readBatch(buffer: ArrayBuffer, reader: BatchReader): void {
     at += HEAD_BYTES + first.length + second.length;
     if (kind === KEY) reader.key(number, first);
     else if (algorithm === undefined || (kind !== MESSAGE && kind !== DIGEST)) {
-      throw new RangeError('not a batch of questions');
+      throw new RangeError('malformed verification batch');
     } else reader.question(number, algorithm, kind === MESSAGE ? 'message' : 'digest', first, second);
   }
 }

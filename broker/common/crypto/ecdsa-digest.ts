@@ -43,17 +43,17 @@ export function ecdsaDigestCheck(
     const r = integer(signature.subarray(0, Fp.BYTES));
     if (!Fn.isValidNot0(r)) return false;
     const scalar = Fn.create((integer(digest) - messageDigest) * Fn.inv(r));
-    const moved = point.add(timesGenerator?.(scalar) ?? Point.BASE.multiplyUnsafe(scalar));
+    const shifted = point.add(timesGenerator?.(scalar) ?? Point.BASE.multiplyUnsafe(scalar));
     // The point at infinity is not a valid key. Only the holder of the private key can choose a digest and r that
     // produce it.
-    if (moved.is0()) {
+    if (shifted.is0()) {
       const options = { prehash: false, lowS: false, format: 'compact' } as const;
       return library.verify(signature, digest, encodedPoint, options);
     }
-    const { x, y } = moved.toAffine();
-    const movedSpki = Buffer.concat([beforeCoordinates, Fp.toBytes(x), Fp.toBytes(y)]);
-    const movedKey = { key: movedSpki, format: 'der', type: 'spki', dsaEncoding: 'ieee-p1363' } as const;
-    return verify(hashName, MESSAGE, movedKey, signature);
+    const { x, y } = shifted.toAffine();
+    const shiftedSpki = Buffer.concat([beforeCoordinates, Fp.toBytes(x), Fp.toBytes(y)]);
+    const shiftedKey = { key: shiftedSpki, format: 'der', type: 'spki', dsaEncoding: 'ieee-p1363' } as const;
+    return verify(hashName, MESSAGE, shiftedKey, signature);
   };
 }
 

@@ -61,7 +61,7 @@ export class SignatureVerifier {
   readonly #isIdleInline: boolean;
   readonly #inline = new CheckCache();
   /** True once a verification has run inline in this event loop turn. */
-  #hasAnswered = false;
+  #hasVerifiedInline = false;
   #isClosed = false;
 
   constructor(options: SignatureVerifierOptions = {}) {
@@ -99,24 +99,26 @@ export class SignatureVerifier {
       if ((thread?.pending ?? 0) < (this.#threads[idlest]?.pending ?? 0)) idlest = index;
     }
     if (pending >= this.#maxPending || pendingBytes > this.#maxPendingBytes) {
-      return Promise.reject(new VerifierError('queue-full', 'too many signatures wait to be verified'));
+      return Promise.reject(
+        new VerifierError('queue-full', 'too many signatures are waiting to be verified'),
+      );
     }
-    if (this.#isIdleInline && pending === 0 && !this.#hasAnswered && isQuick(input))
-      return this.#answer(input);
+    if (this.#isIdleInline && pending === 0 && !this.#hasVerifiedInline && isQuick(input))
+      return this.#verifyInline(input);
     return (this.#threads[idlest] ?? this.#start(idlest)).ask(input);
   }
 
-  async #answer(input: VerifyInput): Promise<boolean> {
-    this.#hasAnswered = true;
+  async #verifyInline(input: VerifyInput): Promise<boolean> {
+    this.#hasVerifiedInline = true;
     setImmediate(() => {
-      this.#hasAnswered = false;
+      this.#hasVerifiedInline = false;
     });
     try {
       return this.#inline.of(input.publicKey, input.algorithm)[input.content](input.data, input.signature);
     } catch (error) {
       throw error instanceof VerifierError
         ? error
-        : new VerifierError('thread-lost', 'verification broke', error);
+        : new VerifierError('thread-lost', 'verification failed with an internal error', error);
     }
   }
 

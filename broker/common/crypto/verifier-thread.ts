@@ -12,7 +12,7 @@ import { VerifierError } from './verifier-error.ts';
 const keys = new Map<number, Uint8Array>();
 const checks = new CheckCache();
 
-function answer(batch: ArrayBuffer): Verdict[] {
+function verifyBatch(batch: ArrayBuffer): Verdict[] {
   const verdicts: Verdict[] = [];
   readBatch(batch, {
     // Copy the key: a view would keep the whole batch in memory while the key is cached.
@@ -38,13 +38,13 @@ function verdictOf(error: unknown): Verdict {
   if (error instanceof VerifierError && (error.reason === 'key-rejected' || error.reason === 'unsupported')) {
     return { reason: error.reason, message: error.message };
   }
-  return { reason: 'thread-lost', message: `verification broke: ${String(error)}` };
+  return { reason: 'thread-lost', message: `verification failed with an internal error: ${String(error)}` };
 }
 
 const port = parentPort;
-if (port === null) throw new Error('verifier-thread.ts is the entry of a thread');
+if (port === null) throw new Error('verifier-thread.ts must run as a worker thread');
 collectAfterLoading();
 port.on('message', (batch: ArrayBuffer) => {
-  const verdicts = writeVerdicts(answer(batch));
+  const verdicts = writeVerdicts(verifyBatch(batch));
   port.postMessage(verdicts, [verdicts]);
 });

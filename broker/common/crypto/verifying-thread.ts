@@ -5,7 +5,7 @@ import { BatchWriter, readVerdicts } from './batch.ts';
 import { VerifierError } from './verifier-error.ts';
 import type { VerifyInput } from './verify-input.ts';
 
-interface Question {
+interface PendingVerification {
   readonly bytes: number;
   readonly resolve: (valid: boolean) => void;
   readonly reject: (error: VerifierError) => void;
@@ -32,9 +32,9 @@ export class VerifyingThread {
   readonly #keyNumbers = new Map<Uint8Array, number>();
   #latestKey: Uint8Array | undefined;
   #batch: BatchWriter | undefined;
-  #gathered: Question[] = [];
+  #unposted: PendingVerification[] = [];
   /** Batches awaiting a response, oldest first. */
-  readonly #posted: Question[][] = [];
+  readonly #posted: PendingVerification[][] = [];
   #pending = 0;
   #pendingBytes = 0;
   #hasAnswered = false;
@@ -49,12 +49,12 @@ export class VerifyingThread {
       execArgv: [],
       resourceLimits: { maxOldGenerationSizeMb: 64, maxYoungGenerationSizeMb: 4 },
     });
-    this.#worker.on('message', (reply: unknown) => this.#take(reply));
+    this.#worker.on('message', (reply: unknown) => this.#handleReply(reply));
     this.#worker.on('messageerror', (error) =>
-      this.#fail('verifying thread sent what cannot be read', error),
+      this.#fail('verifier thread sent an unreadable message', error),
     );
-    this.#worker.on('error', (error) => this.#fail('verifying thread broke', error));
-    this.#worker.on('exit', () => this.#fail('verifying thread ended'));
+    this.#worker.on('error', (error) => this.#fail('verifier thread failed', error));
+    this.#worker.on('exit', () => this.#fail('verifier thread exited'));
     // Idle threads do not keep a process alive.
     this.#worker.unref();
   }
@@ -84,7 +84,7 @@ export class VerifyingThread {
     if (this.#pending === 0) this.#worker.ref();
     this.#pending += 1;
     this.#pendingBytes += bytes;
-    return new Promise((resolve, reject) => this.#gathered.push({ bytes, resolve, reject }));
+    return new Promise((resolve, reject) => this.#unposted.push({ bytes, resolve, reject }));
   }
 
   /** Terminates the thread. Pending verifications reject with `error`. */
@@ -118,13 +118,13 @@ export class VerifyingThread {
     const batch = this.#batch;
     if (batch === undefined || this.#error !== undefined) return;
     this.#batch = undefined;
-    this.#posted.push(this.#gathered);
-    this.#gathered = [];
+    this.#posted.push(this.#unposted);
+    this.#unposted = [];
     const records = batch.take();
     this.#worker.postMessage(records, [records]);
   }
 
-  #take(reply: unknown): void {
+  #handleReply(reply: unknown): void {
     if (this.#error !== undefined) return;
     const questions = this.#posted[0];
     try {
@@ -141,7 +141,7 @@ export class VerifyingThread {
       });
     } catch (error) {
       // Verdicts can no longer be matched to requests, so none can be trusted.
-      this.#fail('verifying thread answered out of turn', error);
+      this.#fail('verifier thread sent an unexpected response', error);
       return;
     }
     if (this.#pending === 0) this.#worker.unref();
@@ -157,9 +157,9 @@ export class VerifyingThread {
   #rejectAll(error: VerifierError): void {
     if (this.#error !== undefined) return;
     this.#error = error;
-    for (const question of [...this.#posted.flat(), ...this.#gathered]) question.reject(error);
+    for (const question of [...this.#posted.flat(), ...this.#unposted]) question.reject(error);
     this.#posted.length = 0;
-    this.#gathered = [];
+    this.#unposted = [];
     this.#pending = 0;
     this.#pendingBytes = 0;
   }

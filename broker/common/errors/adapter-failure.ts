@@ -5,7 +5,7 @@ import type { Reason } from '../../proto/reasons.ts';
 import { Failure } from './failure.ts';
 
 /** Callers get a reason and a fixed message, never a CKR name. */
-const PUBLIC: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> = {
+const PUBLIC_FAILURES: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> = {
   REQUEST_INVALID: {
     reason: 'REQUEST_INVALID',
     text: 'the token does not accept this input for this algorithm',
@@ -13,18 +13,24 @@ const PUBLIC: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> 
   CIPHERTEXT_REJECTED: { reason: 'CIPHERTEXT_REJECTED', text: 'ciphertext rejected' },
   KEY_UNUSABLE: {
     reason: 'KEY_UNUSABLE',
-    text: 'catalog and token disagree about the key: tell your operator',
+    text: 'the key on the token does not match the catalog: contact your operator',
   },
-  KEY_MISSING_ON_TOKEN: { reason: 'KEY_UNUSABLE', text: 'the key is not on its token: tell your operator' },
+  KEY_MISSING_ON_TOKEN: {
+    reason: 'KEY_UNUSABLE',
+    text: 'the key is not on its token: contact your operator',
+  },
   TOKEN_LOGIN_BLOCKED: {
     reason: 'TOKEN_LOGIN_BLOCKED',
     text: "the token's login is blocked: an operator must unblock it",
   },
-  SESSION_LOST: { reason: 'TOKEN_UNREACHABLE', text: 'the token went away' },
+  SESSION_LOST: { reason: 'TOKEN_UNREACHABLE', text: 'the session with the token was lost' },
   SESSION_LIMIT: { reason: 'BUSY', text: 'the token has no free session' },
   QUEUE_FULL: { reason: 'BUSY', text: 'too much work is waiting for the token' },
   TOKEN_UNREACHABLE: { reason: 'TOKEN_UNREACHABLE', text: 'no token that holds the key can be reached' },
-  OPERATION_UNSUPPORTED: { reason: 'OPERATION_UNSUPPORTED', text: 'no token of the key can do this' },
+  OPERATION_UNSUPPORTED: {
+    reason: 'OPERATION_UNSUPPORTED',
+    text: 'no token that holds the key supports this operation',
+  },
   INVARIANT_BROKEN: { reason: 'INTERNAL', text: 'internal error' },
   DEADLINE_EXCEEDED: { reason: 'DEADLINE_EXCEEDED', text: 'the deadline passed' },
   CANCELLED: { reason: 'CANCELLED', text: 'the caller went away' },
@@ -33,7 +39,7 @@ const PUBLIC: Readonly<Record<AdapterReason, { reason: Reason; text: string }>> 
 export function toFailure(error: unknown): Failure {
   if (error instanceof Failure) return error;
   if (error instanceof AdapterError) {
-    const { reason, text } = PUBLIC[error.reason];
+    const { reason, text } = PUBLIC_FAILURES[error.reason];
     return new Failure(reason, text, { performed: error.performed, cause: error });
   }
   return new Failure('INTERNAL', 'internal error', { performed: 'unknown', cause: error });
@@ -65,14 +71,14 @@ export function toOperatorFailure(error: unknown, writing?: TokenAdapter): Failu
   const failure = toFailure(error);
   if (!(error instanceof AdapterError)) return failure;
   const { ckr, message, performed } = error;
-  const said = ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
+  const detail = ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`;
   const isStorageSuspect =
     (error.reason === 'TOKEN_UNREACHABLE' && ckr !== undefined) || error.reason === 'KEY_UNUSABLE';
   return new Failure(
     failure.reason === 'INTERNAL' ? 'KEY_UNUSABLE' : failure.reason,
     writing !== undefined && isStorageSuspect
-      ? `token ${writing.name}: ${said}: there is no such key; see that the token answers and its storage is not full or read-only, then create it again`
-      : said,
+      ? `token ${writing.name}: ${detail}: the key was not created; check that the token responds and that its storage is not full or read-only, then create it again`
+      : detail,
     { performed, cause: error },
   );
 }

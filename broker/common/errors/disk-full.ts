@@ -16,7 +16,7 @@ export function isDiskFull(error: unknown): boolean {
 /** Describes a failed write to the state, for use in a message. */
 export function whyNotStored(cause: unknown): string {
   return isDiskFull(cause)
-    ? "the state's disk is full (see deploy/runbooks/disk-full.md)"
+    ? "the state's disk is full (see docs/runbooks/disk-full.md)"
     : 'the state cannot be written';
 }
 

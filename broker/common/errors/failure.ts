@@ -22,13 +22,13 @@ export class Failure extends Error {
 }
 
 /** The requirements that the caller's identity does not meet, from a `Decision`. */
-interface Lacking {
+interface UnmetRequirements {
   readonly missing?: readonly string[] | undefined;
   readonly lacksProof?: boolean | undefined;
 }
 
 /** Used both for a policy denial and for a missing key, so that callers cannot distinguish them. */
-export function denied({ missing, lacksProof }: Lacking = {}): Failure {
+export function denied({ missing, lacksProof }: UnmetRequirements = {}): Failure {
   // `Decision.missing` describes the caller's identity. It does not reveal whether the key exists.
   const why = missing === undefined ? '' : `: ${missing.join('; ')}`;
   // The SDK starts signing its requests when it sees this.
@@ -50,5 +50,5 @@ export function asFailure(error: unknown): Failure {
 
 /** The request was not performed, and can be retried at the replacement broker. */
 export function brokerEnding(): Failure {
-  return new Failure('BUSY', 'this broker is ending or being replaced: send the request again');
+  return new Failure('BUSY', 'this broker is shutting down or being replaced: send the request again');
 }

@@ -54,9 +54,9 @@ function problemOf(path: string, error: unknown): string {
       return `there is no file ${path}`;
     case 'EACCES':
     case 'EPERM':
-      return `${path} cannot be read: this user may not (${code})`;
+      return `${path} cannot be read: permission denied (${code})`;
     case 'ELOOP':
-      return `${path} is a circle of symbolic links`;
+      return `${path} is a loop of symbolic links`;
     default:
       return `${path} cannot be read: ${code === '' ? message : code}`;
   }

@@ -21,7 +21,7 @@ export function groupCommit<In, Out>(
       next = { items, results: writeSoon(items) };
       last = next.results;
     }
-    const place = next.items.push(item) - 1;
-    return (await next.results)[place] as Out;
+    const index = next.items.push(item) - 1;
+    return (await next.results)[index] as Out;
   };
 }

@@ -30,10 +30,10 @@ export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase):
     .prepare("SELECT name FROM sqlite_schema WHERE type = 'table'")
     .all()
     .map(({ name }) => name);
-  const isOldOfOurs = own.tables.every((table) => tables.includes(table));
-  if (id !== 0 || (tables.length > 0 && !isOldOfOurs)) {
+  const isLegacyOwn = own.tables.every((table) => tables.includes(table));
+  if (id !== 0 || (tables.length > 0 && !isLegacyOwn)) {
     throw new ForeignDatabaseError(
-      `\`${file}\` is a database that something else has made: it is left as it is; name another directory, or move it away`,
+      `\`${file}\` is another application's database and was left unchanged; choose another directory, or move the file`,
     );
   }
   db.exec(`PRAGMA application_id = ${own.applicationId}`);

@@ -27,7 +27,7 @@ export interface PathWay {
 /** The limit on Linux (path_resolution(7)). */
 const MAX_LINKS = 40;
 
-interface Found {
+interface DirectoryEntry {
   readonly stats: Stats;
   /** Set for a symbolic link. */
   readonly target: string | undefined;
@@ -39,7 +39,7 @@ export function pathWaySync(path: string): PathWay {
   let step = walk.next();
   while (step.done !== true) {
     const at = step.value;
-    let found: Found | undefined;
+    let found: DirectoryEntry | undefined;
     try {
       const stats = lstatSync(at);
       found = { stats, target: stats.isSymbolicLink() ? readlinkSync(at) : undefined };
@@ -57,7 +57,7 @@ export async function pathWay(path: string): Promise<PathWay> {
   let step = walk.next();
   while (step.done !== true) {
     const at = step.value;
-    let found: Found | undefined;
+    let found: DirectoryEntry | undefined;
     try {
       const stats = await lstat(at);
       found = { stats, target: stats.isSymbolicLink() ? await readlink(at) : undefined };
@@ -70,7 +70,7 @@ export async function pathWay(path: string): Promise<PathWay> {
 }
 
 /** Yields each path to examine and receives the result, so that the sync and async versions share the algorithm. */
-function* walkTo(path: string): Generator<string, PathWay, Found | undefined> {
+function* walkTo(path: string): Generator<string, PathWay, DirectoryEntry | undefined> {
   const root = yield '/';
   if (root === undefined) throw new Error('there is no root directory');
   const steps: PathStep[] = [];

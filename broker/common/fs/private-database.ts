@@ -18,12 +18,12 @@ const OWNER_ONLY = 0o600;
  * open
  */
 export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSync {
-  if (path !== ':memory:') make(path);
+  if (path !== ':memory:') createIfMissing(path);
   const db = new DatabaseSync(path);
   try {
     db.exec('PRAGMA locking_mode = EXCLUSIVE');
     claimDatabase(db, path, own);
-    if (path !== ':memory:') for (const suffix of SUFFIXES) tighten(path + suffix);
+    if (path !== ':memory:') for (const suffix of SUFFIXES) restrictMode(path + suffix);
     return db;
   } catch (error) {
     db.close();
@@ -44,7 +44,7 @@ export function whyNotOpened(cause: unknown): string {
   const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
   if ((errcode & 0xff) === SQLITE_BUSY) return 'is another broker running on it?';
   if ((errcode & 0xff) === SQLITE_FULL || code === 'ENOSPC' || code === 'EDQUOT')
-    return 'its disk is full: make room, and start again (deploy/runbooks/disk-full.md)';
+    return 'its disk is full: free some space and start again (docs/runbooks/disk-full.md)';
   return cause.message;
 }
 
@@ -60,15 +60,15 @@ export function openNamelessDatabase(): DatabaseSync {
  * @throws a system or SQLite error; SQLITE_BUSY if the lock is already held
  */
 export function lockPrivateFile(path: string): Disposable {
-  make(path);
-  tighten(path);
+  createIfMissing(path);
+  restrictMode(path);
   using opened = new DisposableStack();
   opened.use(new DatabaseSync(path)).exec('PRAGMA journal_mode = MEMORY; BEGIN EXCLUSIVE');
   return opened.move();
 }
 
 /** Creates the file before SQLite does, because SQLite has no option for the mode. */
-function make(path: string): void {
+function createIfMissing(path: string): void {
   try {
     closeSync(openSync(path, constants.O_WRONLY | constants.O_CREAT | constants.O_EXCL, OWNER_ONLY));
   } catch (error) {
@@ -77,7 +77,7 @@ function make(path: string): void {
 }
 
 // Works by path, because closing a descriptor would release this process's other locks on the file (fcntl(2)).
-function tighten(path: string): void {
+function restrictMode(path: string): void {
   const stats = statSync(path, { throwIfNoEntry: false });
   if (stats?.isFile() === true && (stats.mode & 0o077) !== 0) chmodSync(path, OWNER_ONLY);
 }

@@ -30,26 +30,26 @@ export async function replaceFile(
   content: string | Uint8Array,
   { mode = 0o600, throughLink = true, expected }: ReplaceOptions = {},
 ): Promise<boolean> {
-  const place = throughLink ? await targetOf(file) : file;
-  const stats = await lstatIfPresent(place);
+  const target = throughLink ? await targetOf(file) : file;
+  const stats = await lstatIfPresent(target);
   const existing = stats?.isFile() === true ? stats : undefined;
-  const temporary = temporaryFor(place);
+  const temporary = temporaryFor(target);
   try {
     await writeNew(temporary, content, async (handle) => {
       await handle.chmod((existing?.mode ?? mode) & 0o777);
       if (existing !== undefined && process.getuid?.() === 0) await handle.chown(existing.uid, existing.gid);
     });
     // Compare just before the rename. A concurrent write between the two goes undetected, but the window is small.
-    if (expected !== undefined && !(await holds(place, expected))) {
+    if (expected !== undefined && !(await hasContent(target, expected))) {
       await rm(temporary);
       return false;
     }
-    await rename(temporary, place);
+    await rename(temporary, target);
   } catch (error) {
     await rm(temporary, { force: true });
     throw error;
   }
-  await syncDirectory(dirname(place));
+  await syncDirectory(dirname(target));
   return true;
 }
 
@@ -131,7 +131,7 @@ async function lstatIfPresent(file: string) {
   }
 }
 
-async function holds(file: string, expected: Uint8Array): Promise<boolean> {
+async function hasContent(file: string, expected: Uint8Array): Promise<boolean> {
   try {
     return (await readFile(file)).equals(expected);
   } catch (error) {

@@ -31,11 +31,11 @@ export interface WatchedFilesOptions {
 /** The polling interval, for changes that produce no event (network file systems, mounts over a file). */
 const INTERVAL_MS = 10_000;
 /** The debounce delay. Writing a file, or two related files, produces several events. */
-const QUIET_MS = 50;
+const DEBOUNCE_MS = 50;
 /** The maximum debounce delay, counted from the first event. */
-const LATEST_MS = 1_000;
+const MAX_DEBOUNCE_MS = 1_000;
 /** Limits the attempts to watch a path whose resolution keeps changing. The next poll tries again. */
-const MAX_TURNS = 8;
+const MAX_WATCH_ATTEMPTS = 8;
 
 /**
  * Detects content changes from any cause: a write in place, a rename, a retargeted symbolic link (as when a kubelet
@@ -75,7 +75,7 @@ export class WatchedFiles {
     // A check in progress may already have read the files, so queue another.
     this.#next ??= this.#running.then(() => {
       this.#next = undefined;
-      this.#running = this.#lookOnce();
+      this.#running = this.#checkOnce();
       return this.#running;
     });
     return this.#next;
@@ -94,13 +94,13 @@ export class WatchedFiles {
     this.#watchers.clear();
   }
 
-  async #lookOnce(): Promise<void> {
+  async #checkOnce(): Promise<void> {
     if (this.#isClosed) return;
     const { paths, maxBytes, changed, looked, onTrouble, read } = this.#options;
     try {
-      await this.#watchWays();
+      await this.#updateWatchers();
     } catch (error) {
-      onTrouble('directories of watched files cannot be looked at', error);
+      onTrouble('cannot examine the directories of watched files', error);
     }
     // Read after installing the watchers, so that any later change produces an event.
     const files = await Promise.all(paths.map((path) => read?.(path) ?? readContent(path, maxBytes)));
@@ -112,16 +112,16 @@ export class WatchedFiles {
       }
       if (!this.#isClosed) looked?.(files);
     } catch (error) {
-      onTrouble('what a watched file says was not taken up', error);
+      onTrouble('a change to a watched file was not applied', error);
     }
   }
 
   /** Watches every directory that the paths currently resolve through. */
-  async #watchWays(): Promise<void> {
-    for (let turn = 0; turn < MAX_TURNS; turn++) {
+  async #updateWatchers(): Promise<void> {
+    for (let attempt = 0; attempt < MAX_WATCH_ATTEMPTS; attempt++) {
       const wanted = await this.#directories();
       if (this.#isClosed) return;
-      const isAll = [...wanted.keys()].every((key) => this.#watchers.has(key));
+      const isStable = [...wanted.keys()].every((key) => this.#watchers.has(key));
       for (const [key, { watcher }] of this.#watchers) {
         if (wanted.has(key)) continue;
         watcher?.close();
@@ -133,7 +133,7 @@ export class WatchedFiles {
         else known.names = names;
       }
       // Repeat until stable: a path may have been redirected before its new directories were watched.
-      if (isAll) return;
+      if (isStable) return;
     }
   }
 
@@ -159,32 +159,32 @@ export class WatchedFiles {
     try {
       const watcher = watchDirectory(directory, { persistent: false }, (_event, name) => {
         // An event without a name may concern a watched file.
-        if (name === null || this.#watchers.get(key)?.names.has(name) !== false) this.#lookSoon();
+        if (name === null || this.#watchers.get(key)?.names.has(name) !== false) this.#scheduleCheck();
       });
       watcher.on('error', (error) => {
         watcher.close();
-        onTrouble(`${directory} is not watched any more`, error);
+        onTrouble(`${directory} is no longer watched`, error);
       });
       return watcher;
     } catch (error) {
       // For example, the system's watcher limit is reached or the directory is unreadable. Polling still works.
-      onTrouble(`${directory} cannot be watched, so that changes are seen later`, error);
+      onTrouble(`${directory} cannot be watched, so changes are detected by polling only`, error);
       return undefined;
     }
   }
 
-  #lookSoon(): void {
+  #scheduleCheck(): void {
     if (this.#isClosed) return;
     const now = performance.now();
     if (this.#timer === undefined) this.#firstEvent = now;
     clearTimeout(this.#timer);
-    const left = Math.max(0, this.#firstEvent + LATEST_MS - now);
+    const left = Math.max(0, this.#firstEvent + MAX_DEBOUNCE_MS - now);
     this.#timer = setTimeout(
       () => {
         this.#timer = undefined;
         void this.look();
       },
-      Math.min(QUIET_MS, left),
+      Math.min(DEBOUNCE_MS, left),
     ).unref();
   }
 }

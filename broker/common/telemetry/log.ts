@@ -30,13 +30,13 @@ const LEVELS: readonly LogLevel[] = ['info', 'warn', 'error'];
 
 /** Wraps `log` so that it drops lines below a minimum level, initially `first`. */
 export function fromLevel(first: LogLevel, log: Log): { log: Log; setLogLevel(level: LogLevel): void } {
-  let least = first;
+  let minimum = first;
   return {
     log: (level, message, fields) => {
-      if (LEVELS.indexOf(level) >= LEVELS.indexOf(least)) log(level, message, fields);
+      if (LEVELS.indexOf(level) >= LEVELS.indexOf(minimum)) log(level, message, fields);
     },
     setLogLevel: (level) => {
-      least = level;
+      minimum = level;
     },
   };
 }

@@ -140,7 +140,7 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   const ofTokens = (value: (token: TokenMetrics) => number) => () =>
     [...sources.tokens()].map((token) => ({ value: value(token), attributes: { token: token.name } }));
 
-  counter('lastmile.requests', 'Requests answered, by method and outcome', () =>
+  counter('lastmile.requests', 'Completed requests, by method and outcome', () =>
     [...sources.requests()].map(({ method, outcome, count }) => ({
       value: count,
       attributes: { method, outcome },
@@ -149,143 +149,170 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
   counter('lastmile.approvals.emergency.uses', 'Uses of emergency access', () => [
     { value: sources.emergencyUses() },
   ]);
-  counter('lastmile.otlp.exported', 'Spans and data points that the collector has taken, by signal', () =>
+  counter('lastmile.otlp.exported', 'Spans and data points that the OTLP collector accepted, by signal', () =>
     sources.otlp().map(({ signal, exported }) => ({ value: exported, attributes: { signal } })),
   );
-  counter('lastmile.otlp.dropped', 'Spans and data points that were given up, by signal and reason', () =>
-    sources
-      .otlp()
-      .flatMap(({ signal, dropped }) =>
-        Object.entries(dropped).map(([reason, value]) => ({ value, attributes: { signal, reason } })),
-      ),
+  counter(
+    'lastmile.otlp.dropped',
+    'Spans and data points dropped instead of exported, by signal and reason',
+    () =>
+      sources
+        .otlp()
+        .flatMap(({ signal, dropped }) =>
+          Object.entries(dropped).map(([reason, value]) => ({ value, attributes: { signal, reason } })),
+        ),
   );
   counter('lastmile.handshakes.refused', 'Connections refused before authentication, by reason', () =>
     [...sources.refusedHandshakes()].map(([reason, value]) => ({ value, attributes: { reason } })),
   );
-  counter('lastmile.publication.responses', 'Answers of the publication gateway, by HTTP status', () =>
+  counter('lastmile.publication.responses', 'Responses of the publication gateway, by HTTP status', () =>
     [...sources.publicationAnswers()].map(([status, value]) => ({ value, attributes: { status } })),
   );
   counter(
     'lastmile.token.restarts',
-    'Times that a token worker was replaced',
+    'Restarts of the worker process of a token',
     ofTokens((t) => t.restarts),
   );
-  counter('lastmile.token.errors', 'Errors of a token, by CKR name or reason', () =>
+  counter('lastmile.token.errors', 'Token errors, by CKR name or reason', () =>
     [...sources.tokens()].flatMap(({ name, errors }) =>
       [...errors].map(([error, value]) => ({ value, attributes: { token: name, error } })),
     ),
   );
-  gauge('lastmile.reconciliation.findings', 'Findings of reconciliation that nobody has acknowledged', () => [
+  gauge('lastmile.reconciliation.findings', 'Unacknowledged reconciliation findings', () => [
     { value: sources.reconciliation().findings },
   ]);
-  gauge('lastmile.reconciliation.problems', 'Counts of uses that cannot be compared in full', () => [
-    { value: sources.reconciliation().problems },
-  ]);
-  gauge('lastmile.token.state', '1 for the state that a token is in, 0 for all others', () =>
+  gauge(
+    'lastmile.reconciliation.problems',
+    'Usage counts that reconciliation cannot fully compare, because they are unreadable or incomplete',
+    () => [{ value: sources.reconciliation().problems }],
+  );
+  gauge('lastmile.token.state', '1 for the current state of a token, 0 for the other states', () =>
     [...sources.tokens()].flatMap(({ name, state: now, states }) =>
       states.map((state) => ({ value: Number(state === now), attributes: { token: name, state } })),
     ),
   );
   gauge(
     'lastmile.token.operations',
-    'Operations that a token has now',
+    'Operations in progress on a token',
     ofTokens((t) => t.inFlight),
   );
   gauge(
     'lastmile.token.sessions',
-    'Sessions that a token has open for operations',
+    'Sessions open for operations on a token',
     ofTokens((t) => t.sessions),
   );
   gauge(
     'lastmile.token.service.seconds',
-    'What an operation takes one session, lately',
+    'Recent time per operation on one session of a token',
     ofTokens((t) => t.serviceSeconds),
   );
-  gauge('lastmile.log.entries', 'Durable entries of the log', () => [{ value: sources.log().entries }]);
-  gauge('lastmile.log.subjects', 'Subjects that the log has entries of', () => [
+  gauge('lastmile.log.entries', 'Durable entries in the audit log', () => [{ value: sources.log().entries }]);
+  gauge('lastmile.log.subjects', 'Distinct subjects in the audit log', () => [
     { value: sources.heads().subjects },
   ]);
-  gauge('lastmile.log.committed', 'Entries under the newest log.heads since the start', () => [
-    { value: sources.heads().newest?.leaf ?? 0 },
-  ]);
-  gauge('lastmile.log.signed', 'Entries under the newest signed checkpoint', () => [
+  gauge(
+    'lastmile.log.committed',
+    'Audit entries covered by the latest per-subject chain heads (log.heads) written since startup',
+    () => [{ value: sources.heads().newest?.leaf ?? 0 }],
+  );
+  gauge('lastmile.log.signed', 'Audit entries covered by the latest signed checkpoint', () => [
     { value: sources.log().signed },
   ]);
-  gauge('lastmile.log.witnessed', 'Entries that a quorum of witnesses has cosigned', () => [
+  gauge('lastmile.log.witnessed', 'Audit entries cosigned by a quorum of witnesses', () => [
     { value: sources.witnessing().witnessedSize },
   ]);
-  gauge('lastmile.witness.problem', '1 while a witness needs attention', () =>
+  gauge('lastmile.witness.problem', '1 if the broker reports a problem with a witness', () =>
     sources.witnessing().witnesses.map(({ name, problem }) => ({
       value: Number(problem !== ''),
       attributes: { witness: name },
     })),
   );
-  gauge('lastmile.log.pruned', 'Entries that retention has moved to the archive', () => [
+  gauge('lastmile.log.pruned', 'Audit entries moved to the archive by retention', () => [
     { value: sources.log().pruned },
   ]);
-  gauge('lastmile.log.retention.stuck', '1 while entries that are old enough cannot be archived', () => [
-    { value: Number(sources.log().isRetentionStuck) },
-  ]);
-  gauge('lastmile.log.writable', '1 while entries can be written', () => [
+  gauge(
+    'lastmile.log.retention.stuck',
+    '1 if audit entries that are due for archiving cannot be archived',
+    () => [{ value: Number(sources.log().isRetentionStuck) }],
+  );
+  gauge('lastmile.log.writable', '1 if the audit log is writable', () => [
     { value: Number(sources.log().isWritable) },
   ]);
-  gauge('lastmile.keys.unusable', 'Key versions that no token can use now', () => [
+  gauge('lastmile.keys.unusable', 'Key versions that no token can currently use', () => [
     { value: sources.keys().unusable },
   ]);
-  gauge('lastmile.keys.short', 'Key versions with fewer replicas to use than they were made with', () => [
+  gauge('lastmile.keys.short', 'Key versions with fewer usable replicas than they were created with', () => [
     { value: sources.keys().short },
   ]);
   const sinkGauge = (name: string, description: string, value: (sink: SinkMetrics) => number): void =>
     gauge(name, description, () =>
       sources.sinks().map((sink) => ({ value: value(sink), attributes: { sink: sink.name } })),
     );
-  sinkGauge('lastmile.sink.ok', '1 while a sink neither fails nor is behind', (s) =>
+  sinkGauge('lastmile.sink.ok', '1 if a sink is neither failing nor lagging', (s) =>
     Number(s.state === 'ok'),
   );
-  sinkGauge('lastmile.sink.waiting', 'Entries that a sink has not got yet', (s) => s.waiting);
+  sinkGauge('lastmile.sink.waiting', 'Audit entries not yet delivered to a sink', (s) => s.waiting);
   sinkGauge(
     'lastmile.sink.lag.seconds',
-    'Age of the oldest entry that waits for a sink',
+    'Age of the oldest audit entry not yet delivered to a sink',
     (s) => s.lagSeconds,
   );
-  sinkGauge('lastmile.sink.queue.bytes', 'Size of the queue of a sink on disk', (s) => s.queueBytes);
-  gauge('lastmile.serving', '1 while keys are used, as grpc.health.v1 says', () => [
+  sinkGauge('lastmile.sink.queue.bytes', 'Size of the on-disk queue of a sink', (s) => s.queueBytes);
+  gauge('lastmile.serving', '1 if the broker is serving key uses, as reported by grpc.health.v1', () => [
     { value: Number(sources.isServing()) },
   ]);
-  counter('lastmile.wrong.holders', 'Credentials and bearer tokens shown by another than their holder', () =>
-    labelled('reason', sources.wrongHolders()),
+  counter(
+    'lastmile.wrong.holders',
+    'Credentials and bearer tokens refused because a party other than their holder presented them',
+    () => labelled('reason', sources.wrongHolders()),
   );
-  gauge('lastmile.queue.waiting', 'Operations that wait for a free session of a token', () => [
+  gauge('lastmile.queue.waiting', 'Operations waiting for a free token session', () => [
     { value: sources.queued() },
   ]);
-  counter('lastmile.gateway.restarts', 'Times that a gateway process was replaced', () =>
+  counter('lastmile.gateway.restarts', 'Restarts of a gateway process', () =>
     [...sources.gateways()].map(({ name, restarts }) => ({ value: restarts, attributes: { gateway: name } })),
   );
-  gauge('lastmile.approvals.open', 'Open approvals: pending wait for votes, approved can be used', () => {
-    const { pending, approved } = sources.approvals();
-    return labelled('state', { pending, approved });
-  });
-  gauge('lastmile.approvals.pending.age.seconds', 'Age of the oldest approval that waits for votes', () => [
-    { value: sources.approvals().oldestPendingSeconds },
-  ]);
-  gauge('lastmile.approvals.stopped', '1 while no approval is used because state and log disagree', () => [
-    { value: Number(sources.approvals().isStopped) },
-  ]);
-  gauge('lastmile.courier.queued', 'Notices that wait for a webhook or hook', () => [
+  gauge(
+    'lastmile.approvals.open',
+    'Open approval requests, by state: pending (awaiting votes) or approved (ready to use)',
+    () => {
+      const { pending, approved } = sources.approvals();
+      return labelled('state', { pending, approved });
+    },
+  );
+  gauge(
+    'lastmile.approvals.pending.age.seconds',
+    'Age of the oldest approval request that is awaiting votes',
+    () => [{ value: sources.approvals().oldestPendingSeconds }],
+  );
+  gauge(
+    'lastmile.approvals.stopped',
+    '1 if approvals are disabled because the state and the audit log disagree',
+    () => [{ value: Number(sources.approvals().isStopped) }],
+  );
+  gauge('lastmile.courier.queued', 'Notifications waiting for delivery to a webhook or hook', () => [
     { value: sources.courier().queued },
   ]);
-  counter('lastmile.courier.lost', 'Notices that were given up', () => [{ value: sources.courier().lost }]);
-  gauge('lastmile.certificate.expiry.timestamp.seconds', 'When a certificate ends, in Unix time', () =>
-    [...sources.certificates()].map(({ source, notAfter }) => ({
-      value: notAfter / 1000,
-      attributes: { source },
-    })),
+  counter('lastmile.courier.lost', 'Notifications dropped without delivery', () => [
+    { value: sources.courier().lost },
+  ]);
+  gauge(
+    'lastmile.certificate.expiry.timestamp.seconds',
+    'Expiry, in Unix time, of the first certificate to expire from a source',
+    () =>
+      [...sources.certificates()].map(({ source, notAfter }) => ({
+        value: notAfter / 1000,
+        attributes: { source },
+      })),
   );
-  gauge('lastmile.certificate.lifetime.seconds', 'Whole period of validity of that certificate', () =>
-    [...sources.certificates()].map(({ source, notBefore, notAfter }) => ({
-      value: (notAfter - notBefore) / 1000,
-      attributes: { source },
-    })),
+  gauge(
+    'lastmile.certificate.lifetime.seconds',
+    'Total validity period of the first certificate to expire from a source',
+    () =>
+      [...sources.certificates()].map(({ source, notBefore, notAfter }) => ({
+        value: (notAfter - notBefore) / 1000,
+        attributes: { source },
+      })),
   );
   const ofDisks = (value: (disk: DiskMetrics) => number) => async () =>
     (await sources.disks()).map((disk) => ({
@@ -294,23 +321,27 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     }));
   gauge(
     'lastmile.disk.free.bytes',
-    'Free space on the file system of a directory',
+    'Free space on the file system that holds a directory',
     ofDisks((disk) => disk.freeBytes),
   );
   gauge(
     'lastmile.disk.size.bytes',
-    'Size of that file system',
+    'Size of the file system that holds a directory',
     ofDisks((disk) => disk.sizeBytes),
   );
-  gauge('lastmile.file.not.in.force', '1 while a file was refused, or is not taken up yet', async () =>
-    labelled('file', await sources.filesNotInForce()),
+  gauge(
+    'lastmile.file.not.in.force',
+    '1 if a changed file was rejected or has not been applied yet',
+    async () => labelled('file', await sources.filesNotInForce()),
   );
-  gauge('lastmile.problems', 'Warnings that status has of a part', () =>
+  gauge('lastmile.problems', 'Warnings in the status report, by component', () =>
     labelled('part', sources.problems()),
   );
-  gauge('lastmile.freezes', 'Freezes in force', () => labelled('kind', sources.freezes()));
-  gauge('lastmile.rotations', 'Rotations under way: stopped ones cannot take their next step', () =>
-    labelled('state', sources.rotations()),
+  gauge('lastmile.freezes', 'Active freezes, by kind', () => labelled('kind', sources.freezes()));
+  gauge(
+    'lastmile.rotations',
+    'Key rotations in progress, by state: running, paused, or stopped (the next step is blocked)',
+    () => labelled('state', sources.rotations()),
   );
   const clusterGauge = (
     name: string,
@@ -325,58 +356,54 @@ export function metricTable(sources: MetricSources): readonly Metric[] {
     }));
   clusterGauge(
     'lastmile.cluster.view.age.seconds',
-    'Age of the view of what is shared',
+    'Time since the local replica of the cluster state was last known to be current',
     (c) => c.viewAgeSeconds,
   );
   clusterGauge(
     'lastmile.cluster.grace.seconds',
-    'Age of the view from which on no key is used',
+    'Replica age beyond which the broker refuses key uses (cluster.grace)',
     (c) => c.graceSeconds,
   );
   clusterGauge(
     'lastmile.cluster.view.version',
-    'Last record of the shared journal that is here',
+    'Version of the last journal record applied to the local replica',
     (c) => c.version,
   );
   clusterGauge(
     'lastmile.cluster.in.touch',
-    '1 while what is shared can be spent and changed',
+    '1 if the broker can write to the cluster state',
     (c) => c.isInTouch,
   );
   clusterGauge(
     'lastmile.cluster.may.lose.spends',
-    '1 while the standby of the database is not synchronous',
+    '1 if the database standby is asynchronous, so that a failover could lose recorded uses',
     (c) => c.mayLoseSpends,
   );
   clusterGauge(
     'lastmile.cluster.unsent',
-    'Restrictions that no other broker has been told of',
+    'Restrictive changes, such as freezes, that are pending replication to the other brokers',
     (c) => c.unsent,
   );
   gauge(
     'lastmile.cluster.peer.live',
-    '1 while another broker is heard',
+    '1 if a peer broker is running and has sent a heartbeat in the last five seconds',
     ofPeers((peer) => Number(peer.isLive)),
   );
   gauge(
     'lastmile.cluster.peer.clock.ahead.seconds',
-    'By how much its clock is ahead',
+    'Offset of the clock of a peer broker from the local clock; positive if the peer is ahead',
     ofPeers((peer) => peer.aheadSeconds),
   );
-  gauge('lastmile.build.info', 'Always 1: the versions that run', () => [
+  gauge('lastmile.build.info', 'Always 1, with the Lastmile and Node.js versions as labels', () => [
     { value: 1, attributes: { version: VERSION, node: process.versions.node } },
   ]);
-  gauge('lastmile.process.start.time.seconds', 'When the broker process began, in Unix time', () => [
+  gauge('lastmile.process.start.time.seconds', 'Start of the broker process, in Unix time', () => [
     { value: Math.floor(performance.timeOrigin / 1000) },
   ]);
-  counter(
-    'lastmile.process.cpu.seconds',
-    'Processor time of the broker process, without its children',
-    () => {
-      const { user, system } = process.cpuUsage();
-      return [{ value: (user + system) / 1e6 }];
-    },
-  );
+  counter('lastmile.process.cpu.seconds', 'CPU time of the broker process, excluding child processes', () => {
+    const { user, system } = process.cpuUsage();
+    return [{ value: (user + system) / 1e6 }];
+  });
   gauge('lastmile.process.resident.memory.bytes', 'Resident memory of the broker process', () => [
     { value: process.memoryUsage.rss() },
   ]);

@@ -23,7 +23,7 @@ export async function startMetricsFile({
 }: MetricsFileOptions): Promise<{ close(): Promise<void> }> {
   let isOwn = false;
   async function write(): Promise<void> {
-    if (!isOwn) await requireOwn(file);
+    if (!isOwn) await requireMetricsFile(file);
     isOwn = true;
     // World-readable, because it holds no secrets and collectors do not run as root.
     await replaceFile(file, await metrics.text(), { mode: 0o644, throughLink: false });
@@ -49,18 +49,17 @@ export async function startMetricsFile({
  *
  * @throws Error if the file has other content or is unreadable
  */
-async function requireOwn(file: string): Promise<void> {
+async function requireMetricsFile(file: string): Promise<void> {
   // Another user may own the directory, so a symbolic link is never followed, for reading or for writing.
-  if ((await lstat(file).catch(notThere))?.isFile() !== true) return;
+  if ((await lstat(file).catch(ignoreMissing))?.isFile() !== true) return;
   const { bytes, problem } = await readContent(file, MAX_METRICS_BYTES);
   if (bytes?.length === 0 || /^# HELP lastmile_/m.test(bytes?.toString('latin1') ?? '')) return;
   throw new Error(
-    problem ||
-      `${file} holds something else than metrics of Lastmile: it is left as it is; name another file`,
+    problem || `${file} does not contain Lastmile metrics and was left unchanged; choose another file`,
   );
 }
 
-function notThere(error: unknown): undefined {
+function ignoreMissing(error: unknown): undefined {
   if (!isFileMissing(error)) throw error;
   return undefined;
 }

@@ -91,7 +91,7 @@ async function startSdk(sources: MetricSources): Promise<Sdk> {
   const serializer = new PrometheusSerializer(undefined, false, undefined, false, true);
   return {
     duration: meter.createHistogram('lastmile.request.duration.seconds', {
-      description: 'From arrival in the broker to the answer',
+      description: 'Time from the arrival of a request in the broker to its response',
       advice: { explicitBucketBoundaries: LATENCY_SECONDS },
     }),
     collect: async () => {

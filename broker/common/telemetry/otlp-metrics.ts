@@ -18,7 +18,7 @@ export async function otlpMetrics(
     resource: resourceFromAttributes(resource),
     scopeMetrics,
   });
-  if (body === undefined) throw new Error('they cannot be encoded');
+  if (body === undefined) throw new Error('the metrics cannot be encoded');
   const all = scopeMetrics.flatMap(({ metrics }) => metrics);
   return { body, points: all.reduce((sum, { dataPoints }) => sum + dataPoints.length, 0) };
 }

@@ -35,7 +35,7 @@ export interface Tracer {
 
 /** A request has five steps, or ten with a retry. Each policy change while it waits adds two. */
 const MAX_STEPS = 32;
-const OPENING: ReadonlySet<string | undefined> = new Set(['Decrypt', 'ReEncrypt']);
+const DECRYPTING_METHODS: ReadonlySet<string | undefined> = new Set(['Decrypt', 'ReEncrypt']);
 /** The longest plausible time for a gateway to receive a complete request. */
 const MAX_IN_GATEWAY_MS = 3_600_000;
 
@@ -66,7 +66,7 @@ export class RequestTrace implements TokenTrace {
   #call: TokenCall = 'C_Sign';
 
   constructor(arrivedAt: number, traceparent: string) {
-    this.arrivedAt = within(arrivedAt, this.receivedAt - MAX_IN_GATEWAY_MS, this.receivedAt);
+    this.arrivedAt = clamp(arrivedAt, this.receivedAt - MAX_IN_GATEWAY_MS, this.receivedAt);
     this.#traceparent = traceparent;
   }
 
@@ -125,9 +125,9 @@ export class RequestTrace implements TokenTrace {
     const step = this.#open;
     if (step === undefined) return;
     const now = performance.now();
-    const start = within(began, step.start, now);
+    const start = clamp(began, step.start, now);
     step.calls ??= [];
-    step.calls.push({ name: this.#call, start, end: within(ended, start, now) });
+    step.calls.push({ name: this.#call, start, end: clamp(ended, start, now) });
   }
 
   /**
@@ -138,9 +138,9 @@ export class RequestTrace implements TokenTrace {
     if (this.ifSampled() === undefined) return false;
     this.answeredAt = this.leave(this.reason);
     // The steps would reveal why a ciphertext was rejected. Drop them even if the caller cancels before the response.
-    const isLeft = this.reason === 'CANCELLED' && OPENING.has(this.#method?.name);
+    const isCancelledDecryption = this.reason === 'CANCELLED' && DECRYPTING_METHODS.has(this.#method?.name);
     const isRejected = this.steps.some(({ error }) => error === 'CIPHERTEXT_REJECTED');
-    if (isLeft || isRejected || this.reason === 'CIPHERTEXT_REJECTED') {
+    if (isCancelledDecryption || isRejected || this.reason === 'CIPHERTEXT_REJECTED') {
       this.steps.length = 0;
       this.leafIndex = undefined;
     }
@@ -149,12 +149,12 @@ export class RequestTrace implements TokenTrace {
 
   /** Completes and records the trace. Omit `at` if the gateway did not report when it sent the response. */
   departed(at = this.answeredAt): void {
-    this.departedAt = within(at, this.answeredAt, performance.now());
+    this.departedAt = clamp(at, this.answeredAt, performance.now());
     if (this.#context && this.#method) this.#tracer?.record(this, this.#context, this.#method);
   }
 }
 
 /** Clamps a time to the range. NaN becomes `least`. */
-function within(moment: number, least: number, most: number): number {
+function clamp(moment: number, least: number, most: number): number {
   return moment > least ? Math.min(moment, most) : least;
 }

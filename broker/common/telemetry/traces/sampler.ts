@@ -22,14 +22,14 @@ const MAX_TRACEPARENT_LENGTH = 128;
 /**
  * The total limit, as a multiple of `perWorkload`. It is needed because one rule can admit any number of SPIFFE IDs.
  */
-const WORKLOADS = 10;
+const TOTAL_QUOTA_FACTOR = 10;
 const TRACE_ID_BYTES = 16;
 
 export class Sampler {
   readonly #sampling: Sampling;
   /** Traces per workload in the current second. The total limit bounds the map's size. */
-  readonly #taken = new Map<string, number>();
-  #takenByAll = 0;
+  readonly #used = new Map<string, number>();
+  #usedByAll = 0;
   #second = 0;
   readonly #random = Buffer.alloc(256 * TRACE_ID_BYTES);
   #randomLeft = 0;
@@ -46,30 +46,30 @@ export class Sampler {
     const match = traceparent.length > MAX_TRACEPARENT_LENGTH ? null : TRACEPARENT.exec(traceparent);
     const [, version, traceId, parentId, flags = '0', more] = match ?? [];
     if (traceId === undefined || (version === '00' && more !== ''))
-      return this.#isDrawn() ? { traceId: this.#newTraceId(), parentId: undefined } : undefined;
-    const isAsked = (Number.parseInt(flags, 16) & 1) === 1;
+      return this.#isRandomlySampled() ? { traceId: this.#newTraceId(), parentId: undefined } : undefined;
+    const isRequested = (Number.parseInt(flags, 16) & 1) === 1;
     const isTraced = this.#sampling.followsCallers
-      ? isAsked && (this.#isDrawn() || this.#take(workload, now))
-      : this.#isDrawn();
+      ? isRequested && (this.#isRandomlySampled() || this.#consumeQuota(workload, now))
+      : this.#isRandomlySampled();
     return isTraced ? { traceId, parentId } : undefined;
   }
 
   /** Unlike OpenTelemetry's sampler, this does not use the trace id, because callers choose it. */
-  #isDrawn(): boolean {
+  #isRandomlySampled(): boolean {
     return Math.random() < this.#sampling.ratio;
   }
 
-  #take(workload: string, now: number): boolean {
+  #consumeQuota(workload: string, now: number): boolean {
     const second = Math.floor(now / 1000);
     if (second !== this.#second) {
-      this.#taken.clear();
-      [this.#second, this.#takenByAll] = [second, 0];
+      this.#used.clear();
+      [this.#second, this.#usedByAll] = [second, 0];
     }
     const { perWorkload } = this.#sampling;
-    const taken = this.#taken.get(workload) ?? 0;
-    if (taken >= perWorkload || this.#takenByAll >= WORKLOADS * perWorkload) return false;
-    this.#taken.set(workload, taken + 1);
-    this.#takenByAll += 1;
+    const taken = this.#used.get(workload) ?? 0;
+    if (taken >= perWorkload || this.#usedByAll >= TOTAL_QUOTA_FACTOR * perWorkload) return false;
+    this.#used.set(workload, taken + 1);
+    this.#usedByAll += 1;
     return true;
   }
 

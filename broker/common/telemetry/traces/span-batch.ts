@@ -15,29 +15,29 @@ import {
 import type { RequestTrace, TraceContext } from './request-trace.ts';
 
 /** Memoises `make`. The cache is unbounded, so the keys must come from a fixed set. */
-function remembered<Key>(make: (key: Key) => Uint8Array): (key: Key) => Uint8Array {
+function memoized<Key>(make: (key: Key) => Uint8Array): (key: Key) => Uint8Array {
   const made = new Map<Key, Uint8Array>();
   return (key) => made.get(key) ?? made.set(key, make(key)).get(key)!;
 }
 
-const ofGateway = remembered(({ path }: Method) =>
+const ofGateway = memoized(({ path }: Method) =>
   spanFields(path.slice(1), SpanKind.Server, { 'rpc.system.name': 'grpc', 'rpc.method': path.slice(1) }),
 );
-const ofBroker = remembered(({ service, name }: Method) => spanFields(`${service}.${name}`, SpanKind.Server));
-const ofStep = remembered((name: string) =>
+const ofBroker = memoized(({ service, name }: Method) => spanFields(`${service}.${name}`, SpanKind.Server));
+const ofStep = memoized((name: string) =>
   spanFields(name, name === 'token' ? SpanKind.Client : SpanKind.Internal),
 );
-const ofCall = remembered((name: string) => spanFields(name, SpanKind.Server));
-const ofToken = remembered((name: string) => attributeFields({ 'lastmile.token': name }));
-const ofError = remembered(errorFields);
-const ofLeaf = remembered((bytes: number) => integerAttributeHead('lastmile.log.leaf_index', bytes));
+const ofCall = memoized((name: string) => spanFields(name, SpanKind.Server));
+const ofToken = memoized((name: string) => attributeFields({ 'lastmile.token': name }));
+const ofError = memoized(errorFields);
+const ofLeaf = memoized((bytes: number) => integerAttributeHead('lastmile.log.leaf_index', bytes));
 
 const SCOPE = scopeField('lastmile', VERSION);
 /** Special parent values: the caller's span, and no parent. A request's own spans are numbered from 0. */
 const CALLER = -1;
-const NOBODY = -2;
+const NO_PARENT = -2;
 /** An upper bound on a span's size. The API and the schema of lastmile.yaml limit the length of names. */
-const SPAN_ROOM = 1024;
+const MAX_SPAN_BYTES = 1024;
 const WORD = 2 ** 32;
 
 /** The ids of the request whose spans are being written. */
@@ -64,7 +64,7 @@ class Ids {
 class Spans {
   readonly #resource: Uint8Array;
   readonly #ids: Ids;
-  #bytes = new Uint8Array(16 * SPAN_ROOM);
+  #bytes = new Uint8Array(16 * MAX_SPAN_BYTES);
   #view = new DataView(this.#bytes.buffer);
   #spanAt = 0;
   length = 0;
@@ -76,7 +76,7 @@ class Spans {
 
   /** `start` and `end` are Unix milliseconds. */
   begin(number: number, parent: number, start: number, end: number, fields: Uint8Array): void {
-    if (this.#bytes.length - this.length < SPAN_ROOM) this.#grow();
+    if (this.#bytes.length - this.length < MAX_SPAN_BYTES) this.#grow();
     const { view: ids, high, low } = this.#ids;
     this.#spanAt = this.length;
     // Reserve one byte for the tag and two for the length.
@@ -87,7 +87,7 @@ class Spans {
     this.length += 8;
     this.#id(0x1208, high, low + number);
     if (parent === CALLER) this.#id(0x2208, ids.getUint32(16), ids.getUint32(20));
-    else if (parent !== NOBODY) this.#id(0x2208, high, low + parent);
+    else if (parent !== NO_PARENT) this.#id(0x2208, high, low + parent);
     this.#time(0x39, start);
     this.#time(0x41, end);
     this.add(fields);
@@ -178,7 +178,7 @@ export class SpanBatch {
     if (this.#spans === 0) this.#origin = clockOrigin();
     const [gateway, broker, worker, origin] = [this.#gateway, this.#broker, this.#worker, this.#origin];
     this.#ids.begin(context);
-    const parent = context.parentId === undefined ? NOBODY : CALLER;
+    const parent = context.parentId === undefined ? NO_PARENT : CALLER;
     gateway.begin(0, parent, origin + trace.arrivedAt, origin + trace.departedAt, ofGateway(method));
     gateway.end(trace.reason);
     broker.begin(1, 0, origin + trace.receivedAt, origin + trace.answeredAt, ofBroker(method));
