@@ -1,4 +1,7 @@
-/** The freezes in force: of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and rules. */
+/**
+ * Tracks the active freezes of workloads, keys, tokens, trust domains, credentials, approvers, issuers, subjects and
+ * rules.
+ */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import type { RestrictionWrites } from './restriction-writes.ts';
@@ -18,22 +21,25 @@ export const FREEZE_KINDS = [
 export type FreezeKind = (typeof FREEZE_KINDS)[number];
 
 /**
- * The kill switch: durable in the store, asked in memory, so that no use waits for a store to know whether it is frozen.
- * A change is effective for the very next question, and every operation asks again just before it leaves for a token.
+ * The kill switch. Freezes are persisted in the store but checked in memory, so a key use never waits for the store. A
+ * change affects the next check, and every operation checks again just before it is dispatched to a token.
  *
- * Whatever the store answers, and whenever: a freeze holds from `put` on, and until the store has said that it is lifted.
+ * A freeze is active from the call to `put` until the store confirms its removal, even if the store is slow or fails.
  */
 export class Freezes {
   readonly #store: FreezeStore;
   readonly #writes: RestrictionWrites;
   readonly #rows = new Map<string, FreezeRow>();
   readonly #rules = new Set<string>();
-  /** Spares every use of a key the search for one. */
+  /** Lets key uses skip the lookup if no token has ever been frozen. */
   #hasHadTokens = false;
-  /** Of the devices that the token of this name in lastmile.yaml is and has been: a freeze of one of them is that token's. */
+  /**
+   * Returns the serials of the current and former devices of a configured token. A freeze on any of them applies to the
+   * token.
+   */
   serialsOf: (token: string) => readonly string[] = () => [];
 
-  /** @param rows what the store has */
+  /** @param rows the freezes in the store */
   constructor(store: FreezeStore, writes: RestrictionWrites, rows: readonly FreezeRow[]) {
     this.#store = store;
     this.#writes = writes;
@@ -46,7 +52,7 @@ export class Freezes {
     if (row.kind === 'rule') this.#rules.add(row.subject);
   }
 
-  /** These, and no others, hold from now on. Of two about the same, the later. */
+  /** Replaces all active freezes. If two rows have the same subject, the later one wins. */
   protected holdOnly(rows: readonly FreezeRow[]): void {
     this.#rows.clear();
     this.#rules.clear();
@@ -67,7 +73,7 @@ export class Freezes {
     return kind === 'token' ? this.ofToken(subject) !== undefined : this.#rows.has(`${kind} ${subject}`);
   }
 
-  /** A freeze that holds for the token of this name. */
+  /** Returns a freeze that applies to the named token, if any. */
   ofToken(name: string): FreezeRow | undefined {
     if (!this.#hasHadTokens) return undefined;
     for (const subject of [name, ...this.serialsOf(name)]) {
@@ -77,12 +83,12 @@ export class Freezes {
     return undefined;
   }
 
-  /** What a freeze of this token names. */
+  /** Returns the subject under which to freeze this token. */
   subjectFor(token: { readonly name: string; readonly knownSerial: string | undefined }): string {
     return token.name;
   }
 
-  /** By its id, its SPIFFE ID or its trust domain: an approver who has no SPIFFE ID is stopped by the first alone. */
+  /** Checks the approver's id, SPIFFE ID and trust domain. An approver without a SPIFFE ID can be frozen only by id. */
   isApproverFrozen({
     id,
     spiffeId,
@@ -99,7 +105,7 @@ export class Freezes {
     );
   }
 
-  /** Whether it holds at this broker of a cluster alone so far. */
+  /** Returns true if the freeze is pending replication, and so applies only on this broker. */
   isUnsent(_row: FreezeRow): boolean {
     return false;
   }
@@ -109,10 +115,11 @@ export class Freezes {
   }
 
   /**
-   * In force at once, and when it rejects too: who freezes in an emergency is not refused because a disk is full.
+   * Activates the freeze immediately, even if the promise rejects, so that a full disk cannot block an emergency
+   * freeze.
    *
-   * @throws Failure when it is in force, and not known to be in the state: that is written again until it is. Meanwhile its
-   *   entry alone outlives the broker
+   * @throws Failure if the freeze may not have been stored. The write is retried; until it succeeds, only the audit
+   * entry preserves the freeze across a restart
    */
   put(row: FreezeRow): Promise<void> {
     return this.#writes.restrict({
@@ -124,9 +131,9 @@ export class Freezes {
   }
 
   /**
-   * Whether it was lifted: not when somebody has frozen the same again since `row` was read, here or at another broker.
+   * Lifts a freeze. Returns false if the subject has been frozen again, on any broker, since `row` was read.
    *
-   * @throws what the store throws: then the freeze holds
+   * @throws the store's error; the freeze then stays active
    */
   async lift(row: FreezeRow): Promise<boolean> {
     const subject = subjectOf(row);
@@ -135,12 +142,12 @@ export class Freezes {
     try {
       newer = await this.#writes.allow(`freeze ${subject}`, () => this.#store.remove(row));
     } catch (error) {
-      // The answer may have got lost after the deed: what holds here has to hold after a restart.
+      // The removal may have committed although it failed here. Store the freeze again, so that it survives a restart.
       if (this.#rows.get(subject) === row)
         this.#writes.forbidAgain(`freeze ${subject}`, () => this.#store.put(row));
       throw error;
     }
-    // The store was asked, and others were heard meanwhile: a freeze that was put since is not the one that was lifted.
+    // A new freeze may have been added during the await, and must stay.
     if (this.#rows.get(subject) !== row) return false;
     this.#rows.delete(subject);
     if (row.kind === 'rule') this.#rules.delete(row.subject);

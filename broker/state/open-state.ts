@@ -5,13 +5,16 @@ import { dirname, join } from 'node:path';
 import { whyNotOpened } from '../common/fs/private-database.ts';
 import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './sqlite/database.ts';
 
-/** The copy of state.db from before the migration of this schema. The earlier release can run on it. */
+/**
+ * Returns the path of the copy of state.db made before migrating from `schema`. The earlier release can run on that
+ * copy.
+ */
 export function stateCopyPath(directory: string, schema: number): string {
   return join(directory, `state.schema-${schema}.db`);
 }
 
 /**
- * @param onCopy is told where the copy is, if one was needed
+ * @param onCopy receives the path of the copy, if one was made
  * @throws StateError as `StateStore` does, or if the copy cannot be written; state.db is not migrated then
  */
 export async function openState(directory: string, onCopy?: (copy: string) => void): Promise<StateStore> {

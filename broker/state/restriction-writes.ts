@@ -1,14 +1,14 @@
-/** Writes of what forbids something, and the order in which they and other work about the same are done. */
+/** Persists restrictive changes with retries, and serialises writes that concern the same subject. */
 
 import { whyNotStored } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 
-/** Work about the same thing is done one after the other, in the order in which it was asked for. */
+/** Runs tasks with the same key one at a time, in submission order. */
 export class SerialWork {
-  /** The last that was asked for about each; never rejects. */
+  /** The last task queued for each key. These promises never reject. */
   readonly #last = new Map<string, Promise<void>>();
 
-  /** After everything that was asked for about it before. */
+  /** Runs the task after all earlier tasks with the key `about`. */
   inTurn<T>(about: string, work: () => Promise<T>): Promise<T> {
     const before = this.#last.get(about);
     const result = before === undefined ? work() : before.then(work);
@@ -27,23 +27,29 @@ export class SerialWork {
     return this.#last.size === 0;
   }
 
-  /** Resolves when what was asked for so far is done. */
+  /** Resolves when all tasks queued so far have finished. */
   async settled(): Promise<void> {
     await Promise.all(this.#last.values());
   }
 }
 
 interface Restriction {
-  /** Writes with the same value are stored in order, and a later one replaces the retry of an earlier one. */
+  /**
+   * The ordering key. Writes with the same key are stored in order, and a later one replaces the retry of an earlier
+   * one.
+   */
   readonly about: string;
-  /** For the error message: `token a is drained`. */
+  /** Describes the change in the error message: `token a is drained`. */
   readonly outcome: string;
   readonly apply: () => void;
   /** Must be idempotent. */
   readonly write: () => Promise<unknown>;
 }
 
-/** The answer to a restrictive change that is in effect but not stored. Recovery finds its audit entry by `durable: no`. */
+/**
+ * The failure for a restrictive change that is in effect but not stored. Recovery finds its audit entry by `durable:
+ * no`.
+ */
 export function notDurable(outcome: string, cause: unknown): Failure {
   return new Failure(
     'AUDIT_UNAVAILABLE',
@@ -53,21 +59,21 @@ export function notDurable(outcome: string, cause: unknown): Failure {
 }
 
 /**
- * Writes of what forbids something. It holds in memory whether or not the store can be reached; what the store may lack is
- * written again until it has it.
+ * Stores restrictive changes. A restriction applies in memory even if the store is unavailable, and its write is
+ * retried until it succeeds.
  *
- * Writes about the same reach the store one after the other, in the order in which they were asked for: what was said last
- * is what the store ends with, however late it answers.
+ * Writes with the same key reach the store one at a time, in submission order. The last change therefore wins, however
+ * slowly the store responds.
  */
 export class RestrictionWrites {
-  /** What the store may lack, by what it is about. */
+  /** Unconfirmed writes, by key. */
   readonly #missing = new Map<string, () => Promise<unknown>>();
   readonly #work = new SerialWork();
 
   /**
-   * Durable when it resolves.
+   * Stores a restriction. It is durable when the promise resolves.
    *
-   * @throws what `write` throws: the next `settle` tries again, unless it is allowed before
+   * @throws the error of `write`. The next `settle` retries it, unless `allow` succeeds first
    */
   forbid(about: string, write: () => Promise<unknown>): Promise<void> {
     this.#missing.set(about, write);
@@ -78,9 +84,10 @@ export class RestrictionWrites {
   }
 
   /**
-   * The path of every restrictive change that an operator asks for: `apply` makes it effective in memory, then `write` stores it.
+   * Performs a restrictive change for an operator: `apply` activates it in memory, then `write` stores it. All such
+   * changes use this.
    *
-   * @throws Failure `notDurable` when the write fails. The change stays in effect, and `settle` retries the write
+   * @throws Failure `notDurable` if the write fails. The change stays in effect, and `settle` retries the write
    */
   async restrict({ about, outcome, apply, write }: Restriction): Promise<void> {
     apply();
@@ -91,12 +98,12 @@ export class RestrictionWrites {
     }
   }
 
-  /** The store may have lost it: the next `settle` writes it. */
+  /** Schedules a restriction that the store may have lost for the next `settle`. */
   forbidAgain(about: string, write: () => Promise<unknown>): void {
     this.#missing.set(about, write);
   }
 
-  /** It is allowed again: once the store has that, what was not written before is not to be. */
+  /** Stores the removal of a restriction. On success, cancels the pending retry of that restriction. */
   allow<T>(about: string, write: () => Promise<T>): Promise<T> {
     const before = this.#missing.get(about);
     return this.inTurn(about, async () => {
@@ -106,17 +113,17 @@ export class RestrictionWrites {
     });
   }
 
-  /** After everything that was asked for about it before. */
+  /** Runs the task after all earlier tasks with the key `about`. */
   inTurn<T>(about: string, write: () => Promise<T>): Promise<T> {
     return this.#work.inTurn(about, write);
   }
 
-  /** Whether the store has, and has answered, all that was asked for. */
+  /** True if the store has confirmed every write. */
   get isSettled(): boolean {
     return this.#missing.size === 0 && this.#work.isDone;
   }
 
-  /** Waits for what is under way and writes what the store may lack. @throws when it cannot be written */
+  /** Waits for running writes, then retries the unconfirmed ones. @throws the first error */
   async settle(): Promise<void> {
     await this.#work.settled();
     const errors: unknown[] = [];
@@ -131,7 +138,7 @@ export class RestrictionWrites {
     if (errors.length > 0) throw errors[0];
   }
 
-  /** The store has it, unless something else was said meanwhile. */
+  /** Marks `write` as confirmed, unless a newer write has replaced it. */
   #found(about: string, write: (() => Promise<unknown>) | undefined): void {
     if (this.#missing.get(about) === write) this.#missing.delete(about);
   }

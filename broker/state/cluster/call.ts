@@ -1,4 +1,4 @@
-/** A step of a port as data, and as the text that records carry. */
+/** Represents a call to a replicated method as data, and serialises it for journal records. */
 
 import type { RowsClass } from '../sqlite/database.ts';
 import { nameOfPort } from './ports.ts';
@@ -9,7 +9,7 @@ export interface Call {
   readonly parameters: readonly unknown[];
 }
 
-/** A call of one of the methods of `T`. */
+/** A call to one of the methods of `T`. */
 export type CallOf<T> = {
   [K in keyof T]: T[K] extends (...parameters: infer P) => unknown
     ? { readonly port: string; readonly method: K; readonly parameters: Readonly<P> }
@@ -25,16 +25,16 @@ export function callOf<T extends object, K extends keyof T & string>(
 }
 
 /**
- * JSON, in which a list begins with a word for what it stands for. Whatever can be iterated becomes an array; members that are
- * undefined are left out.
+ * Serialises a call as JSON, with non-JSON values and lists encoded as arrays that start with a type tag. Any iterable
+ * becomes a list, and undefined properties are omitted.
  *
- * @throws TypeError for a function, a symbol or an instance of a class: nothing is to arrive as something else
+ * @throws TypeError for a function, a symbol or a class instance, which would not survive a round trip
  */
 export function encodeCall({ port, method, parameters }: Call): string {
   return JSON.stringify([port, method, tagged(parameters)]);
 }
 
-/** @throws when it is not what `encodeCall` makes */
+/** @throws if `text` is not the output of `encodeCall` */
 export function decodeCall(text: string): Call {
   const [port, method, list] = JSON.parse(text) as readonly unknown[];
   const parameters = untagged(list);

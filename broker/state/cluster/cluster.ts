@@ -1,4 +1,4 @@
-/** What the rooms of a broker know of the other brokers. A broker that is alone has no `Cluster`. */
+/** The interface through which the broker's modules use the cluster. A standalone broker has no `Cluster`. */
 
 import type { RowsClass } from '../sqlite/database.ts';
 import type { Call, CallOf } from './call.ts';
@@ -7,90 +7,107 @@ import type { Durability } from './journal.ts';
 export const ASYNCHRONOUS_STANDBY =
   'fail-over may lose spends: the shared database has a standby, and no synchronous one; make it synchronous, or list it in cluster.database.never_promoted if it never takes over';
 
-/** Another broker of the cluster, by its last heartbeat. */
+/** Another broker in the cluster, as of its last heartbeat. */
 export interface Peer {
   readonly origin: string;
-  /** Milliseconds since then; infinite: there was none. */
+  /** Milliseconds since its last heartbeat, or infinity if it never sent one. */
   readonly silentMs: number;
-  /** It has said that it ends. */
+  /** True if it announced its shutdown. */
   readonly hasStopped: boolean;
-  /** It runs, and was heard in the last five seconds. */
+  /** True if it has not stopped and its last heartbeat is under five seconds old. */
   readonly isLive: boolean;
-  /** All records up to this one are in force there. */
+  /** It has applied all records up to this version. */
   readonly version: number;
-  /** By how much its clock is ahead of ours. */
+  /** How far its clock is ahead of the local clock. */
   readonly skewMs: number;
-  /** What its rooms have said with `Cluster.report`. Signed by it, and perhaps of another version of Lastmile. */
+  /**
+   * The values that it published with `Cluster.report`. They are signed, but may come from another version of Lastmile.
+   */
   readonly reports: Readonly<Record<string, unknown>>;
 }
 
 export interface Cluster {
-  /** Of this broker's log. */
+  /** The origin of this broker's audit log. */
   readonly origin: string;
-  /** Of the last record that this broker has gone by: its copy has that, unless it was put back. */
+  /**
+   * The version of the last record that this broker has acted on. The local replica has it, unless the replica was
+   * rolled back.
+   */
   readonly version: number;
-  /** Milliseconds since the rooms were known to go by all that the journal has. Up to half a second while all is well; may be infinite. */
+  /**
+   * Milliseconds since this broker was last known to have applied the whole journal. At most 500 when healthy; may be
+   * infinite.
+   */
   viewAgeMs(): number;
-  /** Why nothing shared can be spent or changed now, for operators; undefined: it can. */
+  /** The reason, for operators, why shared state cannot be written now. Undefined if it can. */
   readonly obstacle: string | undefined;
-  /** Undefined: the database has not been reached. */
+  /** Undefined until the database has been reached. */
   readonly durability: Durability | undefined;
   /**
-   * Whether this is the broker that does what falls due: the first listed one that is live and in touch. For a moment there may be
-   * none, or two: what a steward does has to be a conditional step.
+   * True on the leader, which runs scheduled work: the first listed broker that is live and can write to the database.
+   * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
    */
   readonly isSteward: boolean;
-  /** The other brokers that are listed. */
+  /** Returns the other brokers in `cluster.members`. */
   peers(): readonly Peer[];
   /**
-   * `listener` is called once at first, with no calls, and then whenever these tables were changed by calls that nobody here has been
-   * given the outcome of: those of other brokers, and own ones whose answer got lost. A call may have been refused by its method.
-   * No calls means that anything may have changed: a listener that has fallen far behind gets none, and must read its tables again.
-   * A listener that waits for I/O runs concurrently with other listeners, never with itself.
+   * Subscribes to changes of the tables of `Rows`. `listener` is called once initially, with an empty list. After that
+   * it gets each call whose outcome no local caller received: other brokers' calls, and this broker's calls whose
+   * response was lost. A listed call may have been refused by its method.
    *
-   * The view counts as fresh, and the change as confirmed, once it has resolved: it puts into force and starts what takes long. When it
-   * rejects it is called again. It may use ports; it may not wait for `catchUp` or `confirmed`.
+   * An empty list means that anything may have changed, and the listener must reload its tables. This also happens when
+   * it falls far behind. A listener that waits for I/O runs concurrently with other listeners, but never with itself.
+   *
+   * The replica counts as fresh, and the change as confirmed, only once the listener resolves. It should therefore
+   * apply the change and start slow work in the background. If it rejects, it is called again. It may use ports, but
+   * must not await `catchUp` or `confirmed`.
    */
   follow<T extends object>(
     Rows: RowsClass<T>,
     listener: (calls: readonly CallOf<T>[]) => void | Promise<void>,
   ): Disposable;
-  /** Restrictions of this broker that the journal lacks, also from before a restart. They hold here all the same. */
+  /**
+   * Returns this broker's restrictions that are pending replication, including those from before a restart. They
+   * already apply locally.
+   */
   unsent<T extends object>(Rows: RowsClass<T>): readonly CallOf<T>[];
-  /** How many there are, of all ports. */
+  /** The number of restrictions pending replication, across all ports. */
   readonly unsentCount: number;
-  /** Resolves when the rooms go by all that the journal has now. @throws Failure STATE_UNAVAILABLE */
+  /** Resolves once this broker has applied everything that is in the journal now. @throws Failure STATE_UNAVAILABLE */
   catchUp(): Promise<void>;
   /**
-   * Waits until all that this broker has done so far is in force at every other that is live, and by default for a second and a
-   * half at most. Never rejects.
+   * Waits until every live peer has applied this broker's changes so far, for at most `withinMs` (default 1.5 s). Never
+   * rejects.
    */
   confirmed(
     withinMs?: number,
   ): Promise<{ readonly confirmed: readonly Peer[]; readonly unconfirmed: readonly Peer[] }>;
   /** Adds a small JSON value to each heartbeat. */
   report(name: string, value: () => unknown): Disposable;
-  /** Sends a heartbeat now, and tells the others. */
+  /** Sends a heartbeat immediately, and notifies the peers. */
   announce(): void;
-  /** Called after each look at the database, failed ones too: twice a second, and when another broker announces. */
+  /**
+   * Calls `listener` after each poll of the database, even a failed one: twice a second, and whenever a peer announces.
+   */
   watch(listener: () => void): Disposable;
 }
 
-/** What operators can do when the database and the brokers disagree. */
+/** Operator actions for when the database and the brokers have diverged. */
 export interface ClusterRepair {
-  /** Listed brokers that have not said what they have since the database may have lost something. */
+  /** Returns the members that have not reported their records since a suspected database rollback. */
   awaited(): readonly string[];
   /**
-   * Ends the wait for these brokers, at all others. What they alone had seen is lost.
+   * Makes all brokers stop waiting for `origins`. Records that only those brokers had are lost.
    *
-   * @param alongside done in the same record, before anybody spends again
-   * @throws Failure CONFLICT when nothing is in doubt, or others are awaited too; STATE_UNAVAILABLE
+   * @param alongside calls to apply in the same record, before any broker consumes limits again
+   * @throws Failure CONFLICT if no rollback is suspected or other brokers are awaited too; STATE_UNAVAILABLE
    */
   goOnWithout(origins: readonly string[], alongside: readonly Call[]): Promise<void>;
   /**
-   * Replaces the journal in the database with this broker's copy; the others add what they have beyond.
+   * Replaces the journal in the database with this broker's replica. The other brokers then append any later records
+   * that they hold.
    *
-   * @throws Failure CONFLICT when the database is of another cluster; STATE_UNAVAILABLE
+   * @throws Failure CONFLICT if the database belongs to another cluster; STATE_UNAVAILABLE
    */
   rewriteJournal(): Promise<void>;
 }

@@ -1,14 +1,14 @@
-/** How long a broker of a cluster goes on with what it has last heard of the others. */
+/** Limits how long a clustered broker keeps serving from a stale replica. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from './cluster.ts';
 
 export interface Freshness {
-  /** Milliseconds; may be infinite. */
+  /** The replica's age in milliseconds. May be infinite. */
   ageMs(): number;
-  /** `cluster.grace` as it is in force, in milliseconds. */
+  /** The current value of `cluster.grace`, in milliseconds. */
   graceMs(): number;
-  /** A freeze, or a narrower policy, may have been waiting for so long that nothing is granted here any more. */
+  /** True if the replica is too old to authorise anything, because it may lack a freeze or a stricter policy. */
   isBeyondGrace(): boolean;
 }
 
@@ -20,7 +20,7 @@ export function freshnessOf(cluster: Pick<Cluster, 'viewAgeMs'>, graceMs: () => 
   };
 }
 
-/** One text for every key and rule, and without the cause: workloads are told it. */
+/** Workloads see this failure, so it omits the cause and is identical for every key and rule. */
 export function staleView(): Failure {
   return new Failure(
     'STATE_UNAVAILABLE',

@@ -1,19 +1,19 @@
 /**
- * What the brokers of a cluster ask of their database: to put signed records into one order, and to keep them.
+ * The interface to the cluster's database, which orders and stores signed records.
  *
- * It is trusted with that alone. Nothing that it answers is believed before the broker has checked it.
+ * The database is trusted for nothing else. The broker verifies everything that it reads from it.
  */
 
 import { hash } from 'node:crypto';
 
-/** A place in the journal: so many records since the cluster was founded, and the hash over all of them. */
+/** A position in the journal: the number of records since the cluster was founded, and the hash chain over them. */
 export interface Position {
   readonly version: number;
   /** SHA-256, in hexadecimal. */
   readonly root: string;
 }
 
-/** What a broker has said: a record, a heartbeat, or what a snapshot is. */
+/** A message that a broker has signed: a record, a heartbeat or a snapshot descriptor. */
 export interface Signed {
   readonly origin: string;
   readonly body: Uint8Array;
@@ -25,65 +25,67 @@ export interface StoredRecord extends Signed {
   readonly version: number;
 }
 
-/** Of a record: the SHA-256 of its body, in hexadecimal. No two in the journal have the same. */
+/** Returns the SHA-256 of the record's body, in hexadecimal. Ids are unique within the journal. */
 export function recordId({ body }: Pick<Signed, 'body'>): string {
   return hash('sha256', body);
 }
 
-/** SHA-256 of the 32 bytes of the root before and the 32 of the record's id. */
+/** Extends the hash chain: SHA-256 over the previous root and the record's id, 32 bytes each. */
 export function nextRoot(root: string, id: string): string {
   return hash('sha256', Buffer.from(root + id, 'hex'));
 }
 
 /**
- * What becomes of a commit when the database fails over.
+ * Whether a commit survives a database failover.
  *
  * - `single`: there is no standby.
- * - `synchronous`: a standby has it before it is answered.
- * - `asynchronous`: there is a standby, and it may lack it.
- * - `standby-away`: commits would wait for a standby that is not there.
+ * - `synchronous`: a standby has each commit before it is acknowledged.
+ * - `asynchronous`: there is a standby, but it may lack recent commits.
+ * - `standby-away`: commits would block on a synchronous standby that is disconnected.
  */
 export type Durability = 'single' | 'synchronous' | 'asynchronous' | 'standby-away';
 
-/** The journal at one moment, from a broker's position on. */
+/** A consistent read of the journal, starting after a given version. */
 export interface Page {
-  /** Another one whenever the database may have lost what it had answered: a fail-over, a restore, `rewrite`. */
+  /** Changes whenever the database may have lost acknowledged commits: on a failover, a restore or a `rewrite`. */
   readonly epoch: string;
-  /** Whose it is; undefined: it is empty, and all versions are 0. */
+  /**
+   * The id of the cluster that owns the journal. Undefined if the journal is empty, in which case all versions are 0.
+   */
   readonly cluster: string | undefined;
-  /** Records up to this version are pruned; its root is kept. */
+  /** Records up to this version have been pruned. The root at this version is kept. */
   readonly base: number;
   readonly head: Position;
-  /** At the version that was asked from; undefined: that is below `base` or above `head`. */
+  /** The root at the requested version. Undefined if that version is below `base` or above `head`. */
   readonly rootAtFrom: string | undefined;
-  /** Those after that version, in order. There may be more, up to `head`. */
+  /** The records after the requested version, in order. The list may stop before `head`. */
   readonly records: readonly StoredRecord[];
 }
 
 export interface Look extends Page {
   readonly durability: Durability;
-  /** The last of each origin, and how long ago it was written, by the database's clock. */
+  /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
-  /** Of the snapshot; undefined: there is none. */
+  /** Undefined if there is no snapshot. */
   readonly snapshotVersion: number | undefined;
 }
 
 interface Appending {
-  /** Nothing is appended unless the journal is of this epoch and has this position. */
+  /** The append is conditional: the journal must have this epoch and contain the position `from`. */
   readonly epoch: string;
   readonly from: Position;
-  /** One whose id is there already is passed over. */
+  /** Records whose id is already in the journal are skipped. */
   readonly records: readonly Signed[];
-  /** Nor unless `from` is the head: they are put back where they were. */
+  /** Also requires `from` to be the head. Used to restore lost records at their original versions. */
   readonly isAtHead: boolean;
-  /** Those who listen are told the new version. */
+  /** Notifies listeners of the new version. */
   readonly isUrgent: boolean;
-  /** False: it is answered once the primary has it. */
+  /** If false, the call returns as soon as the primary has committed. */
   readonly waitsForStandby: boolean;
 }
 
 interface Rewriting {
-  /** Nothing is done unless the journal is still of this epoch, and its head at this version. */
+  /** The rewrite is conditional: the journal must still have this epoch and `headVersion`. */
   readonly epoch: string;
   readonly headVersion: number;
   readonly cluster: string;
@@ -100,12 +102,13 @@ export interface Snapshot {
 export class JournalError extends Error {
   override readonly name = 'JournalError';
   /**
-   * `away`: nothing was done. `unknown`: it may have been, or may yet be. `unfit`: this database cannot be used whoever waits,
-   * as with a schema of a newer version.
+   * - `away`: the operation had no effect.
+   * - `unknown`: it may have taken effect, or may still do so.
+   * - `unfit`: the database is unusable and retrying cannot help, as when its schema is too new.
    */
   readonly kind: 'away' | 'unknown' | 'unfit';
 
-  /** @param message for operators, and with no secret in it */
+  /** @param message shown to operators, so it must not contain secrets */
   constructor(kind: JournalError['kind'], message: string, options?: ErrorOptions) {
     super(message, options);
     this.kind = kind;
@@ -113,23 +116,30 @@ export class JournalError extends Error {
 }
 
 /**
- * Each method is one step, durable when it resolves, and ends within a few seconds whatever the network does. All reject with
- * `JournalError`. A broker has one call under way at a time, and beside it one about the snapshot.
+ * Each method is atomic, is durable when it resolves, and settles within a few seconds even if the network hangs. All
+ * reject with `JournalError`. A broker makes one call at a time, plus at most one concurrent snapshot or prune call.
  */
 export interface Journal {
   look(fromVersion: number): Promise<Look>;
-  /** The page is that from `from` on, afterwards: whether a record was appended is seen in it, or in a later one. */
+  /**
+   * Returns the page after `from`, read after the append. That page, or a later one, shows whether a record was
+   * appended.
+   */
   append(appending: Appending): Promise<Page>;
-  /** Replaces that of its origin. Waits for no standby. @param isUrgent those who listen are told */
+  /** Replaces the broker's previous heartbeat, without waiting for a standby. `isUrgent` notifies listeners. */
   beat(heartbeat: Signed, isUrgent: boolean): Promise<void>;
-  /** Removes all records, heartbeats and the snapshot, and begins a new epoch at `base`. Waits for no standby. */
+  /**
+   * Deletes all records, heartbeats and the snapshot, and starts a new epoch at `base`. Does not wait for a standby.
+   */
   rewrite(rewriting: Rewriting): Promise<void>;
   snapshot(): Promise<Snapshot | undefined>;
-  /** Replaces the one that is there, unless that is of a higher version. */
+  /** Replaces the stored snapshot, unless that has a higher version. */
   putSnapshot(snapshot: Snapshot): Promise<void>;
-  /** Makes this version the base, where it is above the base and not above that of the snapshot. */
+  /**
+   * Advances the base to `version`, provided that it is above the current base and not above the snapshot's version.
+   */
   prune(version: number): Promise<void>;
-  /** `notice` is called when something urgent has happened, as far as the database can tell this broker. */
+  /** Calls `notice` after an urgent write. Delivery is best effort. */
   listen(notice: () => void): void;
   close(): Promise<void>;
 }

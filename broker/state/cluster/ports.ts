@@ -1,9 +1,10 @@
 /**
- * What the brokers of a cluster share, and how each step is taken.
+ * Lists the replicated tables, and how each of their methods is executed in a cluster.
  *
- * A step that changes something is written into the journal by name, and every broker runs it on its own copy, in the journal's
- * order. So such a method goes by its parameters and the shared tables alone (no clock and no random number that decides, no table
- * of `OWN_TABLES`), and once released it keeps its name and its meaning: brokers of two versions run it side by side.
+ * A write is appended to the journal by method name, and every broker runs it on its replica in journal order. Such a
+ * method must be deterministic: its result may depend only on its parameters and the shared tables, not on a clock, a
+ * random number or `OWN_TABLES`. Once released, it must keep its name and behaviour, because brokers of two versions
+ * run it side by side.
  */
 
 import type { RowsClass } from '../sqlite/database.ts';
@@ -32,12 +33,14 @@ import { WindowRows } from '../tables/window-rows.ts';
 import { WriteRows } from '../tables/writes.ts';
 
 /**
- * - `local`: on this broker's copy as it is, also without the database. It may write own tables, and no shared one.
- * - `fresh`: the same, once the copy has all that the journal had when it was asked. Refused without the database.
- * - `spend`: through the journal. The others find it within half a second, and before any step of their own.
- * - `change`: the same, and the others are told at once.
- * - `restrict`: a `change` that only takes away, and that may be run twice. It waits for no standby; when it is refused it is kept on
- *   this broker's disk, and sent before anything else once that can be done.
+ * How a method is executed.
+ *
+ * - `local`: runs on the local replica, even without the database. It may write only the broker's own tables.
+ * - `fresh`: like `local`, after catching up with the journal. Refused without the database.
+ * - `spend`: goes through the journal. Peers apply it within half a second, and before any write of their own.
+ * - `change`: like `spend`, and notifies the peers immediately.
+ * - `restrict`: a restrictive, idempotent `change`. It does not wait for a standby. If it cannot be sent, it stays in
+ *   the local outbox and is sent first once the database is back.
  */
 export type Step = 'local' | 'fresh' | 'spend' | 'change' | 'restrict';
 
@@ -50,7 +53,7 @@ function port<T extends object>(Rows: RowsClass<T>, steps: NoInfer<Record<keyof 
   return { Rows, steps };
 }
 
-/** By the name that records have for them. */
+/** The keys are the port names in journal records. */
 export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   approvals: port(ApprovalRows, {
     inStates: 'local',
@@ -120,7 +123,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   guards: port(GuardRows, {
     progress: 'local',
     heads: 'local',
-    // With no uses: it notes how far this broker's log was read.
+    // Called without uses, so it only stores how far this broker's audit log has been read.
     absorb: 'local',
     lacking: 'local',
     add: 'restrict',
@@ -154,13 +157,13 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
     text: 'local',
     change: 'change',
     propose: 'change',
-    // It may be run twice, and a cluster is founded also on a database that lacks its standby.
+    // It is idempotent, and founding a cluster must work while the database's standby is missing.
     found: 'restrict',
   }),
-  // The secret is made before a cluster is founded, and only read from then on.
+  // The secret is created before the cluster is founded, and is only read afterwards.
   requests: port(RequestRows, {
     secret: 'local',
-    // What goes by it writes on condition that the row is still that.
+    // A stale read is safe, because later writes are conditional on the row being unchanged.
     find: 'local',
     isOvertaken: 'local',
     hasSurplus: 'local',
@@ -218,7 +221,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   writes: port(WriteRows, { refusal: 'local', within: 'spend', write: 'spend', reserve: 'spend' }),
 };
 
-/** Tables of one broker alone, and why no other has a use for them. Every other table is shared. */
+/** The tables that are local to one broker, each with the reason. All other tables are replicated. */
 export const OWN_TABLES: Readonly<Record<string, string>> = {
   token_device: 'which devices a name in lastmile.yaml has stood for is a matter of that machine too',
   login_attempt:
@@ -242,14 +245,14 @@ export const OWN_TABLES: Readonly<Record<string, string>> = {
 
 const NAMES = new Map(Object.entries(SHARED_PORTS).map(([name, { Rows }]) => [Rows, name]));
 
-/** @throws Error when these tables are not shared */
+/** @throws Error if `Rows` is not replicated */
 export function nameOfPort(Rows: RowsClass): string {
   const name = NAMES.get(Rows);
   if (name === undefined) throw new Error(`${Rows.name} is not among the shared ports`);
   return name;
 }
 
-/** Undefined: this version does not know it. */
+/** Returns undefined for a method that this version does not know. */
 export function stepOf(name: string, method: string): Step | undefined {
   const steps = Object.hasOwn(SHARED_PORTS, name) ? SHARED_PORTS[name]?.steps : undefined;
   return steps !== undefined && Object.hasOwn(steps, method) ? steps[method] : undefined;

@@ -1,4 +1,4 @@
-/** A broker's copy of what its cluster shares: the shared tables of its own file, and the records that made them what they are. */
+/** A broker's local replica: the shared tables in its SQLite file, and the journal records that produced them. */
 
 import { randomBytes } from 'node:crypto';
 import { StateError, type StateStore } from '../sqlite/database.ts';
@@ -9,25 +9,28 @@ import { type Call, decodeCall } from './call.ts';
 import { nextRoot, type Position, recordId, type StoredRecord } from './journal.ts';
 import { OWN_TABLES, SHARED_PORTS } from './ports.ts';
 
-/** What a broker remembers of the database. */
+/** The broker's persisted knowledge of the database. */
 export interface Remembered {
-  /** Its name, a space, and a random id from its founding. */
+  /** The cluster's name, a space, and a random id generated at its founding. */
   readonly cluster: string;
-  /** Empty: none was seen yet. */
+  /** Empty until the first epoch is seen. */
   readonly epoch: string;
-  /** The database may have lost something, and not every broker has said since what it has. */
+  /** True during rollback recovery: the database may have lost records, and not all peers have reported theirs. */
   readonly isInDoubt: boolean;
-  /** Of a heartbeat that the database has taken. */
+  /** The number of a heartbeat that the database has acknowledged. */
   readonly beat: number;
-  /** When the copy was known to lack nothing: milliseconds of the Unix epoch. */
+  /** When the replica was last known to be current, in Unix milliseconds. */
   readonly freshAt: number;
 }
 
-/** What a call has returned or thrown: the same at every broker. */
+/** The result or error of a call, which is the same on every broker. */
 export type Outcome = { readonly value: unknown } | { readonly error: unknown };
 
 const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
-/** What comes of a step's parameters and the rows: TOOBIG, CONSTRAINT, MISMATCH and RANGE of sqlite.org/rescode.html. */
+/**
+ * SQLite errors that depend only on parameters and rows: TOOBIG, CONSTRAINT, MISMATCH and RANGE
+ * (sqlite.org/rescode.html).
+ */
 const OF_THE_STEP = [18, 19, 20, 25];
 
 export class Replica {
@@ -39,7 +42,7 @@ export class Replica {
     this.#ports = new Map(Object.entries(SHARED_PORTS).map(([name, { Rows }]) => [name, new Rows(store)]));
   }
 
-  /** Undefined: this state is of no cluster. */
+  /** Returns undefined if the state does not belong to a cluster. */
   remembered(): Remembered | undefined {
     const row = this.store
       .sql('SELECT cluster, epoch, in_doubt AS isInDoubt, beat, fresh_at AS freshAt FROM cluster_copy')
@@ -53,7 +56,7 @@ export class Replica {
       .run(cluster, epoch, Number(isInDoubt), beat, Math.floor(freshAt));
   }
 
-  /** What this state has becomes version 0 of a new cluster. */
+  /** Makes the current state version 0 of a new cluster. */
   found(name: string): void {
     this.store.transaction(() => {
       new RequestRows(this.store).secret();
@@ -64,7 +67,9 @@ export class Replica {
     });
   }
 
-  /** Within a transaction, once the shared tables are those of this position. */
+  /**
+   * Restarts the local journal at this position. Call it in a transaction, once the shared tables match the position.
+   */
   beginAt(cluster: string, { version, root }: Position): void {
     this.store.sql('DELETE FROM cluster_record').run();
     this.store.sql("INSERT INTO cluster_record VALUES (?, ?, '', x'', x'')").run(version, root);
@@ -72,7 +77,10 @@ export class Replica {
     this.protect();
   }
 
-  /** From now on nothing changes a shared table but a record: not a replay of the log, and not a tool that opens the file. */
+  /**
+   * Installs triggers so that only journal records can change shared tables. They also block audit log recovery and
+   * external tools.
+   */
   protect(): void {
     this.store.transaction(() => {
       for (const table of this.sharedTables())
@@ -86,12 +94,12 @@ export class Replica {
     });
   }
 
-  /** The state goes on by itself with what it has. What was not sent is done here. */
+  /** Converts the replica to a standalone state, and applies the contents of the outboxes locally. */
   leave(): void {
     this.store.transaction(() => {
       for (const table of this.sharedTables())
         for (const event of EVENTS) this.store.sql(`DROP TRIGGER IF EXISTS shared_${event}_${table}`).run();
-      // First: one of the calls may revoke them.
+      // Add the certificates first, because a pending call may revoke them.
       const issued = new UnsentCertificateRows(this.store);
       new CertificateRows(this.store).add(
         issued.first(Number.MAX_SAFE_INTEGER).map(({ certificate }) => certificate),
@@ -115,7 +123,7 @@ export class Replica {
     return this.#end('DESC');
   }
 
-  /** The oldest position from which on it has the records. */
+  /** The oldest position after which all records are stored locally. */
   get base(): Position {
     return this.#end('ASC');
   }
@@ -141,14 +149,14 @@ export class Replica {
       .all(version, limit) as unknown as StoredRecord[];
   }
 
-  /** Makes this version the base. */
+  /** Deletes the records before `version`, which becomes the base. */
   prune(version: number): void {
     this.store
       .sql('DELETE FROM cluster_record WHERE version < ?')
       .run(Math.min(version, this.position.version));
   }
 
-  /** Of the last record of this origin that counted; 0: it has sent none. */
+  /** Returns the sequence number of this origin's last effective record, or 0 if it has none. */
   numberOf(origin: string): number {
     return Number(
       this.store.sql('SELECT number FROM cluster_origin WHERE origin = ?').get(origin)?.['number'] ?? 0,
@@ -156,11 +164,12 @@ export class Replica {
   }
 
   /**
-   * Within a transaction: takes the next record, whose signature and basis were checked.
+   * Stores and applies the next record. The caller opens a transaction, and has verified the signature and basis.
    *
-   * @param number among those of its origin. One that is not above the last does nothing: its broker had given it up
-   * @returns an outcome for each call; undefined: it did nothing
-   * @throws when the file cannot be written: no other broker would have come to that
+   * @param number the record's sequence number. If it is not above its origin's last one, the record was abandoned and
+   * has no effect
+   * @returns the outcome of each call, or undefined if the record had no effect
+   * @throws on a local storage error, which is not an outcome because other brokers would not get it
    */
   apply(record: StoredRecord, number: number, calls: readonly Call[]): readonly Outcome[] | undefined {
     const { version, origin, body, signature } = record;
@@ -181,13 +190,13 @@ export class Replica {
     });
   }
 
-  /** On this copy alone. */
+  /** Runs a call on the local replica only. */
   run({ port, method, parameters }: Call): unknown {
     const rows = this.#ports.get(port) as Record<string, (...parameters: readonly unknown[]) => unknown>;
     return rows[method]!(...parameters);
   }
 
-  /** Restrictions that the journal may lack, the oldest first, as `encodeCall` writes them. */
+  /** Returns the outbox: encoded restrictions that may not be in the journal yet, oldest first. */
   unsent(): readonly string[] {
     return this.store
       .sql('SELECT call FROM cluster_unsent ORDER BY place')
@@ -204,7 +213,10 @@ export class Replica {
   }
 }
 
-/** A full disk, say; unlike a constraint that is broken, or what the method throws itself. */
+/**
+ * Returns true for a local error such as a full disk, and false for a constraint violation or an error thrown by the
+ * method.
+ */
 function isOfThisMachine(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { errcode } = error as { readonly errcode?: number };

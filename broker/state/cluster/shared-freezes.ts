@@ -1,4 +1,4 @@
-/** The freezes in force at one broker of a cluster: those of the journal, and its own that the journal lacks. */
+/** The active freezes on a clustered broker: those in the journal, and its own that are pending replication. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { Freezes, subjectOf } from '../freezes.ts';
@@ -9,26 +9,26 @@ import { type FreezeRow, FreezeRows, type FreezeStore } from '../tables/freeze-r
 import type { Cluster } from './cluster.ts';
 
 interface Sending {
-  /** Before this start, a freeze could not be sent; it may have been since. */
+  /** True if a freeze could not be sent before this start. It may have been sent since. */
   readonly wasHeldUp: boolean;
-  /** The journal has all that it lacked. */
+  /** Called once all delayed freezes are in the journal. */
   readonly onSent: () => void;
 }
 
 /**
- * The journal's order decides between a freeze and its lifting. A freeze that cannot be sent is the cluster's to keep and to send
- * once: written again from here, it would undo what another broker has lifted since.
+ * Journal order decides between a freeze and an unfreeze. The cluster's outbox keeps an unsent freeze and sends it
+ * once. This class must not retry it too, because that could undo another broker's later unfreeze.
  */
 export class SharedFreezes extends Freezes implements Disposable {
   readonly #copy: FreezeRows;
   readonly #port: FreezeStore;
   readonly #cluster: Pick<Cluster, 'unsent'>;
   readonly #writes: RestrictionWrites;
-  /** Not known to be on this broker's disk, by subject. */
+  /** Freezes not yet known to be on the local disk, by subject. */
   readonly #unkept = new Map<string, FreezeRow>();
   readonly #following: Disposable;
   readonly #onSent: () => void;
-  /** A freeze could not be sent at once, and `onSent` has not been called since. */
+  /** True if a freeze could not be sent immediately, until `onSent` is called. */
   #wasHeldUp: boolean;
 
   constructor(
@@ -49,7 +49,7 @@ export class SharedFreezes extends Freezes implements Disposable {
     this.#following = cluster.follow(FreezeRows, () => this.#read());
   }
 
-  /** In one turn of the event loop: between two, a freeze may move from the unsent into the copy. */
+  /** Must be synchronous, because a freeze can move from the outbox to the replica between event loop turns. */
   #read(): void {
     const own = [...this.#unsent(), ...this.#unkept.values()];
     this.holdOnly([...this.#copy.all(), ...own]);
@@ -66,12 +66,15 @@ export class SharedFreezes extends Freezes implements Disposable {
     return this.#wasHeldUp && this.#unsent().some((unsent) => subjectOf(unsent) === subjectOf(row));
   }
 
-  /** Other brokers may call it otherwise, and another token by its name. */
+  /** Prefers the serial, because token names are local: a peer may use another name, or this name for another token. */
   override subjectFor(token: Parameters<Freezes['subjectFor']>[0]): string {
     return token.knownSerial ?? token.name;
   }
 
-  /** Resolves also when the database is away: it holds here then, over a restart too, and `Cluster.confirmed` names nobody. */
+  /**
+   * Succeeds even if the database is down. The freeze then applies locally and survives a restart, and
+   * `Cluster.confirmed` reports no peer.
+   */
   override async put(row: FreezeRow): Promise<void> {
     const subject = subjectOf(row);
     await this.#writes.restrict({
@@ -94,7 +97,7 @@ export class SharedFreezes extends Freezes implements Disposable {
     });
   }
 
-  /** @throws Failure STATE_UNAVAILABLE: it holds until the journal is seen to have its lifting */
+  /** @throws Failure STATE_UNAVAILABLE; the freeze stays active until its removal appears in the journal */
   override async lift(row: FreezeRow): Promise<boolean> {
     const subject = subjectOf(row);
     const newer = await this.#writes.allow(`freeze ${subject}`, () => this.#port.remove(row));

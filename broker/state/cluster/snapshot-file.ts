@@ -1,4 +1,6 @@
-/** The content of a snapshot: the state's own file without what is this broker's alone, compressed with gzip. */
+/**
+ * Creates and installs snapshot content: the state's SQLite file without the broker's local rows, compressed with gzip.
+ */
 
 import { readFile, writeFile } from 'node:fs/promises';
 import { promisify } from 'node:util';
@@ -8,7 +10,7 @@ import type { Position } from './journal.ts';
 import { OWN_TABLES } from './ports.ts';
 import { Replica } from './replica.ts';
 
-/** @param file for the time that it takes, in a directory that nobody else can read */
+/** @param file a temporary file, in a directory that other users cannot read */
 export async function takeSnapshot(
   { store }: Replica,
   file: string,
@@ -18,7 +20,7 @@ export async function takeSnapshot(
   await store.copyTo(file);
   const copy = cleanup.adopt(new StateStore(file), (open) => open.close());
   const { position } = new Replica(copy);
-  // What is deleted is overwritten with zeros, which take no room once compressed.
+  // Overwrite deleted rows with zeros, which compress to almost nothing.
   copy.sql('PRAGMA secure_delete = ON').run();
   copy.sql('PRAGMA synchronous = OFF').run();
   for (const table of Object.keys(OWN_TABLES))
@@ -28,9 +30,9 @@ export async function takeSnapshot(
 }
 
 /**
- * Replaces all shared tables, or none. To be called with content that a broker of the cluster has signed, and no other.
+ * Replaces all shared tables atomically. The caller must have verified that a cluster member signed the content.
  *
- * @throws StateError when it is of a newer version, or lacks records that this state has
+ * @throws StateError if the snapshot has a newer schema, or lacks records that this state has
  */
 export async function installSnapshot(
   replica: Replica,
@@ -42,7 +44,7 @@ export async function installSnapshot(
   cleanup.defer(() => removeStateCopy(file));
   await removeStateCopy(file);
   await writeFile(file, await promisify(gunzip)(snapshot.content), { mode: 0o600, flag: 'wx' });
-  // Brings it to this version's schema.
+  // Opening the file migrates it to the current schema.
   new StateStore(file).close();
   store.sql('ATTACH ? AS snapshot').run(file);
   cleanup.defer(() => void store.sql('DETACH snapshot').run());

@@ -1,10 +1,9 @@
 /**
- * The broker's durable state: opened, brought up to date, and changed in transactions. Its tables are in the files beside
- * this one, a group each.
+ * Opens and migrates the broker's state database, and runs transactions on it. The table classes are in ../tables.
  *
- * One SQLite file, WAL, synchronous=FULL: what a method has returned from is on disk. Owned by the one broker
- * process that opened it (an exclusive lock is held for as long as it runs). Nothing here grants anything by
- * itself: policy decides, the log tells.
+ * The state is one SQLite file in WAL mode with synchronous=FULL, so a write is durable when its method returns. The
+ * broker holds an exclusive lock on it while it runs. The state grants nothing by itself: the policy makes decisions,
+ * and the audit log records them.
  */
 
 import { rm, writeFile } from 'node:fs/promises';
@@ -20,12 +19,12 @@ export class StateError extends Error {
   override readonly name = 'StateError';
 }
 
-/** `PRAGMA user_version` of a state that this version has opened. */
+/** The current schema version, stored in `PRAGMA user_version`. */
 export const STATE_SCHEMA: number = MIGRATIONS.length;
 
 /**
- * Earlier versions named a PIN command with its arguments. One that writes for its successor in an upgrade leaves rows under both
- * names: the outcome that forbids more counts.
+ * Removes the arguments that earlier versions included in a PIN command's name. During an upgrade, an older broker can
+ * leave rows under both names; the more restrictive outcome wins.
  */
 const RENAME_PIN_COMMANDS = `
   INSERT INTO login_attempt (token_serial, pin_reference, outcome, at, number)
@@ -37,31 +36,34 @@ const RENAME_PIN_COMMANDS = `
   UPDATE token_pin SET old = without_arguments(old), next = without_arguments(next)
     WHERE old <> without_arguments(old) OR next <> without_arguments(next);`;
 
-/** `LMst`. */
+/** The application id is `LMst` in ASCII. */
 const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'freeze', 'login_attempt'] };
 
-/** `PRAGMA application_id` of a state that a broker can open, and of one in a backup, `LMbk`, which no version does. */
+/**
+ * The `PRAGMA application_id` of a live state, and of a state inside a backup (`LMbk`), which no broker version opens.
+ */
 export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as const;
 
-/** A class of tables, as ports know it. */
+/** The constructor of a class that accesses a group of tables. */
 export type RowsClass<T extends object = object> = new (store: StateStore) => T;
 
-/** Takes the steps of ports where several brokers share them. */
+/** Executes port calls in a cluster. */
 export interface Sharing {
-  /** @throws Failure STATE_UNAVAILABLE; what the method throws */
+  /** @throws Failure STATE_UNAVAILABLE, or the method's own error */
   call(Rows: RowsClass, method: string, parameters: readonly unknown[]): Promise<unknown>;
 }
 
 export class StateStore {
-  /** Set while the broker is one of a cluster: see `portOf`. */
+  /** Set while the broker is in a cluster: see `portOf`. */
   sharing: Sharing | undefined;
   #db!: DatabaseSync;
   #isApplying = false;
   readonly #statements = new Map<string, StatementSync>();
 
   /**
-   * @param schema `as it is`: for whoever only reads, so that an older version can still go on with it
-   * @throws StateError when another broker has it open, or it was written by a newer version or by something else
+   * @param schema `as it is` skips migration. Use it for read-only access, so that an older version can still open the
+   * file
+   * @throws StateError if another broker has the file open, or if a newer version or another application wrote it
    */
   constructor(file: string, schema: 'brought up to date' | 'as it is' = 'brought up to date') {
     this.#open(file, schema);
@@ -94,7 +96,7 @@ export class StateStore {
         `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'which is not known'}, schema ${found}, and ${VERSION} knows ${MIGRATIONS.length}): run that version, or put back the copy of state.db from before the upgrade; what was shut out since is put right from the log`,
       );
     }
-    // All or none: after a failure the version before can still open it.
+    // Migrate atomically, so that the previous version can still open the file after a failure.
     if (found < MIGRATIONS.length)
       this.transaction(() => {
         for (const migration of MIGRATIONS.slice(found)) this.#db.exec(migration);
@@ -106,7 +108,10 @@ export class StateStore {
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }
 
-  /** What is called within another one is durable with that, or not at all; when it throws, it alone is undone. */
+  /**
+   * Runs `body` in a transaction. A nested call uses a savepoint: it commits with the outer one, but an error rolls
+   * back only its own changes.
+   */
   transaction<T>(body: () => T): T {
     const isInner = this.#db.isTransaction;
     this.sql(isInner ? 'SAVEPOINT inner' : 'BEGIN IMMEDIATE').run();
@@ -115,13 +120,13 @@ export class StateStore {
       this.sql(isInner ? 'RELEASE inner' : 'COMMIT').run();
       return result;
     } catch (cause) {
-      // On a full disk SQLite has rolled back already, and to be told so would hide why.
+      // On a full disk SQLite has already rolled back, and the error from a second rollback would hide the cause.
       if (this.#db.isTransaction) this.#db.exec(isInner ? 'ROLLBACK TO inner; RELEASE inner' : 'ROLLBACK');
       throw cause;
     }
   }
 
-  /** In the state of a cluster's broker, triggers refuse every change of a shared table but those made within this. */
+  /** Lets `body` change shared tables. In a cluster, triggers reject such changes anywhere else. */
   applying<T>(body: () => T): T {
     const before = this.#isApplying;
     this.#isApplying = true;
@@ -132,7 +137,7 @@ export class StateStore {
     }
   }
 
-  /** For the files of this folder that own tables; what they return from is on disk, as everything here. */
+  /** Returns a cached prepared statement, for the table classes. */
   sql(text: string): StatementSync {
     let statement = this.#statements.get(text);
     if (statement === undefined) {
@@ -142,19 +147,21 @@ export class StateStore {
     return statement;
   }
 
-  /** Writes a consistent copy, off the event loop, while the state stays in use. To be awaited before `close`. */
+  /** Writes a consistent copy off the event loop, while the state stays in use. Await it before calling `close`. */
   async copyTo(file: string): Promise<void> {
     await removeStateCopy(file);
     await writeFile(file, '', { mode: 0o600, flag: 'wx' });
     await backup(this.#db, file);
   }
 
-  /** Every write throws from now on, until `switchTo`. */
+  /** Makes every write throw until the next `switchTo`. */
   makeReadOnly(): void {
     this.#db.exec('PRAGMA query_only = ON');
   }
 
-  /** Closes its file and opens another: everything that was built on this store goes on with that. @throws StateError */
+  /**
+   * Closes the current file and opens `file`. All objects built on this store then use the new file. @throws StateError
+   */
   switchTo(file: string): void {
     this.close();
     this.#open(file, 'brought up to date');

@@ -1,6 +1,6 @@
-/** The tables of the state, as they came to be. */
+/** The schema migrations of the state database. */
 
-/** One array element a version of the schema; never edited once released. */
+/** Each element is one schema version. Never edit a released one. */
 export const MIGRATIONS: readonly string[] = [
   `
   CREATE TABLE key_version (
@@ -42,7 +42,7 @@ export const MIGRATIONS: readonly string[] = [
     what TEXT PRIMARY KEY, entries INTEGER NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // One object is one key. What was found on a token outlives the broker that found it.
+  // A token object belongs to one key. Findings about a token survive a restart.
   `
   CREATE UNIQUE INDEX one_owner ON token_object (token_serial, cka_id);
   CREATE TABLE token_finding (
@@ -52,11 +52,11 @@ export const MIGRATIONS: readonly string[] = [
     origin TEXT PRIMARY KEY, tree_size INTEGER NOT NULL, root_hash TEXT NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // What an operator took out of service stays out when the broker restarts.
+  // Drains survive a restart.
   `
   CREATE TABLE token_drain (name TEXT PRIMARY KEY, at TEXT NOT NULL) STRICT, WITHOUT ROWID;
   `,
-  // Keys that are there were made before anybody could say so.
+  // Existing keys predate this option, so raw signing is off for them.
   `
   ALTER TABLE key_version ADD COLUMN raw_signing INTEGER NOT NULL DEFAULT 0;
   `,
@@ -80,14 +80,14 @@ export const MIGRATIONS: readonly string[] = [
     approval TEXT NOT NULL, kind TEXT NOT NULL, at INTEGER NOT NULL, PRIMARY KEY (approval, kind, at)
   ) STRICT, WITHOUT ROWID;
   `,
-  // Where there is none yet, the log tells, read as a whole.
+  // Until this table has a row, the broker derives the policy from the whole audit log.
   `
   CREATE TABLE policy_known (
     role TEXT PRIMARY KEY CHECK (role IN ('in-force', 'next')), hash TEXT NOT NULL, governed INTEGER NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // Which token a label stands for; where there is no row yet, the log tells. A replica that is gone is still part of
-  // what the key was: its public half verifies what it has signed.
+  // Maps labels to tokens; a missing row is derived from the audit log. A removed replica keeps its row, because its
+  // public key still verifies earlier signatures.
   `
   CREATE TABLE token_known (
     name TEXT NOT NULL, label TEXT NOT NULL, serial TEXT NOT NULL, at TEXT NOT NULL, PRIMARY KEY (name, label)
@@ -106,12 +106,12 @@ export const MIGRATIONS: readonly string[] = [
   CREATE INDEX request_at ON request (at);
   CREATE TABLE request_secret (one INTEGER PRIMARY KEY CHECK (one = 1), secret BLOB NOT NULL) STRICT;
   `,
-  // Uses that were given back, by their numbers: none is above the budget.
+  // The numbers of released uses, for reuse, so that no number exceeds the budget.
   `
   ALTER TABLE approval ADD COLUMN returned TEXT NOT NULL DEFAULT '[]';
   `,
-  // What tells a state that is older than the log from one that is not. Until then guards were what it was held against
-  // the log for, and encryptions that were reserved are taken for made.
+  // Adds the counters that detect a state older than the audit log. Until now only guards were compared with the log,
+  // so their progress is the starting point. Existing encryption reservations count as used.
   `
   ALTER TABLE login_attempt ADD COLUMN number INTEGER NOT NULL DEFAULT 0;
   ALTER TABLE encryption_count ADD COLUMN used INTEGER NOT NULL DEFAULT 0;
@@ -121,12 +121,12 @@ export const MIGRATIONS: readonly string[] = [
   `
   ALTER TABLE approval ADD COLUMN why TEXT NOT NULL DEFAULT '';
   `,
-  // When a key came into its state, for whoever verifies with it. Of what was destroyed before this, nobody knows.
+  // When a key version entered its state, for verifiers. The time is unknown for versions destroyed earlier.
   `
   ALTER TABLE key_version ADD COLUMN state_since TEXT NOT NULL DEFAULT '';
   UPDATE key_version SET state_since = created_at WHERE state = 'active';
   `,
-  // Uses that hold a guarded value and have not given it back: the last one that does frees it.
+  // Counts the uses that hold a guarded value. The value is freed when the last one releases it.
   `
   ALTER TABLE guard_number ADD COLUMN reservations INTEGER NOT NULL DEFAULT 1;
   ALTER TABLE guard_value ADD COLUMN reservations INTEGER NOT NULL DEFAULT 1;
@@ -137,7 +137,7 @@ export const MIGRATIONS: readonly string[] = [
     overlap_ms INTEGER NOT NULL, keep_ms INTEGER, paused INTEGER NOT NULL, by TEXT NOT NULL, reason TEXT NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // Versions that the log knows and the state has lost: their numbers are not given to other keys.
+  // Versions that are in the audit log but missing from the state. Their numbers are never reused.
   `
   CREATE TABLE key_lost (name TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   `,
@@ -150,11 +150,11 @@ export const MIGRATIONS: readonly string[] = [
   `
   ALTER TABLE rotation ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
   `,
-  // Those that are under way were begun by somebody who did not expect them to wait.
+  // Rotations already in progress get NULL, because they were started without a wait.
   `
   ALTER TABLE rotation ADD COLUMN wait_ms INTEGER;
   `,
-  // A key that somebody else may have is no less so when it is destroyed.
+  // A compromised key stays marked as compromised after its destruction.
   `
   ALTER TABLE key_version ADD COLUMN compromised_at TEXT NOT NULL DEFAULT '';
   UPDATE key_version SET compromised_at = state_since WHERE state LIKE 'compromised%';
@@ -179,7 +179,7 @@ export const MIGRATIONS: readonly string[] = [
   `
   CREATE TABLE key_min_decrypt (key TEXT PRIMARY KEY, version INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   `,
-  // The devices that a configured token has been, and replicas that a restore brought after their version was made.
+  // The devices that have served as each configured token, and a flag for replicas added later by a restore.
   `
   CREATE TABLE token_device (
     name TEXT NOT NULL, serial TEXT NOT NULL, firmware TEXT NOT NULL, mode TEXT NOT NULL, PRIMARY KEY (name, serial)
@@ -207,7 +207,8 @@ export const MIGRATIONS: readonly string[] = [
     revoked INTEGER NOT NULL, der BLOB NOT NULL
   ) STRICT;
   `,
-  // The version that last changed the schema. Older versions read it to say why they refuse: its form never changes.
+  // The Lastmile version that last changed the schema. Older versions quote it in their error, so this table must never
+  // change.
   `
   CREATE TABLE written_by (one INTEGER PRIMARY KEY CHECK (one = 1), version TEXT NOT NULL) STRICT;
   `,
@@ -221,7 +222,7 @@ export const MIGRATIONS: readonly string[] = [
   ALTER TABLE rotation ADD COLUMN overrules INTEGER NOT NULL DEFAULT 0;
   ALTER TABLE rotation_plan ADD COLUMN algorithm TEXT NOT NULL DEFAULT '';
   `,
-  // Where the next version of the log's key is made.
+  // The token on which to create the next version of the log key.
   `
   ALTER TABLE rotation ADD COLUMN token TEXT;
   `,
@@ -237,12 +238,12 @@ export const MIGRATIONS: readonly string[] = [
   CREATE INDEX bearer_rebinds ON bearer (pod, at) WHERE number > 0;
   `,
   "ALTER TABLE log_progress ADD COLUMN root_hash TEXT NOT NULL DEFAULT '';",
-  // Logs that a restore from a backup has begun, and the budgets of which nobody knew then how much was used.
+  // Audit logs started by a restore, and budgets treated as exhausted because their usage was unknown at the restore.
   `CREATE TABLE restore (origin TEXT PRIMARY KEY, predecessor TEXT NOT NULL, at TEXT NOT NULL,
     number_floor INTEGER NOT NULL, sums TEXT NOT NULL) STRICT;
   CREATE TABLE limit_spent (counter TEXT PRIMARY KEY) STRICT, WITHOUT ROWID;
   `,
-  // A broker of a cluster: where its copy stands, the records that led there, and what it has not been able to send.
+  // Cluster membership: the replica's metadata, its journal records, and the outbox.
   `
   CREATE TABLE cluster_copy (
     one INTEGER PRIMARY KEY CHECK (one = 1), cluster TEXT NOT NULL, epoch TEXT NOT NULL, in_doubt INTEGER NOT NULL,
@@ -254,7 +255,7 @@ export const MIGRATIONS: readonly string[] = [
   CREATE TABLE cluster_origin (origin TEXT PRIMARY KEY, number INTEGER NOT NULL) STRICT, WITHOUT ROWID;
   CREATE TABLE cluster_unsent (place INTEGER PRIMARY KEY AUTOINCREMENT, call TEXT NOT NULL UNIQUE) STRICT;
   `,
-  // What a cluster shares of a token goes by its serial; and how far this broker has followed that.
+  // Token state that a cluster shares, keyed by serial, and this broker's progress in applying it.
   `
   CREATE TABLE login_turn (
     serial TEXT PRIMARY KEY, number INTEGER NOT NULL, origin TEXT NOT NULL, pin TEXT NOT NULL, open INTEGER NOT NULL,
@@ -270,14 +271,15 @@ export const MIGRATIONS: readonly string[] = [
     after_hold TEXT NOT NULL
   ) STRICT, WITHOUT ROWID;
   `,
-  // Votes at other brokers: whose log has the entry, and whether one of them has told that the key is gone.
+  // For votes cast at other brokers: which audit log has the entry, and whether a broker reported the vote's key as
+  // removed.
   `
   ALTER TABLE approval_vote ADD COLUMN origin TEXT NOT NULL DEFAULT '';
   ALTER TABLE approval_vote ADD COLUMN lost INTEGER NOT NULL DEFAULT 0;
   CREATE INDEX approval_vote_lost ON approval_vote (approval) WHERE lost;
   CREATE INDEX approval_request ON approval (request_key);
   `,
-  // Limits over time that the brokers of a cluster count together, and since when this one has known their rows.
+  // Cluster-wide rate limits, and how long this broker has known their rows.
   `
   CREATE TABLE window_use (
     number INTEGER PRIMARY KEY AUTOINCREMENT, counter TEXT NOT NULL, subject TEXT NOT NULL, per_ms INTEGER NOT NULL,
@@ -286,9 +288,9 @@ export const MIGRATIONS: readonly string[] = [
   CREATE INDEX window_use_of ON window_use (per_ms, counter, subject);
   CREATE TABLE window_seen (one INTEGER PRIMARY KEY CHECK (one = 1), run_ms INTEGER NOT NULL, sightings TEXT NOT NULL) STRICT;
   `,
-  // Certificates that a broker of a cluster has issued without waiting for the database.
+  // The outbox for certificates that a clustered broker issued without waiting for the database.
   'CREATE TABLE certificate_unsent (place INTEGER PRIMARY KEY, certificate TEXT NOT NULL) STRICT;',
-  // The policy of a cluster: every change, the texts, and how far this broker has checked them.
+  // The cluster's policy: each activation, the policy texts, and how far this broker has verified them.
   `
   CREATE TABLE policy_activated (number INTEGER PRIMARY KEY, body TEXT NOT NULL) STRICT;
   CREATE TABLE policy_text (hash TEXT PRIMARY KEY, packed BLOB NOT NULL, proposed INTEGER) STRICT;

@@ -1,13 +1,13 @@
-/** The way to tables that several brokers may share. */
+/** Provides asynchronous access to tables that may be replicated across a cluster. */
 
 import type { RowsClass, StateStore } from './database.ts';
 
 /**
- * A port of what several brokers share: the methods of a rows class, answered with promises. Whoever asks
- * through one may not rest on the answer coming in the same turn of the event loop, in order, or at all.
+ * The methods of a rows class, made asynchronous. Callers must not assume that a result arrives in the same event loop
+ * turn, in order, or at all.
  *
- * A method is one step of the store: what it checks and what it changes cannot be separated by another broker. When it
- * rejects, it may be done all the same, for an answer can get lost. `test/conformance/state` holds every store to this.
+ * Each method is atomic: no other broker can act between its checks and its writes. A rejected call may still have
+ * taken effect, because a response can be lost. `test/conformance/state` tests every store against this contract.
  */
 export type Port<T> = {
   readonly [K in keyof T]: T[K] extends (...parameters: infer P) => infer R
@@ -15,7 +15,7 @@ export type Port<T> = {
     : never;
 };
 
-/** Tables of the broker's own file, which answer at once, behind their port. */
+/** Wraps a synchronous local rows object as a port. */
 export function asPort<T extends object>(rows: T): Port<T> {
   return new Proxy(rows, {
     get(target, name) {
@@ -28,8 +28,8 @@ export function asPort<T extends object>(rows: T): Port<T> {
 }
 
 /**
- * The port of these tables: of the broker's own file, or of what its cluster shares (`SHARED_PORTS` says how each method
- * is). Which of the two is looked at with each call: the new broker of an upgrade has its ports before it has its cluster.
+ * Returns a port that runs locally on a standalone broker, and as `SHARED_PORTS` specifies in a cluster. It decides on
+ * each call, because during an upgrade the new broker creates its ports before it joins the cluster.
  */
 export function portOf<T extends object>(Rows: RowsClass<T>, store: StateStore): Port<T> {
   return new Proxy(new Rows(store), {

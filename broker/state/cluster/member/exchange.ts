@@ -1,4 +1,4 @@
-/** All that one broker asks of the database, one thing after the other: look, send, beat. */
+/** Runs a broker's database loop, one call at a time: poll the journal, send records, send a heartbeat. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
@@ -25,10 +25,10 @@ interface ExchangeOptions extends SnapshotParts {
 }
 
 const BEAT_MS = 1000;
-/** A commit without an answer is tried and read back for so long. */
+/** How long an unacknowledged commit is retried and checked for. */
 const SETTLE_MS = 3000;
 const RETRY_MS = 100;
-/** How old the view is, and the last heartbeat, are written to the state so often. */
+/** The interval at which the replica's freshness and the last heartbeat number are persisted. */
 const REMEMBER_MS = 10_000;
 const TWIN_MS = 5000;
 
@@ -44,21 +44,21 @@ export class Exchange {
   readonly upkeep: Upkeep;
   readonly watchers = new Set<() => void>();
   durability: Durability | undefined;
-  /** Monotonic milliseconds. */
+  /** On the monotonic clock, in milliseconds. */
   freshAt: number;
-  /** The version that the rooms go by. */
+  /** The version that all listeners have applied. */
   #inForce: number;
   #away: string | undefined = 'the shared database has not been reached yet';
-  /** Of `#conclude`: why nothing is appended although the database answers. */
+  /** Set by `#updateInconsistency`: the reason why appends are blocked although the database responds. */
   #unsound: string | undefined;
   #twinUntil = 0;
   readonly #due = { look: 0, beat: 0, remember: 0 };
   #isBeatUrgent = false;
   #owesConfirmation = false;
-  /** What the last heartbeat has said is in force. */
+  /** The applied version that the last heartbeat reported. */
   #saidInForce = 0;
   #awaits = 0;
-  /** To be run after the next look, or refused. */
+  /** Tasks to run after the next poll. They reject if it fails. */
   #errands: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
   #wake: (() => void) | undefined;
   #isClosed = false;
@@ -80,19 +80,19 @@ export class Exchange {
     });
     this.#inForce = replica.position.version;
     const ageMs = Date.now() - remembered.freshAt;
-    // A clock that was set back says nothing of how long ago that was.
+    // If the clock was set back, the replica's age is unknown.
     const isKnown = remembered.freshAt > 0 && ageMs >= 0 && !this.view.isBehindLog;
     this.freshAt = isKnown ? now() - ageMs : Number.NEGATIVE_INFINITY;
   }
 
-  /** Resolves after the first turn, however that went. */
+  /** Resolves after the first cycle, even if it failed. */
   async start(): Promise<void> {
     this.#options.journal.listen(() => this.#lookSoon());
     await this.#turn();
     this.#running = this.#run();
   }
 
-  /** Why not even a restriction can be sent. */
+  /** The reason why nothing can be sent, not even a restriction. */
   get cutOff(): string | undefined {
     return this.#away ?? this.#unsound;
   }
@@ -128,14 +128,19 @@ export class Exchange {
     this.wake();
   }
 
-  /** The others say at once when it is in force: of spends they would with their next heartbeat alone. */
+  /**
+   * Asks the peers to confirm `version` as soon as they apply it. Otherwise they report `spend` steps only in their
+   * next heartbeat.
+   */
   askToConfirm(version: number): void {
     if (version <= this.#awaits) return;
     this.#awaits = version;
     this.announce();
   }
 
-  /** Runs `errand` after a look that begins later than now, with nothing else under way. @throws Failure STATE_UNAVAILABLE */
+  /**
+   * Runs `task` after the next poll that starts, while no other call is in progress. @throws Failure STATE_UNAVAILABLE
+   */
   afterLook<T>(errand: (look: Look) => T | Promise<T>): Promise<T> {
     if (this.#away !== undefined) return Promise.reject(unavailable(this.#away));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
@@ -149,7 +154,7 @@ export class Exchange {
       await new Promise<void>((resolve) => {
         const waitMs = this.#waitMs();
         const timer = waitMs > 0 ? setTimeout(resolve, waitMs) : undefined;
-        // Not at once: what is asked for in the same turn of the event loop goes in the same record.
+        // Defer, so that calls from the same event loop turn share a record.
         this.#wake = () => {
           this.#wake = undefined;
           clearTimeout(timer);
@@ -223,7 +228,7 @@ export class Exchange {
     this.#owesConfirmation ||= this.peers.heartbeats.some(
       ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
     );
-    // Its standby may have been promoted, and the others have gone there.
+    // This primary's standby may have been promoted, and the other brokers may have moved to it.
     const mayBeDeposed = look.durability === 'standby-away' && !this.peers.isMajority;
     this.#tell(this.#unsound === undefined && !mayBeDeposed ? began : undefined);
     if (this.#unsound === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
@@ -243,7 +248,7 @@ export class Exchange {
     this.#unsound = unsound;
   }
 
-  /** @param freshAt when the journal was known to have no more than the copy has now */
+  /** Delivers applied calls to the listeners. `freshAt` is when the replica was last known to match the journal. */
   #tell(freshAt: number | undefined): void {
     const { version } = this.#options.replica.position;
     const confirms = this.#owesConfirmation;
@@ -290,13 +295,16 @@ export class Exchange {
     if (view.continues(page)) view.take(page);
     this.#tell(undefined);
     if (this.sender.outgoing !== outgoing) return;
-    // It is further on than one page, or the journal is not what it was: the next look tells.
+    // The record is beyond this page, or the journal has changed. The next poll will show which.
     this.#due.look = 0;
     if (now() - outgoing.since >= SETTLE_MS)
       throw new JournalError('unknown', 'the shared database does not show a record that it was sent');
   }
 
-  /** Within `afterLook`. @throws Failure */
+  /**
+   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterLook`. @throws
+   * Failure
+   */
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { view, sender } = this;
     if (view.fault !== undefined) throw new Failure('CONFLICT', view.fault);
@@ -317,7 +325,7 @@ export class Exchange {
     this.#isBeatUrgent = false;
     this.#due.beat = now() + BEAT_MS;
     this.#saidInForce = this.#inForce;
-    // Nothing is written into the database of another cluster.
+    // Never write to another cluster's database.
     if (view.isElsewhere) return;
     const pulse = {
       cluster: view.cluster,
@@ -341,7 +349,7 @@ export class Exchange {
     this.view.remember({ beat: this.heart.acknowledged, freshAt });
   }
 
-  /** Sends what waits, and says that this broker ends. Never rejects. */
+  /** Sends the queued calls and a final heartbeat that announces the shutdown. Never rejects. */
   async close(): Promise<void> {
     this.#isClosed = true;
     this.wake();

@@ -13,7 +13,7 @@ interface Follower {
   readonly port: string;
   readonly listener: (calls: readonly Call[]) => void | Promise<void>;
   pending: Call[];
-  /** The listener is due a call without calls. `pending` is empty meanwhile. */
+  /** True if the listener must be called with an empty list, so that it reloads. `pending` is empty meanwhile. */
   needsReload: boolean;
   /** Set while the listener runs. Resolves to whether it succeeded, or to false once it has stalled. */
   running: Promise<boolean> | undefined;
@@ -46,7 +46,7 @@ export class Followers {
     for (const follower of this.#all) if (follower.port === call.port) enqueue(follower, call);
   }
 
-  /** Resolves to whether every listener has applied all that was noted so far. Never rejects. */
+  /** Delivers all queued calls. Resolves to true if every listener applied them. Never rejects. */
   async tell(): Promise<boolean> {
     const round = this.#round.then(async () => {
       const deliveries: Promise<boolean>[] = [];
@@ -54,7 +54,7 @@ export class Followers {
         if (follower.running === undefined && !isDue(follower)) continue;
         const delivery = this.#deliver(follower);
         deliveries.push(delivery);
-        // Listeners run in order, but one that waits for I/O is overtaken: the next may have a freeze to apply.
+        // Start listeners in order, but do not wait for one that blocks on I/O: the next may have a freeze to apply.
         await Promise.race([delivery, nextTurn()]);
       }
       return deliveries;

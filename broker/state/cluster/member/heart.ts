@@ -1,4 +1,4 @@
-/** This broker's own heartbeat, and what it tells when it is read back. */
+/** Sends this broker's heartbeats, and reads them back to detect a database rollback or a duplicate broker. */
 
 import { randomUUID } from 'node:crypto';
 import type { Journal, Look } from '../journal.ts';
@@ -12,7 +12,7 @@ export class Heart {
   readonly reports = new Map<string, () => unknown>();
   #last = 0;
   #signature: Uint8Array | undefined;
-  /** The last that the database has taken; 0: none. */
+  /** The number of the last heartbeat that the database acknowledged, or 0. */
   acknowledged: number;
 
   constructor(statements: Statements, acknowledged: number) {
@@ -23,7 +23,7 @@ export class Heart {
   /** @throws JournalError */
   async beat(journal: Journal, pulse: Pulse, isUrgent: boolean): Promise<void> {
     const time = Date.now();
-    // By the clock, so that it rises over a lost disk too.
+    // Use the clock, so that the number keeps increasing even after the disk is lost.
     const beat = Math.max(this.#last + 1, this.acknowledged + 1, time);
     this.#last = beat;
     const reports = Object.fromEntries([...this.reports].map(([name, value]) => [name, value()]));
@@ -33,7 +33,10 @@ export class Heart {
     this.#signature = signed.signature;
   }
 
-  /** `lost`: the database is from before one that it had taken. `twin`: another broker beats under this origin. */
+  /**
+   * Returns `lost` if the database lacks a heartbeat that it acknowledged, and `twin` if another broker is using this
+   * origin.
+   */
   readBack(cluster: string, { heartbeats }: Look): 'lost' | 'twin' | undefined {
     const signed = heartbeats.find(({ origin }) => origin === this.#statements.origin);
     if (signed && this.#signature && Buffer.compare(signed.signature, this.#signature) === 0)
@@ -44,7 +47,7 @@ export class Heart {
     const isLost = beat < this.acknowledged;
     const isTwin = found !== undefined && found.run !== this.#run && this.#signature !== undefined;
     this.#last = Math.max(this.#last, beat, this.acknowledged);
-    // Said once.
+    // Report each loss only once.
     if (isLost) this.acknowledged = beat;
     if (isLost) return 'lost';
     return isTwin ? 'twin' : undefined;

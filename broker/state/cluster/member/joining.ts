@@ -1,4 +1,4 @@
-/** How a state becomes that of a cluster's broker, and what keeps a broker from starting as one. */
+/** Founds or joins a cluster at startup, and checks that it is safe for this broker to do so. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { StateError } from '../../sqlite/database.ts';
@@ -6,14 +6,14 @@ import { JournalError, type Look } from '../journal.ts';
 import type { Remembered } from '../replica.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
-/** Without a row in any of these, a state has nothing that joining would lose. */
+/** Joining replaces the shared tables, so it is refused if any of these has a row. */
 const WORTH_KEEPING = ['key_version', 'freeze', 'limit_budget', 'guard_history', 'approval'];
-/** A broker that runs beats once a second. */
+/** How long to watch for a duplicate broker. A running broker sends a heartbeat every second. */
 const TWIN_MS = 2500;
 const TWIN_LOOK_MS = 250;
 
 /**
- * Founds the cluster, joins it, or finds that this state is of it already: then the database may be away.
+ * Founds, joins or rejoins the cluster. Only an existing member can start while the database is unreachable.
  *
  * @throws StateError
  */
@@ -48,7 +48,7 @@ export async function enter(parts: SnapshotParts, name: string): Promise<Remembe
     if (!(cause instanceof JournalError)) throw cause;
     if (known === undefined || cause.kind === 'unfit') throw new StateError(cause.message, { cause });
   }
-  // Tables that this version has added.
+  // Also protect the tables that this version has added.
   replica.protect();
   return replica.remembered()!;
 }
@@ -64,7 +64,7 @@ function requireNothingToLose({ replica }: SnapshotParts): void {
     );
 }
 
-/** Watches a heartbeat of this origin that may be of a broker that still runs. */
+/** Throws if this origin's heartbeat is still advancing, which means that another broker is using the origin. */
 async function refuseTwin(
   { journal, statements }: SnapshotParts,
   cluster: string,

@@ -1,4 +1,4 @@
-/** One broker as a member of its cluster: the way of its ports into the journal, and what its rooms know of the others. */
+/** Implements `Cluster` for one broker, and routes its port calls through the journal. */
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -16,22 +16,22 @@ import { type Members, Statements } from './statements.ts';
 
 export interface MemberOptions {
   readonly store: StateStore;
-  /** Closed with the member, also when that cannot be opened. */
+  /** The member closes it, even if `open` fails. */
   readonly journal: Journal;
-  /** Of the cluster. */
+  /** The cluster's name. */
   readonly name: string;
   readonly origin: string;
-  /** Ed25519. Its public half is among `members`, under `origin`. */
+  /** An Ed25519 key. `members` lists its public key under `origin`. */
   readonly privateKey: KeyObject;
-  /** As configured now. */
+  /** Returns the currently configured members. */
   readonly members: () => Members;
-  /** Whether to spend on a database whose fail-over may lose that. */
+  /** Returns true if writes are allowed even though a database failover could lose them. */
   readonly acceptsLoss: () => boolean;
-  /** For snapshots, in a directory that nobody else can read. */
+  /** A temporary file for snapshots, in a directory that other users cannot read. */
   readonly scratchFile: string;
-  /** The highest version that this broker's log says it has gone by. */
+  /** The highest journal version recorded in this broker's audit log. */
   readonly seenVersion?: number;
-  /** Records between two snapshots. */
+  /** The number of records between snapshots. */
   readonly snapshotEvery?: number;
   readonly lookEveryMs?: number;
   readonly log: Log;
@@ -53,7 +53,8 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   }
 
   /**
-   * Founds or joins the cluster where the state is of none, and catches up. From then on the ports of `store` are shared.
+   * Founds or joins the cluster if the state is not yet clustered, and catches up. From then on the ports of `store`
+   * are replicated.
    *
    * @throws StateError
    */
@@ -67,7 +68,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const isNew = replica.remembered() === undefined;
     const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
     await exchange.start();
-    // The snapshot that the next one joins with, where the first look has begun it.
+    // If the first poll started a snapshot, wait for it: the next broker needs it to join.
     if (isNew) await exchange.upkeep.settled();
     await exchange.followers.tell();
     opening.move();
@@ -83,7 +84,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     if (step === 'fresh') await this.#read();
     if (step === 'fresh' || step === 'local') return this.#replica.run(call);
     const exchange = this.#exchange;
-    // Once: a parameter may be an iterator.
+    // Encode only once, because a parameter may be an iterator.
     const text = encodeCall(call);
     if (step === 'restrict') exchange.sender.keep(text);
     const obstacle = step === 'restrict' ? exchange.cutOff : exchange.obstacle;
@@ -155,7 +156,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
 
   async confirmed(withinMs = CONFIRM_MS): ReturnType<Cluster['confirmed']> {
     const exchange = this.#exchange;
-    // They may be on their way. Those that are kept after this moment are other callers'.
+    // Wait for the restrictions that are pending now, which may be in flight. Later ones belong to other callers.
     const owed = new Set(this.#replica.unsent());
     let version: number | undefined;
     const has = (peer: Peer): boolean =>
@@ -222,9 +223,10 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   }
 
   /**
-   * Tries a database before it replaces the current one. While the current one is unreachable, the new one may be too.
+   * Tests a database before it replaces the current one. If the current one is unreachable, an unreachable replacement
+   * is accepted.
    *
-   * @returns why the broker must not switch to it, or undefined
+   * @returns the reason why the broker must not switch to it, or undefined
    */
   async checkReplacement(journal: Journal): Promise<string | undefined> {
     const exchange = this.#exchange;
@@ -250,7 +252,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     }
   }
 
-  /** Before the state is closed. Its ports refuse what is shared from then on. */
+  /** Call before closing the state. Replicated calls are refused afterwards. */
   async close(): Promise<void> {
     await this.#exchange.close();
     await this.#journal.close();

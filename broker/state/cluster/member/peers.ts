@@ -1,16 +1,16 @@
-/** What is known of the other brokers, from the newest heartbeat of each that was verified. */
+/** Tracks the other brokers by their latest verified heartbeats. */
 
 import type { Peer } from '../cluster.ts';
 import type { Look } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
-/** A broker that is silent for so long has no say in who is steward, and nobody waits for it to confirm. */
+/** A broker that is silent for this long cannot be leader, and its confirmations are not awaited. */
 const LIVE_MS = 5000;
 
 interface Heard {
   readonly heartbeat: Statement<'heartbeat'>;
   readonly signature: Uint8Array;
-  /** Monotonic milliseconds. */
+  /** On the monotonic clock, in milliseconds. */
   readonly at: number;
   readonly skewMs: number;
 }
@@ -20,13 +20,13 @@ export class Peers {
   readonly #now: () => number;
   readonly #heard = new Map<string, Heard>();
 
-  /** @param now monotonic milliseconds */
+  /** @param now returns monotonic milliseconds */
   constructor(statements: Statements, now: () => number) {
     this.#statements = statements;
     this.#now = now;
   }
 
-  /** Takes those that verify and are newer than what was heard: an old one put back says nothing. */
+  /** Accepts the heartbeats that verify and are newer than the known ones, so a replayed heartbeat has no effect. */
   hear(cluster: string, heartbeats: Look['heartbeats']): void {
     for (const signed of heartbeats) {
       const before = this.#heard.get(signed.origin);
@@ -44,7 +44,7 @@ export class Peers {
     }
   }
 
-  /** Of the others that are listed. */
+  /** The origins of the other members. */
   get origins(): readonly string[] {
     return [...this.#statements.members().keys()].filter((origin) => origin !== this.#statements.origin);
   }
@@ -65,7 +65,7 @@ export class Peers {
     return this.origins.map((origin) => this.#peer(origin));
   }
 
-  /** Whether no broker that is listed before this one would be steward. */
+  /** True if no broker listed before this one is eligible to be leader. */
   get isFirst(): boolean {
     for (const origin of this.#statements.members().keys()) {
       if (origin === this.#statements.origin) return true;
@@ -74,7 +74,7 @@ export class Peers {
     return false;
   }
 
-  /** Whether more than half of the brokers that may be running are heard, this one included. */
+  /** True if more than half of the brokers that have not announced a shutdown are live, counting this one. */
   get isMajority(): boolean {
     const others = this.list().filter(({ hasStopped }) => !hasStopped);
     return 2 * (1 + others.filter(({ isLive }) => isLive).length) > 1 + others.length;

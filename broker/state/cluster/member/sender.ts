@@ -1,8 +1,9 @@
 /**
- * This broker's steps on their way into the journal: all that wait go in one record, and one record is under way at a time.
+ * Batches this broker's calls into journal records, with one record in flight at a time.
  *
- * A commit whose answer was lost is unknown. It is sent again under the same id, which the journal takes once, and read back. When
- * that takes too long its callers are refused and it is given up: the next record has a higher number, after which it does nothing.
+ * If a commit's response is lost, its outcome is unknown. The record is resent under the same id, which the journal
+ * deduplicates, and then read back. If that takes too long, its callers fail and the record is abandoned. The next
+ * record has a higher sequence number, so the abandoned one has no effect if it arrives later.
  */
 
 import { Failure } from '../../../common/errors/failure.ts';
@@ -18,7 +19,7 @@ type Written = Exclude<Step, 'local' | 'fresh'>;
 interface Waiting {
   readonly text: string;
   readonly step: Written;
-  /** Undefined: it is from the disk, and the rooms hear of it as of another broker's. */
+  /** Undefined for a call loaded from the outbox. Listeners then receive it like another broker's call. */
   readonly caller: PromiseWithResolvers<unknown> | undefined;
 }
 
@@ -29,22 +30,24 @@ export interface Outgoing {
   readonly waiting: readonly Waiting[];
   readonly isUrgent: boolean;
   readonly waitsForStandby: boolean;
-  /** Monotonic milliseconds. */
+  /** On the monotonic clock, in milliseconds. */
   readonly since: number;
-  /** The database may have it. */
+  /** True if the record may have reached the database. */
   wasSent: boolean;
 }
 
-/** Of the calls of one record; a larger one goes alone. */
+/** Size limit for the calls in one record. A larger call gets its own record. */
 const MAX_CHARACTERS = 1 << 20;
 
 export class Sender {
   readonly #replica: Replica;
   readonly #statements: Statements;
   #waiting: Waiting[] = [];
-  /** By the clock at first: above those that the broker before this one has given up, of which the state knows nothing. */
+  /** Starts from the clock, so that it exceeds the numbers that the previous process abandoned and never stored. */
   #number = Date.now();
-  /** A record of this origin may still be on its way: at first that of the broker before this one. */
+  /**
+   * True while an earlier record from this origin, abandoned or sent by the previous process, could still take effect.
+   */
   #owesRecord = true;
   #hasUnsent = true;
   outgoing: Outgoing | undefined;
@@ -54,7 +57,7 @@ export class Sender {
     this.#statements = statements;
   }
 
-  /** A restriction as `encodeCall` writes it, before it is tried. @throws when the state cannot be written */
+  /** Stores an encoded restriction in the outbox before it is sent. @throws if the state cannot be written */
   keep(text: string): void {
     this.#replica.keepUnsent(text);
     this.#hasUnsent = true;
@@ -66,7 +69,7 @@ export class Sender {
     return caller.promise;
   }
 
-  /** Whether nothing that this broker has asked for earlier can still come about. */
+  /** True if no abandoned record from this broker can still take effect. */
   get isSettled(): boolean {
     return !this.#owesRecord;
   }
@@ -75,7 +78,7 @@ export class Sender {
     return this.outgoing !== undefined || this.#waiting.length > 0 || this.#owesRecord || this.#hasUnsent;
   }
 
-  /** The record to send: the one under way, or a new one. */
+  /** Returns the record in flight, or builds a new one. */
   next(cluster: string, now: number): Outgoing {
     if (this.outgoing !== undefined) return this.outgoing;
     const kept = this.#hasUnsent ? this.#replica.unsent() : [];
@@ -93,7 +96,7 @@ export class Sender {
     return this.#sign(cluster, now, queue, undefined);
   }
 
-  /** The record that ends a doubt, while no other is under way. */
+  /** Builds the record that ends rollback recovery. No other record may be in flight. */
   goingOn(cluster: string, now: number, epoch: string, calls: readonly Call[]): Outgoing {
     const waiting = calls.map(
       (call): Waiting => ({ text: encodeCall(call), step: 'change', caller: undefined }),
@@ -127,20 +130,25 @@ export class Sender {
     return this.outgoing;
   }
 
-  /** With another signature it would be kept here, put back from here, and count nowhere else. */
+  /**
+   * Returns the statement of the record in flight if both id and signature match. Accepting a copy with another
+   * signature would store, and later restore, a record that no other broker accepts.
+   */
   signedHere(id: string, signature: Uint8Array): Statement<'record'> | undefined {
     const { outgoing } = this;
     const isIt = outgoing?.id === id && Buffer.compare(outgoing.signed.signature, signature) === 0;
     return isIt ? outgoing.statement : undefined;
   }
 
-  /** Answers its callers where it is the record under way. @returns the calls that were done and that nobody here has heard of */
+  /**
+   * Settles the callers' promises if this is the record in flight. @returns the applied calls that have no local caller
+   */
   applied({ id, calls, outcomes }: Applied): readonly Call[] {
     const { outgoing } = this;
     if (outgoing?.id !== id) return outcomes === undefined ? [] : calls;
     this.outgoing = undefined;
     if (outcomes === undefined) {
-      // A record of the broker before this one came first, with the same number.
+      // A record from the previous process used this number first, so send the calls again.
       this.#waiting = outgoing.waiting.concat(this.#waiting);
       return [];
     }
@@ -154,7 +162,7 @@ export class Sender {
     });
   }
 
-  /** Refuses those that wait, or some of them. Restrictions stay on the disk. */
+  /** Rejects the queued calls that match `isRefused`. Restrictions stay in the outbox. */
   refuseWaiting(why: string, isRefused: (step: Written) => boolean = () => true): void {
     this.#waiting = this.#waiting.filter(({ step, caller }) => {
       if (!isRefused(step)) return true;
@@ -170,13 +178,14 @@ export class Sender {
     this.outgoing = undefined;
     this.#owesRecord = true;
     this.#hasUnsent = true;
-    // A use whose costs may have been taken has not reached a token; an operator's change may have been made.
+    // A key use was not performed even if it was charged, because it never reached a token. An operator's change may
+    // have been applied.
     for (const { step, caller } of outgoing.waiting)
       caller?.reject(unavailable(why, outgoing.wasSent && step !== 'spend' ? 'unknown' : 'no'));
   }
 }
 
-/** Workloads are told this too: where the database is, and what is wrong with it, is the cause alone. */
+/** Workloads see this failure too, so the database's address and error appear only in the cause. */
 export function unavailable(why: string, performed: 'no' | 'unknown' = 'no'): Failure {
   return new Failure('STATE_UNAVAILABLE', 'this broker cannot change what its cluster shares at the moment', {
     performed,

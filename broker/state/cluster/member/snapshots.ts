@@ -1,4 +1,7 @@
-/** Snapshots of the shared tables: made by the steward so that the journal can be pruned, taken by a broker that is new or far behind. */
+/**
+ * Publishes and installs snapshots of the shared tables. The leader publishes them so that the journal can be pruned,
+ * and a broker that is new or far behind installs one.
+ */
 
 import { hash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -8,7 +11,7 @@ import type { Replica } from '../replica.ts';
 import { installSnapshot, takeSnapshot } from '../snapshot-file.ts';
 import type { Statements } from './statements.ts';
 
-/** Long enough for a steward whose first try has failed. */
+/** Long enough for the leader to retry a failed snapshot. */
 const AWAITED_MS = 15_000;
 const LOOK_MS = 250;
 
@@ -16,18 +19,18 @@ export interface SnapshotParts {
   readonly replica: Replica;
   readonly journal: Journal;
   readonly statements: Statements;
-  /** Where a snapshot lies while it is made or taken. */
+  /** The temporary file for creating or installing a snapshot. */
   readonly scratchFile: string;
 }
 
-/** @throws JournalError; what the disk throws */
+/** @throws JournalError, or a file system error */
 export async function publishSnapshot(parts: SnapshotParts, cluster: string): Promise<void> {
   const { position, content } = await takeSnapshot(parts.replica, parts.scratchFile);
   const statement = parts.statements.sign('snapshot', { cluster, position, sha256: hash('sha256', content) });
   await parts.journal.putSnapshot({ version: position.version, statement, content });
 }
 
-/** @throws StateError when there is none that counts, or it is not ahead of `afterVersion`; JournalError */
+/** @throws StateError if there is no valid snapshot newer than `afterVersion`; JournalError */
 export async function adoptSnapshot(
   parts: SnapshotParts,
   cluster: string,
@@ -46,7 +49,10 @@ export async function adoptSnapshot(
   await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
 }
 
-/** Brokers are started together, and the founder may serve before its first snapshot is there. @throws StateError */
+/**
+ * Waits for a snapshot: brokers often start together, and the founder may serve before publishing one. @throws
+ * StateError
+ */
 async function awaitedSnapshot(journal: Journal): Promise<Snapshot> {
   for (const until = performance.now() + AWAITED_MS; performance.now() < until; await sleep(LOOK_MS)) {
     const snapshot = await journal.snapshot();

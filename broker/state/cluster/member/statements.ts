@@ -1,4 +1,7 @@
-/** What brokers say to each other through the database, each under its own Ed25519 key: records, heartbeats, snapshots. */
+/**
+ * Signs and verifies the records, heartbeats and snapshot descriptors that brokers exchange. Each broker has its own
+ * Ed25519 key.
+ */
 
 import { type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
@@ -8,45 +11,47 @@ const count = z.int().nonnegative();
 const position = z.object({ version: count, root: z.string() });
 const common = { cluster: z.string(), origin: z.string() };
 
-/** Members that a later version adds are passed over. What changes the meaning has another prefix. */
+/** Unknown fields from later versions are ignored. An incompatible change needs a new prefix. */
 const FORMS = {
   record: z.object({
     ...common,
-    /** Rises with each of its origin. */
+    /** A sequence number that increases per origin. */
     number: count,
-    /** What its broker had seen: it counts after that history and no other. */
+    /** The position that the author had seen. The record is valid only in a history that contains it. */
     basis: position,
-    /** Milliseconds of the Unix epoch, for whoever reads the journal. */
+    /** Unix milliseconds. Informational only. */
     time: z.number(),
-    /** As `encodeCall` writes them. */
+    /** Encoded by `encodeCall`. */
     calls: z.array(z.string()),
-    /** An operator has ended the doubt about this epoch. */
+    /** Set when an operator ends rollback recovery for this epoch. */
     goesOn: z.string().optional(),
   }),
   heartbeat: z.object({
     ...common,
-    /** Random, for each start. */
+    /** A random id for each process start. */
     run: z.string(),
-    /** Rises with each of its origin, over restarts too. */
+    /** A sequence number that increases per origin, across restarts too. */
     beat: count,
     time: z.number(),
     position,
-    /** The version that its rooms go by. */
+    /** The version that the broker's listeners have applied. */
     inForce: count,
-    /** It waits, or has waited, to hear that this version is in force at the others. */
+    /** The latest version for which the broker has requested confirmations. */
     awaits: count.optional(),
-    /** It can spend. */
+    /** True if the broker can write shared state. */
     isInTouch: z.boolean(),
     hasStopped: z.boolean(),
-    /** It cannot follow the journal, and puts nothing back. */
+    /** True if the broker has diverged: it cannot follow the journal, and restores no records. */
     hasParted: z.boolean(),
-    /** Of the database that it goes by. */
+    /** The epoch of the database that the broker uses. */
     epoch: z.string().optional(),
-    /** Its log has gone by records that it does not have. */
+    /** True if the broker's audit log refers to records that its replica lacks. */
     isBehindLog: z.boolean().optional(),
-    /** Random: it doubts the database, and wants to hear from everybody. */
+    /** A random challenge, present while the broker suspects a rollback. All peers must answer it. */
     asks: z.string().optional(),
-    /** What others ask: the database had all that this broker has after it read these. */
+    /**
+     * The peers' challenges that this broker answers: after reading them, it saw all its own records in the database.
+     */
     answers: z.array(z.string()),
     reports: z.record(z.string(), z.unknown()),
   }),
@@ -56,7 +61,7 @@ const FORMS = {
 type Kind = keyof typeof FORMS;
 export type Statement<K extends Kind> = z.infer<(typeof FORMS)[K]>;
 
-/** The brokers of a cluster, in the order of the configuration: public keys by origin. */
+/** The members' public keys by origin, in configuration order. */
 export type Members = ReadonlyMap<string, KeyObject>;
 
 export class Statements {
@@ -76,10 +81,12 @@ export class Statements {
     return { origin, body, signature: sign(null, body, this.#privateKey) };
   }
 
-  /** @returns what it says; or, as the end of a sentence about it, why it does not count */
+  /**
+   * Verifies and parses a message. @returns the statement, or a rejection reason to append to a subject ("record 7 …")
+   */
   read<K extends Kind>(kind: K, cluster: string, { origin, body, signature }: Signed): Statement<K> | string {
     const key = this.members().get(origin);
-    // The name is the database's word until the signature is checked.
+    // The origin is untrusted input until the signature is verified.
     if (key === undefined)
       return `is of ${JSON.stringify(origin.slice(0, 200))}, which is not among cluster.members`;
     if (!verify(null, body, key, signature)) return `is not what ${origin} has signed`;

@@ -1,16 +1,16 @@
-/** Keeps the journal short: a snapshot now and then, and away with the records that no listed broker needs. */
+/** Compacts the journal: takes periodic snapshots, and prunes the records that no member needs. */
 
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Look } from '../journal.ts';
 import type { Peers } from './peers.ts';
 import { publishSnapshot, type SnapshotParts } from './snapshots.ts';
 
-/** After a failure, and between two snapshots that are made for the number of records. */
+/** The minimum interval between periodic snapshots. The pause after a failure is a twelfth of it. */
 const PAUSE_MS = 60_000;
 
 interface UpkeepOptions extends SnapshotParts {
   readonly peers: Peers;
-  /** Records after which the next snapshot is due. */
+  /** The number of records between snapshots. */
   readonly snapshotEvery: number;
   readonly now: () => number;
   readonly log: Log;
@@ -21,14 +21,17 @@ export class Upkeep {
   #work: Promise<void> | undefined;
   #notBefore = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
-  /** Who was listed when this broker last made one: a new broker cannot check what one has signed that is not listed any more. */
+  /**
+   * The member list at this broker's last snapshot. A change needs a new one, since a joining broker cannot verify a
+   * removed member's signature.
+   */
   #listed: string | undefined;
 
   constructor(options: UpkeepOptions) {
     this.#options = options;
   }
 
-  /** After a look that the copy agrees with. Starts what is due. */
+  /** Starts a snapshot or a prune if one is due. Call it after a poll that is consistent with the replica. */
   after(look: Look, cluster: string, isSteward: boolean): void {
     if (this.#work !== undefined) return;
     const { replica, journal, statements, peers, snapshotEvery, now } = this.#options;

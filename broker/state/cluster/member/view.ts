@@ -1,9 +1,11 @@
 /**
- * One broker's view of the journal: it takes what continues the history that it has, and puts back what the database has lost.
+ * Synchronises the local replica with the journal. It applies the records that extend its history, and restores those
+ * that the database has lost.
  *
- * Every record is on this broker's disk before anybody goes by it. So whatever was ever acted on is in some broker's copy, and
- * after a fail-over or a restore the longest copy is the truth, provided that nobody appends until all have been heard. That is the
- * doubt: it begins with any sign that the database has gone back, and ends when every other broker has answered.
+ * A broker persists every record before acting on it, so every record that had an effect is in some replica. After a
+ * failover or a restore, the longest replica is therefore authoritative, provided that no broker appends until all have
+ * reported. This recovery period is called "doubt" in the code. It begins at any sign of a database rollback, and ends
+ * when every peer has answered this broker's challenge.
  */
 
 import { randomUUID } from 'node:crypto';
@@ -15,11 +17,11 @@ import type { Outcome, Remembered, Replica } from '../replica.ts';
 import type { Peers } from './peers.ts';
 import type { Statement, Statements } from './statements.ts';
 
-/** A record that is durable here. */
+/** A record that has been persisted locally. */
 export interface Applied {
   readonly id: string;
   readonly calls: readonly Call[];
-  /** Undefined: it did nothing. */
+  /** Undefined if the record was superseded and had no effect. */
   readonly outcomes: readonly Outcome[] | undefined;
 }
 
@@ -29,9 +31,9 @@ interface ViewOptions {
   readonly journal: Journal;
   readonly statements: Statements;
   readonly peers: Peers;
-  /** The highest version that this broker's log says it has gone by. */
+  /** The highest journal version recorded in this broker's audit log. */
   readonly seenVersion: number;
-  /** What this broker has just signed: that is not verified again. */
+  /** Recognises the record that this broker has just signed, which needs no verification. */
   readonly signedHere: (id: string, signature: Uint8Array) => Statement<'record'> | undefined;
   readonly onApplied: (applied: Applied) => void;
   readonly log: Log;
@@ -44,17 +46,17 @@ export class View {
   readonly #options: ViewOptions;
   #remembered: Remembered;
   #seenVersion: number;
-  /** What this broker asks the others while it is in doubt. */
+  /** This broker's challenge to its peers. Set only during rollback recovery. */
   asks: string | undefined;
-  /** What it answers. */
+  /** The peers' challenges that this broker answers. */
   answers: readonly string[] = [];
-  /** Why it cannot follow the journal; undefined: it does. */
+  /** The reason why this broker cannot follow the journal, if any. */
   fault: string | undefined;
-  /** The database is that of another cluster. */
+  /** True if the database belongs to another cluster. */
   isElsewhere = false;
-  /** Of the copy. */
+  /** The local replica's version. */
   version: number;
-  /** Heartbeats that the cluster has gone on without, by origin. */
+  /** By origin, the last heartbeat number when an operator ended recovery. `ahead` ignores heartbeats up to it. */
   readonly #givenUp = new Map<string, number>();
 
   constructor(options: ViewOptions) {
@@ -73,24 +75,27 @@ export class View {
     return this.#remembered.epoch;
   }
 
-  /** Durable when it returns. */
+  /** Durable on return. */
   remember(changes: Partial<Remembered>): void {
     const remembered = { ...this.#remembered, ...changes };
     this.#options.replica.remember(remembered);
     this.#remembered = remembered;
   }
 
-  /** The log has gone by a version that neither the state nor the database has: both were put back. */
+  /**
+   * True if the audit log refers to a version that neither the state nor the database has, because both were rolled
+   * back.
+   */
   get isBehindLog(): boolean {
     return this.version < this.#seenVersion;
   }
 
-  /** For every entry of the log: the next start learns from the last one what was gone by. */
+  /** The version to write into each audit entry. The next start reads it from the last entry to detect a rollback. */
   get seenVersion(): number {
     return Math.max(this.version, this.#seenVersion);
   }
 
-  /** Why what this broker has may not be all, in words; undefined: it is. */
+  /** Explains why the replica may be missing records. Undefined if no rollback is suspected. */
   get doubt(): string | undefined {
     if (this.isBehindLog)
       return `this broker's log has seen version ${this.#seenVersion} of what is shared, and its state and the database end before that: see ${RESTORED}`;
@@ -101,12 +106,14 @@ export class View {
     return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not said yet what it had seen: see ${RESTORED}`;
   }
 
-  /** Another broker that knows of records which it cannot put back. */
+  /** Returns a peer whose audit log refers to records that it cannot restore. */
   #behindItsLog(): string | undefined {
     return this.#options.peers.heartbeats.find(({ isBehindLog }) => isBehindLog === true)?.origin;
   }
 
-  /** Brokers that have never taken part cannot have seen anything. */
+  /**
+   * Returns the peers whose answer is outstanding. A broker that never took part has no records, and is not awaited.
+   */
   awaited(): readonly string[] {
     const { peers, replica } = this.#options;
     if (this.asks === undefined) return [];
@@ -122,7 +129,10 @@ export class View {
     return version < replica.base.version || replica.rootAt(version) === root;
   }
 
-  /** Each sign asks anew: an answer from before it says nothing of what the database has now. */
+  /**
+   * Starts rollback recovery. Each call issues a new challenge, because earlier answers may predate the latest
+   * rollback.
+   */
   beginDoubt(why: string): void {
     if (this.asks === undefined)
       this.#options.log('warn', 'the shared database may have lost records', { why });
@@ -131,11 +141,14 @@ export class View {
     if (!this.#remembered.isInDoubt) this.remember({ isInDoubt: true });
   }
 
-  /** For a broker that was away, or is new: what went back meanwhile may have left it no sign of its own. */
+  /**
+   * Joins the peers' rollback recovery. A new or reconnecting broker may have no evidence of its own that a rollback
+   * happened.
+   */
   takeOverDoubt({ epoch }: Look): void {
     const { peers } = this.#options;
     if (this.asks !== undefined) return;
-    // One that has parted asks for ever, and answers nobody.
+    // A diverged broker keeps its challenge forever and answers none.
     const heartbeats = peers.heartbeats.filter(({ hasParted }) => !hasParted);
     const asking = heartbeats.find(({ origin, asks }) => asks !== undefined && peers.isLive(origin));
     const isVouchedFor = heartbeats.some((one) => one.epoch === epoch && one.asks === undefined);
@@ -151,15 +164,16 @@ export class View {
   }
 
   /**
-   * Looks until the copy and the database agree, or cannot.
+   * Polls until the replica and the database agree, or a fault is found.
    *
-   * @param onLook with each look at this cluster's database, before anything follows from it
-   * @returns the last look
+   * @param onLook called with each poll result from this cluster's database, before it is acted on
+   * @returns the last poll result
    * @throws JournalError
    */
   async look(onLook: (look: Look) => void): Promise<Look> {
     const { journal, replica, peers } = this.#options;
-    // A database that takes what is put back and does not show it is not asked for ever.
+    // Detects a database that acknowledges restored records but does not store them, which would otherwise loop
+    // forever.
     let mended = '';
     for (;;) {
       const look = await journal.look(replica.position.version);
@@ -186,7 +200,7 @@ export class View {
     }
   }
 
-  /** The database has all that this broker has, and the other way round. */
+  /** Called when the replica and the database hold the same records. */
   #conclude(): void {
     const { peers } = this.#options;
     this.answers = peers.heartbeats.flatMap(({ asks }) => asks ?? []);
@@ -195,8 +209,9 @@ export class View {
   }
 
   /**
-   * Brokers that have said that they have records which the database does not show: they are held back or lost, or it shows a broker
-   * that runs another history. One that has parted from the database says so itself, and stops nobody.
+   * Returns the peers that report records missing from the database. Either the records are lost or withheld, or the
+   * database is showing a live peer a forked history. A peer that reports its own divergence is excluded, and blocks no
+   * other broker.
    */
   ahead(): readonly string[] {
     const { peers } = this.#options;
@@ -210,13 +225,16 @@ export class View {
       .map(({ origin }) => origin);
   }
 
-  /** By its last heartbeat: its version is not one of another history. */
+  /** Returns true if the position in the peer's last heartbeat is part of this broker's history. */
   isOfOurHistory(origin: string): boolean {
     const position = this.#options.peers.heartbeatOf(origin)?.position;
     return position !== undefined && this.#has(position);
   }
 
-  /** Sets `fault`. Whether it has written to the database, which is then looked at again. */
+  /**
+   * Restores missing records to the database, and sets `fault`. Returns true if it wrote, in which case the caller
+   * polls again.
+   */
   async #mend(look: Look): Promise<boolean> {
     const { journal, replica } = this.#options;
     const { position, base } = replica;
@@ -225,7 +243,7 @@ export class View {
       this.fault = 'the database is that of another cluster: correct cluster.database';
       return false;
     }
-    // Its founding: nothing can have been lost.
+    // The cluster is being founded, so nothing can have been lost.
     if (this.epoch === '' && look.cluster === undefined && position.version === 0) {
       await journal.rewrite({ epoch: look.epoch, headVersion: 0, cluster: this.cluster, base });
       return true;
@@ -265,12 +283,14 @@ export class View {
     return true;
   }
 
-  /** Whether a page that was asked for from this broker's position continues its history. */
+  /** Returns true if a page requested from the replica's position extends its history. */
   continues(page: Page): boolean {
     return page.epoch === this.epoch && page.rootAtFrom === this.#options.replica.position.root;
   }
 
-  /** Applies its records, up to the first that does not count: that sets `fault`. @throws when the state cannot be written */
+  /**
+   * Applies the page's records. Stops at the first invalid one and sets `fault`. @throws if the state cannot be written
+   */
   take({ records }: Page): void {
     if (records.length === 0) return;
     const { replica, onApplied, peers } = this.#options;

@@ -1,4 +1,4 @@
-/** The journal in PostgreSQL. Whoever imports this loads `pg`, for which a broker that is alone has no use. */
+/** Implements `Journal` on PostgreSQL. Importing this file loads `pg`, which a standalone broker does not need. */
 
 import { z } from 'zod';
 import { type Journal, JournalError, type Look, type Page, type Signed, type Snapshot } from '../journal.ts';
@@ -41,9 +41,9 @@ const SNAPSHOT = z.object({
   content: column,
 });
 
-/** Times `timeoutMs`, for a statement that carries all shared tables or removes thousands of records. */
+/** Multiplies `timeoutMs` for statements that transfer a snapshot or delete thousands of records. */
 const UPKEEP_PATIENCE = 10;
-/** Between two looks for a server that has taken over. */
+/** The interval between probes for a newly promoted primary. */
 const SUCCESSOR_MS = 5000;
 
 export class PostgresJournal implements Journal {
@@ -51,12 +51,12 @@ export class PostgresJournal implements Journal {
   readonly #migrations: readonly Migration[];
   #open: { readonly session: Session; readonly settings: DatabaseSettings } | undefined;
   #notice: (() => void) | undefined;
-  /** Monotonic milliseconds. */
+  /** The time of the next probe, in monotonic milliseconds. */
   #seeksAt = 0;
-  /** Another server has taken over from its own. */
+  /** A session whose server has been superseded by a newer primary. */
   #deposed: Session | undefined;
 
-  /** Connects when it is first asked, and again after a failure and whenever `settings` returns another object. */
+  /** Connects on first use. Reconnects after a failure, and whenever `settings` returns a different object. */
   constructor(settings: () => DatabaseSettings, migrations: readonly Migration[] = MIGRATIONS) {
     this.#settings = settings;
     this.#migrations = migrations;
@@ -78,8 +78,9 @@ export class PostgresJournal implements Journal {
   }
 
   /**
-   * A primary without its standby may have been replaced by it, and goes on answering: a broker that stayed there would hear of
-   * nothing, and be waited for. Nobody waits for this, and when it fails all stays as it is.
+   * Probes in the background for a newer primary. A primary that has lost its standby may have been replaced by it and
+   * still respond. A broker that stayed there would miss all changes while its peers waited for it. A failed probe
+   * changes nothing.
    */
   #seekSuccessor(): void {
     const { session, settings } = this.#open!;
@@ -107,7 +108,7 @@ export class PostgresJournal implements Journal {
       isUrgent,
       waitsForStandby,
     ]);
-    // A schema that has become newer is told by the next look: here it would say that nothing was done.
+    // Leave the schema check to the next poll. Failing it here would wrongly report that the append had no effect.
     const { serves: _, ...page } = read(PAGE, answer, 'unknown');
     return page;
   }
@@ -170,18 +171,18 @@ export class PostgresJournal implements Journal {
     return (await this.#open.session.run(effect, { name, text, values }))?.['answer'];
   }
 
-  /** On a connection of its own: heartbeats and records do not wait behind it. */
+  /** Runs a statement on a separate connection, so that it does not delay heartbeats and records. */
   async #aside(effect: 'reads' | 'writes', text: string, values: unknown[]): Promise<unknown> {
     const settings = this.#settings();
     const session = await this.#connect(settings, settings.timeoutMs * UPKEEP_PATIENCE);
     return session.run(effect, { text, values }).finally(() => session.close());
   }
 
-  /** Each time with a look at the schema: the database may be a new one, or one from a backup. */
+  /** Migrates and checks the schema on every connection, because the database may be new or restored from a backup. */
   async #connect(settings: DatabaseSettings, limitMs: number): Promise<Session> {
     const session = await Session.open(settings, limitMs);
     try {
-      // To whoever has asked for a step, nothing was done.
+      // Counts as a read: if the migration fails, the caller's operation has had no effect.
       await session.run('reads', { text: migrating(this.#migrations) });
       const row = await session.run('reads', { text: 'SELECT serves FROM lastmile.schema' });
       requireServed(row?.['serves'], this.#migrations);

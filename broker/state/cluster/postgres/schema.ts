@@ -1,14 +1,20 @@
-/** The journal's tables and functions in PostgreSQL, and how a database is brought up to date. */
+/** Defines the journal's PostgreSQL tables and functions, and migrates a database to them. */
 
 import { JournalError } from '../journal.ts';
 
 export interface Migration {
   readonly sql: string;
-  /** The oldest schema whose brokers can go on with it: those of two versions run side by side during an upgrade. */
+  /**
+   * The oldest schema version whose brokers still work after this migration. Two versions run side by side during an
+   * upgrade.
+   */
   readonly serves: number;
 }
 
-/** Each step of `Journal` is one function, and so one transaction that holds no lock while it waits for the network. */
+/**
+ * Each `Journal` method is one function call, and so one transaction that never holds a lock across a network round
+ * trip.
+ */
 const FIRST = `
 CREATE TABLE lastmile.journal (
   one boolean PRIMARY KEY DEFAULT true CHECK (one),
@@ -175,9 +181,9 @@ export const WAL_ARCHIVERS = [
 ];
 
 /**
- * Whether a WAL receiver or a physical slot belongs to a server that could be promoted; `$1` lists the names that cannot.
- * `lastmile.durability()` also counts those, and logical consumers, whose senders are the ones attached to a database.
- * Every column used here is visible without pg_read_all_stats.
+ * Tests whether any WAL receiver or physical slot belongs to a server that could be promoted. `$1` lists the names that
+ * cannot. This refines `lastmile.durability()`, which also counts those names and logical consumers (senders attached
+ * to a database). Every column used here is visible without pg_read_all_stats.
  */
 export const HAS_FAILOVER_CANDIDATE = `
 SELECT EXISTS (
@@ -185,15 +191,16 @@ SELECT EXISTS (
     FULL JOIN (SELECT * FROM pg_replication_slots WHERE slot_type = 'physical' AND NOT temporary) slot ON active_pid = pid
   WHERE datid IS NULL AND NOT ARRAY[application_name, slot_name::text] && $1::text[]) AS answer`;
 
-/** Append only: a database is at the version that is the number of those it has had. */
+/** Append only. A database's schema version is the number of migrations applied to it. */
 export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 
-/** `LMst`, as an advisory lock: brokers that start at once migrate one after the other. */
+/** The advisory lock (`LMst`) that serialises the migrations of brokers that start together. */
 const MIGRATING = 0x4c4d7374;
 
 /**
- * One statement, all or nothing, that does nothing to a database that is up to date or newer. The schema is made only where it
- * is missing: a role that was given one needs no right to make any.
+ * Builds one atomic statement that applies the missing migrations, and leaves a current or newer database unchanged. It
+ * creates the schema only if it is missing, so a role with an existing schema needs no CREATE privilege on the
+ * database.
  */
 export function migrating(migrations: readonly Migration[]): string {
   const steps = migrations.map(

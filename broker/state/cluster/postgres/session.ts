@@ -1,4 +1,7 @@
-/** One connection to whichever of a database's servers is its primary. No wait outlasts its limit, whatever the network does. */
+/**
+ * A connection to the primary among the configured PostgreSQL servers. Every wait has a timeout, even if the network
+ * hangs.
+ */
 
 import { isIP, Socket } from 'node:net';
 import { type ConnectionOptions, checkServerIdentity, createSecureContext } from 'node:tls';
@@ -9,29 +12,32 @@ import { readBytes, readText } from '../../../common/text/read-file.ts';
 import { JournalError } from '../journal.ts';
 
 interface TlsSettings {
-  /** Undefined: Node's roots. */
+  /** Defaults to Node's root certificates. */
   readonly caFile: string | undefined;
-  /** The name expected in the server's certificate. Undefined: the host. */
+  /** The name expected in the server's certificate. Defaults to the host. */
   readonly serverName?: string | undefined;
   /** Verifies only the chain, as libpq's `verify-ca` does. */
   readonly skipsNameCheck?: boolean;
   readonly client?: { readonly certificateFile: string; readonly keyFile: string } | undefined;
 }
 
-/** All files are read at each connection. */
+/** The files are read again for each connection. */
 export interface DatabaseSettings {
   readonly hosts: readonly { readonly host: string; readonly port: number }[];
   readonly name: string;
   readonly user: string;
   readonly passwordFile: string | undefined;
-  /** Undefined: plain TCP. */
+  /** Undefined for plain TCP. */
   readonly tls: TlsSettings | undefined;
   /** Application or slot names of WAL receivers that are not fail-over candidates. */
   readonly neverPromoted?: readonly string[];
   readonly timeoutMs: number;
 }
 
-/** SQLSTATE of errors that end a statement before its commit: syntax and rights, constraints, read-only, lock not had. */
+/**
+ * SQLSTATEs that guarantee a rollback: syntax, privilege, schema and constraint errors, a read-only transaction, a lock
+ * timeout.
+ */
 const ROLLED_BACK = /^(42|3F|23|25006|55P03)/;
 
 /** The journal detects a fail-over or a restore with these functions. Some managed services withhold them. */
@@ -46,21 +52,21 @@ export class Session {
   readonly #client: pg.Client;
   readonly #address: string;
   readonly #limitMs: number;
-  /** 0: it is a standby. */
+  /** 0 on a standby. */
   #timeline = 0;
 
   private constructor(config: pg.ClientConfig, limitMs: number) {
     this.#address = joinHostPort(config.host!, config.port!);
     this.#limitMs = limitMs;
     this.#client = new pg.Client({ ...config, stream: () => this.#socket });
-    // What is under way is told by its own promise.
+    // A running query reports the error through its own promise.
     this.#client.on('error', () => this.#socket.destroy());
   }
 
   /**
-   * Asks all servers at once. Of two that take writes, the one that was promoted later counts.
+   * Connects to all servers in parallel and keeps the primary. Given two primaries, it keeps the one promoted last.
    *
-   * @param limitMs for each statement
+   * @param limitMs the timeout for each statement
    * @throws JournalError
    */
   static async open(settings: DatabaseSettings, limitMs: number): Promise<Session> {
@@ -74,7 +80,7 @@ export class Session {
             port,
             database,
             user,
-            // A function, so that an empty one is not made up for from the environment.
+            // A function, so that `pg` does not replace an empty password with one from the environment.
             password: () => password,
             ssl: tlsFor?.(host) ?? false,
             application_name: 'lastmile',
@@ -99,8 +105,8 @@ export class Session {
 
   async #connect(): Promise<void> {
     await this.#client.connect();
-    // Nothing rests on the defaults of the server or the role. A lock is given up before this side gives the statement up, and
-    // the server ends a connection whose other end has gone.
+    // Do not depend on server or role defaults. The lock timeout is shorter than the client's statement timeout, and
+    // keepalives make the server close a connection whose client has died.
     const { rows } = await this.#client
       .query<{ timeline: string }>(
         `SELECT set_config('search_path', 'pg_catalog', false),
@@ -131,7 +137,7 @@ export class Session {
       });
   }
 
-  /** Whether its server was promoted later than that of the other. */
+  /** Returns true if this session's server was promoted later than that of `other`. */
   succeeds(other: Session): boolean {
     return this.#timeline > other.#timeline;
   }
@@ -141,9 +147,9 @@ export class Session {
   }
 
   /**
-   * One round trip, and one transaction. After a failure the session is closed.
+   * Runs a statement in one round trip and one transaction. A failure closes the session.
    *
-   * @param name under which the server keeps it prepared
+   * @param statement with a `name`, the server keeps it prepared
    * @returns the first row
    * @throws JournalError
    */
@@ -172,7 +178,7 @@ export class Session {
 
   async #within<T>(limitMs: number, work: Promise<T>): Promise<T> {
     const late = Promise.withResolvers<never>();
-    // Not in the timer itself: after a long turn of the event loop the answer may be there, and not read yet.
+    // Defer the rejection: after an event loop stall, the response may have arrived but not been read yet.
     const timer = setTimeout(
       () => setImmediate(late.reject, new Error(`no answer within ${limitMs} ms`)),
       limitMs,
@@ -184,7 +190,7 @@ export class Session {
     }
   }
 
-  /** Says goodbye, so that the server's log stays quiet, and waits for nothing. */
+  /** Sends a termination message, which keeps errors out of the server's log, and closes without waiting. */
   close(): void {
     if (!this.isOpen) return;
     void Promise.allSettled([this.#client.end()]);
@@ -231,7 +237,7 @@ async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOp
   }
 }
 
-/** The server chooses them, and they reach terminals and logs. */
+/** Truncates and sanitises an error message. The server controls the text, and it reaches terminals and logs. */
 function wordsOf(error: unknown): string {
   const { message, code } = error as NodeJS.ErrnoException;
   return String(message || code)
