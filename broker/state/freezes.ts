@@ -43,10 +43,10 @@ export class Freezes {
   constructor(store: FreezeStore, writes: RestrictionWrites, rows: readonly FreezeRow[]) {
     this.#store = store;
     this.#writes = writes;
-    for (const row of rows) this.#hold(row);
+    for (const row of rows) this.#activate(row);
   }
 
-  #hold(row: FreezeRow): void {
+  #activate(row: FreezeRow): void {
     this.#rows.set(subjectOf(row), row);
     this.#hasHadTokens ||= row.kind === 'token';
     if (row.kind === 'rule') this.#rules.add(row.subject);
@@ -56,7 +56,7 @@ export class Freezes {
   protected holdOnly(rows: readonly FreezeRow[]): void {
     this.#rows.clear();
     this.#rules.clear();
-    for (const row of rows) this.#hold(row);
+    for (const row of rows) this.#activate(row);
   }
 
   /** Ids of the frozen rules. */
@@ -125,7 +125,7 @@ export class Freezes {
     return this.#writes.restrict({
       about: `freeze ${subjectOf(row)}`,
       outcome: 'frozen',
-      apply: () => this.#hold(row),
+      apply: () => this.#activate(row),
       write: () => this.#store.put(row),
     });
   }
@@ -151,7 +151,7 @@ export class Freezes {
     if (this.#rows.get(subject) !== row) return false;
     this.#rows.delete(subject);
     if (row.kind === 'rule') this.#rules.delete(row.subject);
-    if (newer !== undefined) this.#hold(newer);
+    if (newer !== undefined) this.#activate(newer);
     return newer === undefined;
   }
 

@@ -67,7 +67,7 @@ export function notDurable(outcome: string, cause: unknown): Failure {
  */
 export class RestrictionWrites {
   /** Unconfirmed writes, by key. */
-  readonly #missing = new Map<string, () => Promise<unknown>>();
+  readonly #unconfirmed = new Map<string, () => Promise<unknown>>();
   readonly #work = new SerialWork();
 
   /**
@@ -76,10 +76,10 @@ export class RestrictionWrites {
    * @throws the error of `write`. The next `settle` retries it, unless `allow` succeeds first
    */
   forbid(about: string, write: () => Promise<unknown>): Promise<void> {
-    this.#missing.set(about, write);
+    this.#unconfirmed.set(about, write);
     return this.inTurn(about, async () => {
       await write();
-      this.#found(about, write);
+      this.#confirm(about, write);
     });
   }
 
@@ -100,15 +100,15 @@ export class RestrictionWrites {
 
   /** Schedules a restriction that the store may have lost for the next `settle`. */
   forbidAgain(about: string, write: () => Promise<unknown>): void {
-    this.#missing.set(about, write);
+    this.#unconfirmed.set(about, write);
   }
 
   /** Stores the removal of a restriction. On success, cancels the pending retry of that restriction. */
   allow<T>(about: string, write: () => Promise<T>): Promise<T> {
-    const before = this.#missing.get(about);
+    const before = this.#unconfirmed.get(about);
     return this.inTurn(about, async () => {
       const result = await write();
-      this.#found(about, before);
+      this.#confirm(about, before);
       return result;
     });
   }
@@ -120,7 +120,7 @@ export class RestrictionWrites {
 
   /** True if the store has confirmed every write. */
   get isSettled(): boolean {
-    return this.#missing.size === 0 && this.#work.isDone;
+    return this.#unconfirmed.size === 0 && this.#work.isDone;
   }
 
   /** Waits for running writes, then retries the unconfirmed ones. @throws the first error */
@@ -128,18 +128,18 @@ export class RestrictionWrites {
     await this.#work.settled();
     const errors: unknown[] = [];
     // One write that keeps failing must not hold back the others.
-    for (const [about, write] of [...this.#missing]) {
+    for (const [about, write] of [...this.#unconfirmed]) {
       await this.inTurn(about, async () => {
-        if (this.#missing.get(about) !== write) return;
+        if (this.#unconfirmed.get(about) !== write) return;
         await write();
-        this.#found(about, write);
+        this.#confirm(about, write);
       }).catch((error: unknown) => errors.push(error));
     }
     if (errors.length > 0) throw errors[0];
   }
 
   /** Marks `write` as confirmed, unless a newer write has replaced it. */
-  #found(about: string, write: (() => Promise<unknown>) | undefined): void {
-    if (this.#missing.get(about) === write) this.#missing.delete(about);
+  #confirm(about: string, write: (() => Promise<unknown>) | undefined): void {
+    if (this.#unconfirmed.get(about) === write) this.#unconfirmed.delete(about);
   }
 }

@@ -53,7 +53,7 @@ function tagged(value: unknown): unknown {
   if (typeof value === 'object' && Symbol.iterator in value && !(value instanceof Map))
     return ['list', ...Array.from(value as Iterable<unknown>, tagged)];
   if (typeof value !== 'object' || ![Object.prototype, null].includes(Object.getPrototypeOf(value)))
-    throw new TypeError('a parameter of a shared step has to be plain data');
+    throw new TypeError('a parameter of a replicated step must be plain data');
   return Object.fromEntries(
     Object.entries(value).flatMap(([name, member]) => (member === undefined ? [] : [[name, tagged(member)]])),
   );
@@ -76,6 +76,6 @@ function untagged(value: unknown): unknown {
     case 'bytes':
       return Buffer.from(text, 'base64');
     default:
-      throw new TypeError('not a value of a call');
+      throw new TypeError('unknown type tag in a call');
   }
 }

@@ -5,7 +5,7 @@ import type { Call, CallOf } from './call.ts';
 import type { Durability } from './journal.ts';
 
 export const ASYNCHRONOUS_STANDBY =
-  'fail-over may lose spends: the shared database has a standby, and no synchronous one; make it synchronous, or list it in cluster.database.never_promoted if it never takes over';
+  'a failover may lose recorded uses: the shared database has only asynchronous standbys; make one synchronous, or list it in cluster.database.never_promoted if it is never promoted';
 
 /** Another broker in the cluster, as of its last heartbeat. */
 export interface Peer {

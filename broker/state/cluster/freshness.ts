@@ -24,6 +24,6 @@ export function freshnessOf(cluster: Pick<Cluster, 'viewAgeMs'>, graceMs: () => 
 export function staleView(): Failure {
   return new Failure(
     'STATE_UNAVAILABLE',
-    "this broker's view of what its cluster shares is too old for this",
+    "this broker's replica of the cluster state is too stale for this request",
   );
 }

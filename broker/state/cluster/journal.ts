@@ -70,7 +70,7 @@ export interface Look extends Page {
   readonly snapshotVersion: number | undefined;
 }
 
-interface Appending {
+interface AppendRequest {
   /** The append is conditional: the journal must have this epoch and contain the position `from`. */
   readonly epoch: string;
   readonly from: Position;
@@ -84,7 +84,7 @@ interface Appending {
   readonly waitsForStandby: boolean;
 }
 
-interface Rewriting {
+interface RewriteRequest {
   /** The rewrite is conditional: the journal must still have this epoch and `headVersion`. */
   readonly epoch: string;
   readonly headVersion: number;
@@ -125,13 +125,13 @@ export interface Journal {
    * Returns the page after `from`, read after the append. That page, or a later one, shows whether a record was
    * appended.
    */
-  append(appending: Appending): Promise<Page>;
+  append(appending: AppendRequest): Promise<Page>;
   /** Replaces the broker's previous heartbeat, without waiting for a standby. `isUrgent` notifies listeners. */
   beat(heartbeat: Signed, isUrgent: boolean): Promise<void>;
   /**
    * Deletes all records, heartbeats and the snapshot, and starts a new epoch at `base`. Does not wait for a standby.
    */
-  rewrite(rewriting: Rewriting): Promise<void>;
+  rewrite(rewriting: RewriteRequest): Promise<void>;
   snapshot(): Promise<Snapshot | undefined>;
   /** Replaces the stored snapshot, unless that has a higher version. */
   putSnapshot(snapshot: Snapshot): Promise<void>;

@@ -223,24 +223,23 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
 
 /** The tables that are local to one broker, each with the reason. All other tables are replicated. */
 export const OWN_TABLES: Readonly<Record<string, string>> = {
-  token_device: 'which devices a name in lastmile.yaml has stood for is a matter of that machine too',
-  login_attempt:
-    'it goes by where a PIN comes from, which means nothing on another machine: `login_turn` is shared',
-  token_pin: 'it names the sources of PINs on this machine: `pin_plan` is shared',
-  token_drain: 'it goes by the name in lastmile.yaml: `token_out` is shared',
-  token_followed: 'how far this broker has carried those three into its own',
-  written_by: 'which version last changed the schema of this file',
-  token_known: 'what a module shows under a label is a matter of the machine that it runs on',
-  signed_tree: 'each broker has a log of its own',
-  log_progress: 'each broker has a log of its own',
-  policy_followed: 'each broker checks the activations of the others for itself',
-  policy_known: 'it is held against the activations in the log of this broker',
-  restore: 'which log a restore has begun in place of which is a matter of the broker that writes it',
-  window_seen: 'each broker measures with its own clock how long it has known a row',
-  certificate_unsent: 'what this broker has issued, and the journal may lack',
-  cluster_copy: 'what this broker has seen of the database, which is held against the database',
-  cluster_record: 'its own copy of the journal, from which the database is put right',
-  cluster_unsent: 'what no other has been told yet',
+  token_device: 'the devices behind a name in lastmile.yaml are specific to this machine',
+  login_attempt: 'keyed by PIN source, which is specific to this machine; `login_turn` is shared',
+  token_pin: 'names PIN sources on this machine; `pin_plan` is shared',
+  token_drain: 'keyed by the name in lastmile.yaml; `token_out` is shared',
+  token_followed: 'tracks how far this broker has applied those three shared tables to its own',
+  written_by: 'records the version that last changed the schema of this file',
+  token_known: 'the token behind a label is specific to this machine',
+  signed_tree: 'each broker has its own audit log',
+  log_progress: 'each broker has its own audit log',
+  policy_followed: 'each broker verifies policy activations independently',
+  policy_known: "compared with the activations in this broker's audit log",
+  restore: "records which of this broker's audit logs replaced which",
+  window_seen: 'each broker measures the age of a row on its own clock',
+  certificate_unsent: 'the outbox of certificates that this broker has issued',
+  cluster_copy: "this broker's last observation of the database, used to detect a rollback",
+  cluster_record: "this broker's copy of the journal, used to restore the database",
+  cluster_unsent: 'the outbox of restrictions that are pending replication',
 };
 
 const NAMES = new Map(Object.entries(SHARED_PORTS).map(([name, { Rows }]) => [Rows, name]));

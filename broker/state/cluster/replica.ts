@@ -31,7 +31,7 @@ const EVENTS = ['INSERT', 'UPDATE', 'DELETE'] as const;
  * SQLite errors that depend only on parameters and rows: TOOBIG, CONSTRAINT, MISMATCH and RANGE
  * (sqlite.org/rescode.html).
  */
-const OF_THE_STEP = [18, 19, 20, 25];
+const DETERMINISTIC_ERRORS = [18, 19, 20, 25];
 
 export class Replica {
   readonly store: StateStore;
@@ -132,7 +132,7 @@ export class Replica {
     const row = this.store
       .sql(`SELECT version, root FROM cluster_record ORDER BY version ${order} LIMIT 1`)
       .get();
-    if (row === undefined) throw new StateError('this state is of no cluster');
+    if (row === undefined) throw new StateError('this state does not belong to a cluster');
     return { version: Number(row['version']), root: String(row['root']) };
   }
 
@@ -183,7 +183,7 @@ export class Replica {
         try {
           return { value: this.store.transaction(() => this.run(call)) };
         } catch (error) {
-          if (isOfThisMachine(error)) throw error;
+          if (isLocalError(error)) throw error;
           return { error };
         }
       });
@@ -217,8 +217,8 @@ export class Replica {
  * Returns true for a local error such as a full disk, and false for a constraint violation or an error thrown by the
  * method.
  */
-function isOfThisMachine(error: unknown): boolean {
+function isLocalError(error: unknown): boolean {
   if (!(error instanceof Error)) return false;
   const { errcode } = error as { readonly errcode?: number };
-  return errcode === undefined ? isOfThisMachine(error.cause) : !OF_THE_STEP.includes(errcode & 0xff);
+  return errcode === undefined ? isLocalError(error.cause) : !DETERMINISTIC_ERRORS.includes(errcode & 0xff);
 }

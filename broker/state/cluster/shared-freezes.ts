@@ -8,7 +8,7 @@ import { portOf } from '../sqlite/port.ts';
 import { type FreezeRow, FreezeRows, type FreezeStore } from '../tables/freeze-rows.ts';
 import type { Cluster } from './cluster.ts';
 
-interface Sending {
+interface ReplicationOptions {
   /** True if a freeze could not be sent before this start. It may have been sent since. */
   readonly wasHeldUp: boolean;
   /** Called once all delayed freezes are in the journal. */
@@ -20,41 +20,41 @@ interface Sending {
  * once. This class must not retry it too, because that could undo another broker's later unfreeze.
  */
 export class SharedFreezes extends Freezes implements Disposable {
-  readonly #copy: FreezeRows;
+  readonly #replica: FreezeRows;
   readonly #port: FreezeStore;
   readonly #cluster: Pick<Cluster, 'unsent'>;
   readonly #writes: RestrictionWrites;
   /** Freezes not yet known to be on the local disk, by subject. */
-  readonly #unkept = new Map<string, FreezeRow>();
+  readonly #unpersisted = new Map<string, FreezeRow>();
   readonly #following: Disposable;
   readonly #onSent: () => void;
   /** True if a freeze could not be sent immediately, until `onSent` is called. */
-  #wasHeldUp: boolean;
+  #wasDelayed: boolean;
 
   constructor(
     store: StateStore,
     cluster: Pick<Cluster, 'follow' | 'unsent'>,
     writes: RestrictionWrites,
-    { wasHeldUp, onSent }: Sending,
+    { wasHeldUp, onSent }: ReplicationOptions,
   ) {
     const port = portOf(FreezeRows, store);
     super(port, writes, []);
-    this.#copy = new FreezeRows(store);
+    this.#replica = new FreezeRows(store);
     this.#port = port;
     this.#cluster = cluster;
     this.#writes = writes;
     this.#onSent = onSent;
-    this.#wasHeldUp = wasHeldUp;
-    this.#read();
-    this.#following = cluster.follow(FreezeRows, () => this.#read());
+    this.#wasDelayed = wasHeldUp;
+    this.#reload();
+    this.#following = cluster.follow(FreezeRows, () => this.#reload());
   }
 
   /** Must be synchronous, because a freeze can move from the outbox to the replica between event loop turns. */
-  #read(): void {
-    const own = [...this.#unsent(), ...this.#unkept.values()];
-    this.holdOnly([...this.#copy.all(), ...own]);
-    if (!this.#wasHeldUp || own.length > 0) return;
-    this.#wasHeldUp = false;
+  #reload(): void {
+    const own = [...this.#unsent(), ...this.#unpersisted.values()];
+    this.holdOnly([...this.#replica.all(), ...own]);
+    if (!this.#wasDelayed || own.length > 0) return;
+    this.#wasDelayed = false;
     this.#onSent();
   }
 
@@ -63,7 +63,7 @@ export class SharedFreezes extends Freezes implements Disposable {
   }
 
   override isUnsent(row: FreezeRow): boolean {
-    return this.#wasHeldUp && this.#unsent().some((unsent) => subjectOf(unsent) === subjectOf(row));
+    return this.#wasDelayed && this.#unsent().some((unsent) => subjectOf(unsent) === subjectOf(row));
   }
 
   /** Prefers the serial, because token names are local: a peer may use another name, or this name for another token. */
@@ -81,18 +81,18 @@ export class SharedFreezes extends Freezes implements Disposable {
       about: `freeze ${subject}`,
       outcome: 'frozen',
       apply: () => {
-        this.#unkept.set(subject, row);
+        this.#unpersisted.set(subject, row);
         this.holdOnly([...this.list(), row]);
       },
       write: async () => {
         try {
           await this.#port.put(row);
         } catch (error) {
-          this.#wasHeldUp = true;
+          this.#wasDelayed = true;
           if (!(error instanceof Failure && error.reason === 'STATE_UNAVAILABLE')) throw error;
         }
-        if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
-        this.#read();
+        if (this.#unpersisted.get(subject) === row) this.#unpersisted.delete(subject);
+        this.#reload();
       },
     });
   }
@@ -101,8 +101,8 @@ export class SharedFreezes extends Freezes implements Disposable {
   override async lift(row: FreezeRow): Promise<boolean> {
     const subject = subjectOf(row);
     const newer = await this.#writes.allow(`freeze ${subject}`, () => this.#port.remove(row));
-    if (this.#unkept.get(subject) === row) this.#unkept.delete(subject);
-    this.#read();
+    if (this.#unpersisted.get(subject) === row) this.#unpersisted.delete(subject);
+    this.#reload();
     return newer === undefined && !this.list().some((held) => subjectOf(held) === subject);
   }
 

@@ -56,7 +56,7 @@ export async function installSnapshot(
     .get();
   if (ahead !== undefined)
     throw new StateError(
-      `the cluster has gone on without what this broker has seen of ${ahead['origin']}: see deploy/runbooks/database-restored.md`,
+      `the cluster has continued without records from ${ahead['origin']} that this broker has seen: see docs/runbooks/database-restored.md`,
     );
   store.transaction(() =>
     store.applying(() => {

@@ -73,7 +73,7 @@ export class StateStore {
     try {
       this.#db = openPrivateDatabase(file, OWN);
     } catch (cause) {
-      throw notOpened(file, cause);
+      throw openError(file, cause);
     }
     try {
       this.#db.exec('PRAGMA journal_mode = WAL; PRAGMA synchronous = FULL;');
@@ -81,7 +81,7 @@ export class StateStore {
       if (schema === 'brought up to date') this.applying(() => this.#migrate());
     } catch (cause) {
       this.#db.close();
-      throw notOpened(file, cause);
+      throw openError(file, cause);
     }
   }
 
@@ -93,7 +93,7 @@ export class StateStore {
           ? []
           : this.#db.prepare('SELECT version FROM written_by').all();
       throw new StateError(
-        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'which is not known'}, schema ${found}, and ${VERSION} knows ${MIGRATIONS.length}): run that version, or put back the copy of state.db from before the upgrade; what was shut out since is put right from the log`,
+        `the state was written by a newer version of Lastmile (${writer?.['version'] ?? 'version unknown'}, schema ${found}; ${VERSION} supports schema ${MIGRATIONS.length}): run that version, or restore the copy of state.db from before the upgrade; later restrictions are recovered from the audit log`,
       );
     }
     // Migrate atomically, so that the previous version can still open the file after a failure.
@@ -177,11 +177,11 @@ export async function removeStateCopy(file: string): Promise<void> {
   for (const suffix of ['-wal', '-journal', '']) await rm(file + suffix, { force: true });
 }
 
-function notOpened(file: string, cause: unknown): StateError {
+function openError(file: string, cause: unknown): StateError {
   if (cause instanceof StateError) return cause;
   if (cause instanceof ForeignDatabaseError && headerOf(file)?.applicationId === STATE_IDS.backup)
     return new StateError(
-      `\`${file}\` was copied from a backup, and would allow again what was used up since: remove the copy, and see ${commandName('restore')}`,
+      `\`${file}\` was copied from a backup, and would undo the limits and approvals consumed since: remove the copy, and see ${commandName('restore')}`,
     );
   if (cause instanceof ForeignDatabaseError) return new StateError(cause.message, { cause });
   return new StateError(`state at \`${file}\` cannot be opened: ${whyNotOpened(cause)}`, { cause });

@@ -29,8 +29,8 @@ const BEAT_MS = 1000;
 const SETTLE_MS = 3000;
 const RETRY_MS = 100;
 /** The interval at which the replica's freshness and the last heartbeat number are persisted. */
-const REMEMBER_MS = 10_000;
-const TWIN_MS = 5000;
+const PERSIST_MS = 10_000;
+const DUPLICATE_BROKER_MS = 5000;
 
 const now = (): number => performance.now();
 
@@ -47,19 +47,19 @@ export class Exchange {
   /** On the monotonic clock, in milliseconds. */
   freshAt: number;
   /** The version that all listeners have applied. */
-  #inForce: number;
-  #away: string | undefined = 'the shared database has not been reached yet';
+  #appliedVersion: number;
+  #connectionProblem: string | undefined = 'the shared database has not been reached yet';
   /** Set by `#updateInconsistency`: the reason why appends are blocked although the database responds. */
-  #unsound: string | undefined;
-  #twinUntil = 0;
+  #inconsistency: string | undefined;
+  #duplicateUntil = 0;
   readonly #due = { look: 0, beat: 0, remember: 0 };
   #isBeatUrgent = false;
   #owesConfirmation = false;
   /** The applied version that the last heartbeat reported. */
-  #saidInForce = 0;
+  #reportedVersion = 0;
   #awaits = 0;
   /** Tasks to run after the next poll. They reject if it fails. */
-  #errands: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
+  #tasks: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
   #wake: (() => void) | undefined;
   #isClosed = false;
   #running: Promise<void> | undefined;
@@ -78,7 +78,7 @@ export class Exchange {
       signedHere: (id, signature) => this.sender.signedHere(id, signature),
       onApplied: (applied) => this.#applied(applied),
     });
-    this.#inForce = replica.position.version;
+    this.#appliedVersion = replica.position.version;
     const ageMs = Date.now() - remembered.freshAt;
     // If the clock was set back, the replica's age is unknown.
     const isKnown = remembered.freshAt > 0 && ageMs >= 0 && !this.view.isBehindLog;
@@ -87,18 +87,18 @@ export class Exchange {
 
   /** Resolves after the first cycle, even if it failed. */
   async start(): Promise<void> {
-    this.#options.journal.listen(() => this.#lookSoon());
-    await this.#turn();
+    this.#options.journal.listen(() => this.#pollSoon());
+    await this.#cycle();
     this.#running = this.#run();
   }
 
   /** The reason why nothing can be sent, not even a restriction. */
   get cutOff(): string | undefined {
-    return this.#away ?? this.#unsound;
+    return this.#connectionProblem ?? this.#inconsistency;
   }
 
   get isConnected(): boolean {
-    return this.#away === undefined;
+    return this.#connectionProblem === undefined;
   }
 
   get obstacle(): string | undefined {
@@ -117,7 +117,7 @@ export class Exchange {
     this.#wake?.();
   }
 
-  #lookSoon(): void {
+  #pollSoon(): void {
     this.#due.look = 0;
     this.wake();
   }
@@ -141,11 +141,11 @@ export class Exchange {
   /**
    * Runs `task` after the next poll that starts, while no other call is in progress. @throws Failure STATE_UNAVAILABLE
    */
-  afterLook<T>(errand: (look: Look) => T | Promise<T>): Promise<T> {
-    if (this.#away !== undefined) return Promise.reject(unavailable(this.#away));
+  afterLook<T>(task: (look: Look) => T | Promise<T>): Promise<T> {
+    if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
-    this.#errands.push({ run: async (look) => resolve(await errand(look)), reject });
-    this.#lookSoon();
+    this.#tasks.push({ run: async (look) => resolve(await task(look)), reject });
+    this.#pollSoon();
     return promise;
   }
 
@@ -163,42 +163,46 @@ export class Exchange {
         if (timer === undefined) this.#wake();
       });
       this.#wake = undefined;
-      if (!this.#isClosed) await this.#turn();
+      if (!this.#isClosed) await this.#cycle();
     }
   }
 
   #waitMs(): number {
     if (this.cutOff === undefined && this.sender.hasWork) return 0;
-    return Math.min(this.#due.look, this.#away === undefined ? this.#due.beat : this.#due.look) - now();
+    return (
+      Math.min(this.#due.look, this.#connectionProblem === undefined ? this.#due.beat : this.#due.look) -
+      now()
+    );
   }
 
   /** Never rejects. */
-  async #turn(): Promise<void> {
-    const errands = this.#errands;
-    this.#errands = [];
-    const isLooking = this.#away !== undefined || now() >= this.#due.look;
+  async #cycle(): Promise<void> {
+    const tasks = this.#tasks;
+    this.#tasks = [];
+    const isPolling = this.#connectionProblem !== undefined || now() >= this.#due.look;
     try {
-      const look = isLooking ? await this.#look() : undefined;
+      const look = isPolling ? await this.#poll() : undefined;
       await this.#send();
-      for (let errand = errands.shift(); errand !== undefined; errand = errands.shift())
-        await errand.run(look!).catch(errand.reject);
+      for (let task = tasks.shift(); task !== undefined; task = tasks.shift())
+        await task.run(look!).catch(task.reject);
       if (now() >= this.#due.beat) await this.#beat(false);
-      if (now() >= this.#due.remember) this.#remember();
+      if (now() >= this.#due.remember) this.#persist();
     } catch (error) {
       this.#failed(error);
-      for (const { reject } of errands) reject(unavailable(this.#away!));
+      for (const { reject } of tasks) reject(unavailable(this.#connectionProblem!));
     }
-    if (isLooking) for (const watcher of this.watchers) queueMicrotask(watcher);
+    if (isPolling) for (const watcher of this.watchers) queueMicrotask(watcher);
   }
 
   #failed(error: unknown): void {
     const why =
       error instanceof JournalError
         ? error.message
-        : `this broker's copy of what is shared cannot be written: ${error}`;
-    if (this.#away === undefined || this.durability === undefined)
-      if (why !== this.#away) this.#options.log('error', 'the shared database is away', { why });
-    this.#away = why;
+        : `this broker's replica of the cluster state cannot be written: ${error}`;
+    if (this.#connectionProblem === undefined || this.durability === undefined)
+      if (why !== this.#connectionProblem)
+        this.#options.log('error', 'the shared database is unavailable', { why });
+    this.#connectionProblem = why;
     this.sender.refuseWaiting(why);
     const { outgoing } = this.sender;
     if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS))
@@ -207,55 +211,59 @@ export class Exchange {
       now() + Math.min(this.#options.lookEveryMs, outgoing === undefined ? 2.5 * RETRY_MS : RETRY_MS);
   }
 
-  async #look(): Promise<Look> {
+  async #poll(): Promise<Look> {
     const { view } = this;
     const began = now();
     this.#due.look = began + this.#options.lookEveryMs;
-    const saying = (): string => [view.isBehindLog, view.asks, ...view.answers].join();
-    const said = saying();
+    const recoveryState = (): string => [view.isBehindLog, view.asks, ...view.answers].join();
+    const stateBefore = recoveryState();
     const look = await view.look((seen) => {
       const own = this.heart.readBack(view.cluster, seen);
-      if (own === 'lost') view.beginDoubt('it lacks a heartbeat that it had taken');
-      if (this.#away !== undefined) view.takeOverDoubt(seen);
-      if (own === 'twin') this.#twinUntil = now() + TWIN_MS;
+      if (own === 'lost') view.beginDoubt('it has lost a heartbeat that it acknowledged');
+      if (this.#connectionProblem !== undefined) view.takeOverDoubt(seen);
+      if (own === 'twin') this.#duplicateUntil = now() + DUPLICATE_BROKER_MS;
     });
-    if (this.#away !== undefined && this.durability !== undefined)
-      this.#options.log('info', 'the shared database is back');
-    this.#away = undefined;
+    if (this.#connectionProblem !== undefined && this.durability !== undefined)
+      this.#options.log('info', 'the shared database is available again');
+    this.#connectionProblem = undefined;
     this.durability = look.durability;
-    this.#conclude();
-    if (said !== saying()) this.announce();
+    this.#updateInconsistency();
+    if (stateBefore !== recoveryState()) this.announce();
     this.#owesConfirmation ||= this.peers.heartbeats.some(
-      ({ awaits = 0 }) => awaits > this.#saidInForce && awaits <= view.version,
+      ({ awaits = 0 }) => awaits > this.#reportedVersion && awaits <= view.version,
     );
     // This primary's standby may have been promoted, and the other brokers may have moved to it.
-    const mayBeDeposed = look.durability === 'standby-away' && !this.peers.isMajority;
-    this.#tell(this.#unsound === undefined && !mayBeDeposed ? began : undefined);
-    if (this.#unsound === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
+    const mayBeStalePrimary = look.durability === 'standby-away' && !this.peers.isMajority;
+    this.#notifyListeners(this.#inconsistency === undefined && !mayBeStalePrimary ? began : undefined);
+    if (this.#inconsistency === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
     return look;
   }
 
-  #conclude(): void {
+  #updateInconsistency(): void {
     const { view } = this;
     const [ahead] = view.ahead();
-    const unsound =
+    const inconsistency =
       view.fault ??
       view.doubt ??
-      (ahead && `${ahead} has seen records that the shared database does not show`) ??
-      (now() < this.#twinUntil ? `another broker runs as ${this.#options.statements.origin}` : undefined);
-    if (unsound !== undefined && unsound !== this.#unsound && view.asks === undefined)
-      this.#options.log('error', 'the shared database is not gone by', { why: unsound });
-    this.#unsound = unsound;
+      (ahead && `${ahead} has seen records that are missing from the shared database`) ??
+      (now() < this.#duplicateUntil
+        ? `another broker runs as ${this.#options.statements.origin}`
+        : undefined);
+    if (inconsistency !== undefined && inconsistency !== this.#inconsistency && view.asks === undefined)
+      this.#options.log('error', 'the shared database is inconsistent and is not used', {
+        why: inconsistency,
+      });
+    this.#inconsistency = inconsistency;
   }
 
   /** Delivers applied calls to the listeners. `freshAt` is when the replica was last known to match the journal. */
-  #tell(freshAt: number | undefined): void {
+  #notifyListeners(freshAt: number | undefined): void {
     const { version } = this.#options.replica.position;
     const confirms = this.#owesConfirmation;
     this.#owesConfirmation = false;
-    void this.followers.tell().then((isTaken) => {
-      if (!isTaken) return;
-      this.#inForce = version;
+    void this.followers.tell().then((isApplied) => {
+      if (!isApplied) return;
+      this.#appliedVersion = version;
       if (freshAt !== undefined) this.freshAt = Math.max(this.freshAt, freshAt);
       if (confirms) this.announce();
     });
@@ -293,12 +301,12 @@ export class Exchange {
       throw error;
     });
     if (view.continues(page)) view.take(page);
-    this.#tell(undefined);
+    this.#notifyListeners(undefined);
     if (this.sender.outgoing !== outgoing) return;
     // The record is beyond this page, or the journal has changed. The next poll will show which.
     this.#due.look = 0;
     if (now() - outgoing.since >= SETTLE_MS)
-      throw new JournalError('unknown', 'the shared database does not show a record that it was sent');
+      throw new JournalError('unknown', 'a record that was sent is missing from the shared database');
   }
 
   /**
@@ -312,9 +320,9 @@ export class Exchange {
     try {
       await this.#append(outgoing);
     } finally {
-      sender.giveUp('an operator has ended a doubt');
+      sender.giveUp('an operator has ended the rollback recovery');
     }
-    this.#conclude();
+    this.#updateInconsistency();
     this.announce();
     if (view.doubt !== undefined) throw unavailable(view.doubt, 'unknown');
   }
@@ -324,13 +332,13 @@ export class Exchange {
     const isUrgent = this.#isBeatUrgent;
     this.#isBeatUrgent = false;
     this.#due.beat = now() + BEAT_MS;
-    this.#saidInForce = this.#inForce;
+    this.#reportedVersion = this.#appliedVersion;
     // Never write to another cluster's database.
     if (view.isElsewhere) return;
     const pulse = {
       cluster: view.cluster,
       position: this.#options.replica.position,
-      inForce: this.#inForce,
+      inForce: this.#appliedVersion,
       awaits: this.#awaits,
       isInTouch: this.obstacle === undefined,
       hasStopped,
@@ -343,8 +351,8 @@ export class Exchange {
     await this.heart.beat(this.#options.journal, pulse, isUrgent || hasStopped);
   }
 
-  #remember(): void {
-    this.#due.remember = now() + REMEMBER_MS;
+  #persist(): void {
+    this.#due.remember = now() + PERSIST_MS;
     const freshAt = Math.max(0, Date.now() - (now() - this.freshAt));
     this.view.remember({ beat: this.heart.acknowledged, freshAt });
   }
@@ -356,21 +364,21 @@ export class Exchange {
     await this.#running;
     await this.upkeep.settled();
     try {
-      if (this.#away === undefined) {
+      if (this.#connectionProblem === undefined) {
         await this.#send();
         await this.#beat(true);
       }
-      this.#remember();
+      this.#persist();
     } catch (error) {
-      this.#options.log('warn', 'the other brokers are not told that this one ends', {
+      this.#options.log('warn', 'cannot announce the shutdown to the other brokers', {
         error: String(error),
       });
     }
-    const why = 'this broker is ending';
-    this.#away = why;
+    const why = 'this broker is shutting down';
+    this.#connectionProblem = why;
     this.sender.refuseWaiting(why);
     this.sender.giveUp(why);
-    for (const { reject } of this.#errands.splice(0)) reject(unavailable(why));
+    for (const { reject } of this.#tasks.splice(0)) reject(unavailable(why));
     await this.followers.tell();
   }
 }

@@ -101,7 +101,7 @@ export class Followers {
 
   #failed(follower: Follower, error: string): void {
     if (!follower.isFailing)
-      this.#log('error', 'a change made at another broker is not in force here', {
+      this.#log('error', 'a change made at another broker has not been applied here', {
         port: follower.port,
         error,
       });

@@ -4,7 +4,7 @@ import { randomUUID } from 'node:crypto';
 import type { Journal, Look } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
-type Pulse = Omit<Statement<'heartbeat'>, 'origin' | 'run' | 'beat' | 'time' | 'reports'>;
+type HeartbeatFields = Omit<Statement<'heartbeat'>, 'origin' | 'run' | 'beat' | 'time' | 'reports'>;
 
 export class Heart {
   readonly #statements: Statements;
@@ -21,13 +21,13 @@ export class Heart {
   }
 
   /** @throws JournalError */
-  async beat(journal: Journal, pulse: Pulse, isUrgent: boolean): Promise<void> {
+  async beat(journal: Journal, fields: HeartbeatFields, isUrgent: boolean): Promise<void> {
     const time = Date.now();
     // Use the clock, so that the number keeps increasing even after the disk is lost.
     const beat = Math.max(this.#last + 1, this.acknowledged + 1, time);
     this.#last = beat;
     const reports = Object.fromEntries([...this.reports].map(([name, value]) => [name, value()]));
-    const signed = this.#statements.sign('heartbeat', { ...pulse, run: this.#run, beat, time, reports });
+    const signed = this.#statements.sign('heartbeat', { ...fields, run: this.#run, beat, time, reports });
     await journal.beat(signed, isUrgent);
     this.acknowledged = beat;
     this.#signature = signed.signature;
@@ -45,11 +45,11 @@ export class Heart {
     const found = typeof read === 'object' ? read : undefined;
     const beat = found?.beat ?? 0;
     const isLost = beat < this.acknowledged;
-    const isTwin = found !== undefined && found.run !== this.#run && this.#signature !== undefined;
+    const isDuplicate = found !== undefined && found.run !== this.#run && this.#signature !== undefined;
     this.#last = Math.max(this.#last, beat, this.acknowledged);
     // Report each loss only once.
     if (isLost) this.acknowledged = beat;
     if (isLost) return 'lost';
-    return isTwin ? 'twin' : undefined;
+    return isDuplicate ? 'twin' : undefined;
   }
 }

@@ -7,10 +7,10 @@ import type { Remembered } from '../replica.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
 /** Joining replaces the shared tables, so it is refused if any of these has a row. */
-const WORTH_KEEPING = ['key_version', 'freeze', 'limit_budget', 'guard_history', 'approval'];
+const MUST_BE_EMPTY = ['key_version', 'freeze', 'limit_budget', 'guard_history', 'approval'];
 /** How long to watch for a duplicate broker. A running broker sends a heartbeat every second. */
-const TWIN_MS = 2500;
-const TWIN_LOOK_MS = 250;
+const DUPLICATE_WATCH_MS = 2500;
+const DUPLICATE_POLL_MS = 250;
 
 /**
  * Founds, joins or rejoins the cluster. Only an existing member can start while the database is unreachable.
@@ -22,7 +22,7 @@ export async function enter(parts: SnapshotParts, name: string): Promise<Remembe
   const known = replica.remembered();
   if (known !== undefined && nameOf(known.cluster) !== name)
     throw new StateError(
-      `this state is of the cluster \`${nameOf(known.cluster)}\`, and cluster.name is \`${name}\``,
+      `this state belongs to the cluster \`${nameOf(known.cluster)}\`, but cluster.name is \`${name}\``,
     );
   const version = known === undefined ? 0 : replica.position.version;
   try {
@@ -31,15 +31,15 @@ export async function enter(parts: SnapshotParts, name: string): Promise<Remembe
       const [first] = statements.members().keys();
       if (known === undefined && first !== statements.origin)
         throw new StateError(
-          `the shared database is empty: the first of cluster.members, ${first}, founds the cluster`,
+          `the shared database is empty: start the first of cluster.members, ${first}, which founds the cluster`,
         );
       if (known === undefined) replica.found(name);
     } else {
       if (known === undefined ? nameOf(look.cluster) !== name : look.cluster !== known.cluster)
         throw new StateError(
-          `the shared database is that of another cluster (${JSON.stringify(look.cluster.slice(0, 200))}): correct cluster.database`,
+          `the shared database belongs to another cluster (${JSON.stringify(look.cluster.slice(0, 200))}): correct cluster.database`,
         );
-      await refuseTwin(parts, look.cluster, look);
+      await refuseDuplicateBroker(parts, look.cluster, look);
       if (known === undefined) requireNothingToLose(parts);
       if (known === undefined || look.base > version)
         await adoptSnapshot(parts, look.cluster, known === undefined ? -1 : version);
@@ -58,14 +58,14 @@ function nameOf(cluster: string): string {
 }
 
 function requireNothingToLose({ replica }: SnapshotParts): void {
-  if (WORTH_KEEPING.some((table) => replica.store.sql(`SELECT 1 FROM ${table} LIMIT 1`).get() !== undefined))
+  if (MUST_BE_EMPTY.some((table) => replica.store.sql(`SELECT 1 FROM ${table} LIMIT 1`).get() !== undefined))
     throw new StateError(
       'this broker has keys, freezes or uses of its own, which joining the cluster would replace: give it an empty state and a new log',
     );
 }
 
 /** Throws if this origin's heartbeat is still advancing, which means that another broker is using the origin. */
-async function refuseTwin(
+async function refuseDuplicateBroker(
   { journal, statements }: SnapshotParts,
   cluster: string,
   first: Look,
@@ -77,14 +77,14 @@ async function refuseTwin(
   };
   const last = own(first);
   if (last === undefined || last.hasStopped) return;
-  const until = performance.now() + TWIN_MS - last.ageMs;
+  const until = performance.now() + DUPLICATE_WATCH_MS - last.ageMs;
   while (performance.now() < until) {
-    await sleep(TWIN_LOOK_MS);
+    await sleep(DUPLICATE_POLL_MS);
     const later = own(await journal.look(first.head.version));
     if (later?.hasStopped === true) return;
     if (later !== undefined && later.beat > last.beat)
       throw new StateError(
-        `another broker runs as ${statements.origin}: each has an origin, a key and a log of its own`,
+        `another broker runs as ${statements.origin}: each broker needs its own origin, key and audit log`,
       );
   }
 }

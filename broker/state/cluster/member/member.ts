@@ -98,7 +98,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const exchange = this.#exchange;
     return exchange.afterLook(() => {
       if (exchange.cutOff !== undefined) throw unavailable(exchange.cutOff);
-      if (!exchange.sender.isSettled) throw unavailable('an earlier commit is not settled yet');
+      if (!exchange.sender.isSettled) throw unavailable('the outcome of an earlier commit is not known yet');
     });
   }
 
@@ -151,30 +151,34 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   async catchUp(): Promise<void> {
     await this.#read();
     if (!(await this.#exchange.followers.tell()))
-      throw unavailable('a change made at another broker is not in force here');
+      throw unavailable('a change made at another broker has not been applied here');
   }
 
   async confirmed(withinMs = CONFIRM_MS): ReturnType<Cluster['confirmed']> {
     const exchange = this.#exchange;
     // Wait for the restrictions that are pending now, which may be in flight. Later ones belong to other callers.
-    const owed = new Set(this.#replica.unsent());
+    const pending = new Set(this.#replica.unsent());
     let version: number | undefined;
-    const has = (peer: Peer): boolean =>
+    const hasConfirmed = (peer: Peer): boolean =>
       version !== undefined && peer.version >= version && exchange.view.isOfOurHistory(peer.origin);
     const { promise, resolve } = Promise.withResolvers<void>();
-    const look = (): void => {
-      if (version === undefined && !this.#replica.unsent().some((call) => owed.has(call)))
+    const check = (): void => {
+      if (version === undefined && !this.#replica.unsent().some((call) => pending.has(call)))
         version = exchange.view.version;
-      if (exchange.cutOff !== undefined || this.peers().every((peer) => has(peer) || !peer.isLive)) resolve();
+      if (exchange.cutOff !== undefined || this.peers().every((peer) => hasConfirmed(peer) || !peer.isLive))
+        resolve();
       else if (version !== undefined) exchange.askToConfirm(version);
     };
     using waiting = new DisposableStack();
     waiting.adopt(setTimeout(resolve, withinMs), clearTimeout);
-    waiting.use(this.watch(look));
-    look();
+    waiting.use(this.watch(check));
+    check();
     await promise;
     const peers = this.peers();
-    return { confirmed: peers.filter(has), unconfirmed: peers.filter((peer) => !has(peer)) };
+    return {
+      confirmed: peers.filter(hasConfirmed),
+      unconfirmed: peers.filter((peer) => !hasConfirmed(peer)),
+    };
   }
 
   report(name: string, value: () => unknown): Disposable {
@@ -205,10 +209,11 @@ export class Member implements Cluster, ClusterRepair, Sharing {
       if (exchange.view.doubt === undefined && awaited.length === 0)
         throw new Failure(
           'CONFLICT',
-          exchange.view.fault ?? 'nothing is in doubt, and no broker is waited for',
+          exchange.view.fault ?? 'no database rollback is suspected, and no broker is awaited',
         );
       const others = awaited.filter((origin) => !origins.includes(origin));
-      if (others.length > 0) throw new Failure('CONFLICT', `${others.join(', ')} is waited for too`);
+      if (others.length > 0)
+        throw new Failure('CONFLICT', `the cluster is also waiting for ${others.join(', ')}`);
       return exchange.goOn(alongside);
     });
   }
@@ -243,9 +248,9 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     }
   }
 
-  async #operate(errand: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
+  async #operate(task: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
     try {
-      await this.#exchange.afterLook(errand);
+      await this.#exchange.afterLook(task);
     } catch (error) {
       if (!(error instanceof JournalError)) throw error;
       throw unavailable(error.message, error.kind === 'unknown' ? 'unknown' : 'no');

@@ -7,7 +7,7 @@ import type { Statement, Statements } from './statements.ts';
 /** A broker that is silent for this long cannot be leader, and its confirmations are not awaited. */
 const LIVE_MS = 5000;
 
-interface Heard {
+interface LatestHeartbeat {
   readonly heartbeat: Statement<'heartbeat'>;
   readonly signature: Uint8Array;
   /** On the monotonic clock, in milliseconds. */
@@ -18,7 +18,7 @@ interface Heard {
 export class Peers {
   readonly #statements: Statements;
   readonly #now: () => number;
-  readonly #heard = new Map<string, Heard>();
+  readonly #latest = new Map<string, LatestHeartbeat>();
 
   /** @param now returns monotonic milliseconds */
   constructor(statements: Statements, now: () => number) {
@@ -29,13 +29,13 @@ export class Peers {
   /** Accepts the heartbeats that verify and are newer than the known ones, so a replayed heartbeat has no effect. */
   hear(cluster: string, heartbeats: Look['heartbeats']): void {
     for (const signed of heartbeats) {
-      const before = this.#heard.get(signed.origin);
+      const before = this.#latest.get(signed.origin);
       if (signed.origin === this.#statements.origin) continue;
       if (before !== undefined && Buffer.compare(before.signature, signed.signature) === 0) continue;
       const heartbeat = this.#statements.read('heartbeat', cluster, signed);
       if (typeof heartbeat === 'string' || heartbeat.beat <= (before?.heartbeat.beat ?? -1)) continue;
       const ageMs = Math.max(0, signed.ageMs);
-      this.#heard.set(signed.origin, {
+      this.#latest.set(signed.origin, {
         heartbeat,
         signature: signed.signature,
         at: this.#now() - ageMs,
@@ -50,7 +50,7 @@ export class Peers {
   }
 
   heartbeatOf(origin: string): Statement<'heartbeat'> | undefined {
-    return this.#heard.get(origin)?.heartbeat;
+    return this.#latest.get(origin)?.heartbeat;
   }
 
   get heartbeats(): readonly Statement<'heartbeat'>[] {
@@ -81,17 +81,17 @@ export class Peers {
   }
 
   #peer(origin: string): Peer {
-    const heard = this.#heard.get(origin);
-    const silentMs = heard === undefined ? Number.POSITIVE_INFINITY : this.#now() - heard.at;
-    const hasStopped = heard?.heartbeat.hasStopped ?? false;
+    const latest = this.#latest.get(origin);
+    const silentMs = latest === undefined ? Number.POSITIVE_INFINITY : this.#now() - latest.at;
+    const hasStopped = latest?.heartbeat.hasStopped ?? false;
     return {
       origin,
       silentMs,
       hasStopped,
       isLive: !hasStopped && silentMs < LIVE_MS,
-      version: heard?.heartbeat.inForce ?? 0,
-      skewMs: heard?.skewMs ?? 0,
-      reports: heard?.heartbeat.reports ?? {},
+      version: latest?.heartbeat.inForce ?? 0,
+      skewMs: latest?.skewMs ?? 0,
+      reports: latest?.heartbeat.reports ?? {},
     };
   }
 }

@@ -14,11 +14,11 @@ import type { Replica } from '../replica.ts';
 import type { Statement, Statements } from './statements.ts';
 import type { Applied } from './view.ts';
 
-type Written = Exclude<Step, 'local' | 'fresh'>;
+type WriteStep = Exclude<Step, 'local' | 'fresh'>;
 
-interface Waiting {
+interface QueuedCall {
   readonly text: string;
-  readonly step: Written;
+  readonly step: WriteStep;
   /** Undefined for a call loaded from the outbox. Listeners then receive it like another broker's call. */
   readonly caller: PromiseWithResolvers<unknown> | undefined;
 }
@@ -27,7 +27,7 @@ export interface Outgoing {
   readonly id: string;
   readonly signed: Signed;
   readonly statement: Statement<'record'>;
-  readonly waiting: readonly Waiting[];
+  readonly waiting: readonly QueuedCall[];
   readonly isUrgent: boolean;
   readonly waitsForStandby: boolean;
   /** On the monotonic clock, in milliseconds. */
@@ -42,13 +42,13 @@ const MAX_CHARACTERS = 1 << 20;
 export class Sender {
   readonly #replica: Replica;
   readonly #statements: Statements;
-  #waiting: Waiting[] = [];
+  #waiting: QueuedCall[] = [];
   /** Starts from the clock, so that it exceeds the numbers that the previous process abandoned and never stored. */
   #number = Date.now();
   /**
    * True while an earlier record from this origin, abandoned or sent by the previous process, could still take effect.
    */
-  #owesRecord = true;
+  #needsFence = true;
   #hasUnsent = true;
   outgoing: Outgoing | undefined;
 
@@ -63,7 +63,7 @@ export class Sender {
     this.#hasUnsent = true;
   }
 
-  add(text: string, step: Written): Promise<unknown> {
+  add(text: string, step: WriteStep): Promise<unknown> {
     const caller = Promise.withResolvers<unknown>();
     this.#waiting.push({ text, step, caller });
     return caller.promise;
@@ -71,11 +71,11 @@ export class Sender {
 
   /** True if no abandoned record from this broker can still take effect. */
   get isSettled(): boolean {
-    return !this.#owesRecord;
+    return !this.#needsFence;
   }
 
   get hasWork(): boolean {
-    return this.outgoing !== undefined || this.#waiting.length > 0 || this.#owesRecord || this.#hasUnsent;
+    return this.outgoing !== undefined || this.#waiting.length > 0 || this.#needsFence || this.#hasUnsent;
   }
 
   /** Returns the record in flight, or builds a new one. */
@@ -85,7 +85,7 @@ export class Sender {
     this.#hasUnsent = false;
     const queue = kept
       .filter((text) => !this.#waiting.some((waiting) => waiting.text === text))
-      .map((text): Waiting => ({ text, step: 'restrict', caller: undefined }))
+      .map((text): QueuedCall => ({ text, step: 'restrict', caller: undefined }))
       .concat(this.#waiting);
     let characters = 0;
     const end = queue.findIndex(({ text }, i) => {
@@ -99,12 +99,17 @@ export class Sender {
   /** Builds the record that ends rollback recovery. No other record may be in flight. */
   goingOn(cluster: string, now: number, epoch: string, calls: readonly Call[]): Outgoing {
     const waiting = calls.map(
-      (call): Waiting => ({ text: encodeCall(call), step: 'change', caller: undefined }),
+      (call): QueuedCall => ({ text: encodeCall(call), step: 'change', caller: undefined }),
     );
     return this.#sign(cluster, now, waiting, epoch);
   }
 
-  #sign(cluster: string, since: number, waiting: readonly Waiting[], goesOn: string | undefined): Outgoing {
+  #sign(
+    cluster: string,
+    since: number,
+    waiting: readonly QueuedCall[],
+    goesOn: string | undefined,
+  ): Outgoing {
     const { origin } = this.#statements;
     this.#number = Math.max(this.#number, this.#replica.numberOf(origin)) + 1;
     const statement = {
@@ -152,7 +157,7 @@ export class Sender {
       this.#waiting = outgoing.waiting.concat(this.#waiting);
       return [];
     }
-    this.#owesRecord = false;
+    this.#needsFence = false;
     return calls.filter((_, i) => {
       const { caller } = outgoing.waiting[i]!;
       const outcome = outcomes[i]!;
@@ -163,7 +168,7 @@ export class Sender {
   }
 
   /** Rejects the queued calls that match `isRefused`. Restrictions stay in the outbox. */
-  refuseWaiting(why: string, isRefused: (step: Written) => boolean = () => true): void {
+  refuseWaiting(why: string, isRefused: (step: WriteStep) => boolean = () => true): void {
     this.#waiting = this.#waiting.filter(({ step, caller }) => {
       if (!isRefused(step)) return true;
       this.#hasUnsent ||= step === 'restrict';
@@ -176,7 +181,7 @@ export class Sender {
     const { outgoing } = this;
     if (outgoing === undefined) return;
     this.outgoing = undefined;
-    this.#owesRecord = true;
+    this.#needsFence = true;
     this.#hasUnsent = true;
     // A key use was not performed even if it was charged, because it never reached a token. An operator's change may
     // have been applied.
@@ -187,7 +192,7 @@ export class Sender {
 
 /** Workloads see this failure too, so the database's address and error appear only in the cause. */
 export function unavailable(why: string, performed: 'no' | 'unknown' = 'no'): Failure {
-  return new Failure('STATE_UNAVAILABLE', 'this broker cannot change what its cluster shares at the moment', {
+  return new Failure('STATE_UNAVAILABLE', 'this broker cannot change the cluster state at the moment', {
     performed,
     cause: new Error(why),
   });

@@ -12,8 +12,8 @@ import { installSnapshot, takeSnapshot } from '../snapshot-file.ts';
 import type { Statements } from './statements.ts';
 
 /** Long enough for the leader to retry a failed snapshot. */
-const AWAITED_MS = 15_000;
-const LOOK_MS = 250;
+const SNAPSHOT_WAIT_MS = 15_000;
+const POLL_MS = 250;
 
 export interface SnapshotParts {
   readonly replica: Replica;
@@ -36,15 +36,17 @@ export async function adoptSnapshot(
   cluster: string,
   afterVersion: number,
 ): Promise<void> {
-  const snapshot = await awaitedSnapshot(parts.journal);
+  const snapshot = await waitForSnapshot(parts.journal);
   const statement = parts.statements.read('snapshot', cluster, snapshot.statement);
   if (typeof statement === 'string') throw new StateError(`the snapshot in the shared database ${statement}`);
   const { position, sha256 } = statement;
   if (sha256 !== hash('sha256', snapshot.content))
-    throw new StateError(`the snapshot in the shared database is not what ${statement.origin} has signed`);
+    throw new StateError(
+      `the snapshot in the shared database does not match the hash that ${statement.origin} signed`,
+    );
   if (position.version <= afterVersion)
     throw new StateError(
-      `the snapshot in the shared database is of version ${position.version}, and this broker has seen ${afterVersion}`,
+      `the snapshot in the shared database is at version ${position.version}, but this broker has seen ${afterVersion}`,
     );
   await installSnapshot(parts.replica, parts.scratchFile, { cluster, position, content: snapshot.content });
 }
@@ -53,12 +55,12 @@ export async function adoptSnapshot(
  * Waits for a snapshot: brokers often start together, and the founder may serve before publishing one. @throws
  * StateError
  */
-async function awaitedSnapshot(journal: Journal): Promise<Snapshot> {
-  for (const until = performance.now() + AWAITED_MS; performance.now() < until; await sleep(LOOK_MS)) {
+async function waitForSnapshot(journal: Journal): Promise<Snapshot> {
+  for (const until = performance.now() + SNAPSHOT_WAIT_MS; performance.now() < until; await sleep(POLL_MS)) {
     const snapshot = await journal.snapshot();
     if (snapshot !== undefined) return snapshot;
   }
   throw new StateError(
-    `the shared database has had no snapshot for ${AWAITED_MS / 1000} s: a broker of the cluster that runs makes one; start this one again then`,
+    `the shared database has no snapshot after ${SNAPSHOT_WAIT_MS / 1000} s: start an existing member, which creates one, then start this broker again`,
   );
 }

@@ -12,7 +12,7 @@ const position = z.object({ version: count, root: z.string() });
 const common = { cluster: z.string(), origin: z.string() };
 
 /** Unknown fields from later versions are ignored. An incompatible change needs a new prefix. */
-const FORMS = {
+const SCHEMAS = {
   record: z.object({
     ...common,
     /** A sequence number that increases per origin. */
@@ -58,8 +58,8 @@ const FORMS = {
   snapshot: z.object({ ...common, position, sha256: z.string() }),
 };
 
-type Kind = keyof typeof FORMS;
-export type Statement<K extends Kind> = z.infer<(typeof FORMS)[K]>;
+type Kind = keyof typeof SCHEMAS;
+export type Statement<K extends Kind> = z.infer<(typeof SCHEMAS)[K]>;
 
 /** The members' public keys by origin, in configuration order. */
 export type Members = ReadonlyMap<string, KeyObject>;
@@ -88,15 +88,15 @@ export class Statements {
     const key = this.members().get(origin);
     // The origin is untrusted input until the signature is verified.
     if (key === undefined)
-      return `is of ${JSON.stringify(origin.slice(0, 200))}, which is not among cluster.members`;
-    if (!verify(null, body, key, signature)) return `is not what ${origin} has signed`;
+      return `is from ${JSON.stringify(origin.slice(0, 200))}, which is not among cluster.members`;
+    if (!verify(null, body, key, signature)) return `was not signed by ${origin}`;
     const text = Buffer.from(body).toString('utf8');
     const parsed = text.startsWith(prefixOf(kind))
-      ? FORMS[kind].safeParse(JSON.parse(text.slice(prefixOf(kind).length)))
+      ? SCHEMAS[kind].safeParse(JSON.parse(text.slice(prefixOf(kind).length)))
       : undefined;
-    if (parsed?.data === undefined) return `is no ${kind} that this version of Lastmile can read`;
-    if (parsed.data.origin !== origin) return `is not what ${origin} has signed`;
-    if (parsed.data.cluster !== cluster) return 'is of another cluster';
+    if (parsed?.data === undefined) return `is not a ${kind} that this version of Lastmile can read`;
+    if (parsed.data.origin !== origin) return `was not signed by ${origin}`;
+    if (parsed.data.cluster !== cluster) return 'belongs to another cluster';
     return parsed.data as Statement<K>;
   }
 }

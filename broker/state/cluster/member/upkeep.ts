@@ -8,7 +8,7 @@ import { publishSnapshot, type SnapshotParts } from './snapshots.ts';
 /** The minimum interval between periodic snapshots. The pause after a failure is a twelfth of it. */
 const PAUSE_MS = 60_000;
 
-interface UpkeepOptions extends SnapshotParts {
+interface CompactionOptions extends SnapshotParts {
   readonly peers: Peers;
   /** The number of records between snapshots. */
   readonly snapshotEvery: number;
@@ -17,7 +17,7 @@ interface UpkeepOptions extends SnapshotParts {
 }
 
 export class Upkeep {
-  readonly #options: UpkeepOptions;
+  readonly #options: CompactionOptions;
   #work: Promise<void> | undefined;
   #notBefore = Number.NEGATIVE_INFINITY;
   #hasFailed = false;
@@ -27,7 +27,7 @@ export class Upkeep {
    */
   #listed: string | undefined;
 
-  constructor(options: UpkeepOptions) {
+  constructor(options: CompactionOptions) {
     this.#options = options;
   }
 
@@ -63,7 +63,7 @@ export class Upkeep {
       .catch((error) => {
         this.#hasFailed = true;
         this.#notBefore = this.#options.now() + PAUSE_MS / 12;
-        this.#options.log('warn', 'the shared journal could not be tidied', { error: String(error) });
+        this.#options.log('warn', 'the shared journal could not be compacted', { error: String(error) });
       })
       .finally(() => {
         this.#work = undefined;

@@ -39,8 +39,8 @@ interface ViewOptions {
   readonly log: Log;
 }
 
-const PUT_BACK_AT_ONCE = 200;
-const RESTORED = 'deploy/runbooks/database-restored.md';
+const RESTORE_BATCH_SIZE = 200;
+const RUNBOOK = 'docs/runbooks/database-restored.md';
 
 export class View {
   readonly #options: ViewOptions;
@@ -57,7 +57,7 @@ export class View {
   /** The local replica's version. */
   version: number;
   /** By origin, the last heartbeat number when an operator ended recovery. `ahead` ignores heartbeats up to it. */
-  readonly #givenUp = new Map<string, number>();
+  readonly #skippedUpTo = new Map<string, number>();
 
   constructor(options: ViewOptions) {
     this.#options = options;
@@ -98,16 +98,16 @@ export class View {
   /** Explains why the replica may be missing records. Undefined if no rollback is suspected. */
   get doubt(): string | undefined {
     if (this.isBehindLog)
-      return `this broker's log has seen version ${this.#seenVersion} of what is shared, and its state and the database end before that: see ${RESTORED}`;
+      return `this broker's audit log refers to version ${this.#seenVersion} of the cluster state, but its replica and the database end earlier: see ${RUNBOOK}`;
     if (this.asks === undefined) return undefined;
-    const behind = this.#behindItsLog();
+    const behind = this.#peerBehindItsLog();
     if (behind !== undefined && this.awaited().length === 0)
-      return `the log of ${behind} has seen more than the database and any broker's state: see ${RESTORED}`;
-    return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not said yet what it had seen: see ${RESTORED}`;
+      return `the audit log of ${behind} is ahead of the database and of every broker's replica: see ${RUNBOOK}`;
+    return `the database has failed over or was restored, and ${this.awaited().join(', ') || 'this broker'} has not reported its records yet: see ${RUNBOOK}`;
   }
 
   /** Returns a peer whose audit log refers to records that it cannot restore. */
-  #behindItsLog(): string | undefined {
+  #peerBehindItsLog(): string | undefined {
     return this.#options.peers.heartbeats.find(({ isBehindLog }) => isBehindLog === true)?.origin;
   }
 
@@ -150,14 +150,14 @@ export class View {
     if (this.asks !== undefined) return;
     // A diverged broker keeps its challenge forever and answers none.
     const heartbeats = peers.heartbeats.filter(({ hasParted }) => !hasParted);
-    const asking = heartbeats.find(({ origin, asks }) => asks !== undefined && peers.isLive(origin));
+    const challenger = heartbeats.find(({ origin, asks }) => asks !== undefined && peers.isLive(origin));
     const isVouchedFor = heartbeats.some((one) => one.epoch === epoch && one.asks === undefined);
-    if (asking !== undefined) this.beginDoubt(`${asking.origin} doubts it`);
+    if (challenger !== undefined) this.beginDoubt(`${challenger.origin} suspects a rollback`);
     else if (this.epoch === '' && peers.heartbeats.length > 0 && !isVouchedFor)
-      this.beginDoubt('no other broker has gone by its timeline');
+      this.beginDoubt('no other broker has used its timeline');
   }
 
-  #endDoubt(): void {
+  #endRecovery(): void {
     if (this.asks !== undefined) this.#options.log('info', 'the shared database is trusted again');
     this.remember({ isInDoubt: false });
     this.asks = undefined;
@@ -174,38 +174,38 @@ export class View {
     const { journal, replica, peers } = this.#options;
     // Detects a database that acknowledges restored records but does not store them, which would otherwise loop
     // forever.
-    let mended = '';
+    let previousHead = '';
     for (;;) {
       const look = await journal.look(replica.position.version);
       this.isElsewhere = look.cluster !== undefined && look.cluster !== this.cluster;
       peers.hear(this.cluster, look.heartbeats);
       if (!this.isElsewhere) onLook(look);
       if (
-        mended === `${look.epoch} ${look.head.version}` &&
+        previousHead === `${look.epoch} ${look.head.version}` &&
         (look.cluster === undefined || look.head.version < this.version)
       )
-        throw new JournalError('away', 'the shared database does not take the records that it lacks');
-      mended = `${look.epoch} ${look.head.version}`;
+        throw new JournalError('away', 'the shared database does not accept the records that it is missing');
+      previousHead = `${look.epoch} ${look.head.version}`;
       const before = replica.position.version;
-      if (await this.#mend(look)) continue;
+      if (await this.#repairJournal(look)) continue;
       if (this.fault === undefined) this.take(look);
       const { version } = replica.position;
       if (this.fault === undefined && version < look.head.version) {
         if (version > before) continue;
         this.fault = this.#tampered(`record ${version + 1} is missing`);
       }
-      if (this.fault === undefined) this.#conclude();
+      if (this.fault === undefined) this.#answerChallenges();
       else this.answers = [];
       return look;
     }
   }
 
   /** Called when the replica and the database hold the same records. */
-  #conclude(): void {
+  #answerChallenges(): void {
     const { peers } = this.#options;
     this.answers = peers.heartbeats.flatMap(({ asks }) => asks ?? []);
-    if (this.asks !== undefined && this.awaited().length === 0 && this.#behindItsLog() === undefined)
-      this.#endDoubt();
+    if (this.asks !== undefined && this.awaited().length === 0 && this.#peerBehindItsLog() === undefined)
+      this.#endRecovery();
   }
 
   /**
@@ -221,7 +221,7 @@ export class View {
         ({ origin, position }) =>
           position.version > this.version || (peers.isLive(origin) && !this.#has(position)),
       )
-      .filter(({ origin, beat }) => beat > (this.#givenUp.get(origin) ?? -1))
+      .filter(({ origin, beat }) => beat > (this.#skippedUpTo.get(origin) ?? -1))
       .map(({ origin }) => origin);
   }
 
@@ -235,12 +235,12 @@ export class View {
    * Restores missing records to the database, and sets `fault`. Returns true if it wrote, in which case the caller
    * polls again.
    */
-  async #mend(look: Look): Promise<boolean> {
+  async #repairJournal(look: Look): Promise<boolean> {
     const { journal, replica } = this.#options;
     const { position, base } = replica;
     this.fault = undefined;
     if (this.isElsewhere) {
-      this.fault = 'the database is that of another cluster: correct cluster.database';
+      this.fault = 'the database belongs to another cluster: correct cluster.database';
       return false;
     }
     // The cluster is being founded, so nothing can have been lost.
@@ -249,7 +249,7 @@ export class View {
       return true;
     }
     if (look.epoch !== this.epoch) {
-      if (this.epoch !== '') this.beginDoubt('it has another timeline, or was made anew');
+      if (this.epoch !== '') this.beginDoubt('it has another timeline, or was recreated');
       this.remember({ epoch: look.epoch });
     }
     const { epoch, head } = look;
@@ -258,7 +258,7 @@ export class View {
       if (look.rootAtFrom === position.root) return false;
       this.fault =
         look.base > position.version
-          ? 'the database has pruned records that this broker lacks: restart it, and it takes the snapshot'
+          ? 'the database has pruned records that this broker lacks: restart the broker to load the snapshot'
           : this.#forked();
       return false;
     }
@@ -270,7 +270,7 @@ export class View {
     this.beginDoubt(`it ends at version ${head.version}, and this broker has seen ${position.version}`);
     if (isTooOld) await journal.rewrite({ epoch, headVersion: head.version, cluster: this.cluster, base });
     else {
-      const records = replica.recordsAfter(head.version, PUT_BACK_AT_ONCE);
+      const records = replica.recordsAfter(head.version, RESTORE_BATCH_SIZE);
       await journal.append({
         epoch,
         from: head,
@@ -315,9 +315,9 @@ export class View {
     this.version += applied.length;
     for (const one of applied) onApplied(one);
     if (!goesOn) return;
-    for (const { origin, beat } of peers.heartbeats) this.#givenUp.set(origin, beat);
+    for (const { origin, beat } of peers.heartbeats) this.#skippedUpTo.set(origin, beat);
     this.#seenVersion = 0;
-    this.#endDoubt();
+    this.#endRecovery();
   }
 
   #check(record: StoredRecord, id: string): { statement: Statement<'record'>; calls: Call[] } | string {
@@ -328,19 +328,19 @@ export class View {
     const statement = own ?? statements.read('record', this.cluster, record);
     if (typeof statement === 'string') return this.#tampered(`record ${version} ${statement}`);
     if (!this.#has(statement.basis))
-      return this.#tampered(`record ${version} was written after another history than this broker's`);
+      return this.#tampered(`record ${version} is based on a different history from this broker's`);
     const calls = statement.calls.map(decodeCall);
     const unknown = calls.find(({ port, method }) => stepOf(port, method) === undefined);
     if (unknown !== undefined)
-      return `record ${version}, of ${record.origin}, has a step that this version of Lastmile does not know (${unknown.port}.${unknown.method}): upgrade this broker`;
+      return `record ${version}, from ${record.origin}, has a step that this version of Lastmile does not know (${unknown.port}.${unknown.method}): upgrade this broker`;
     return { statement, calls };
   }
 
   #forked(): string {
-    return `the database has another history than this broker, which is at version ${this.#options.replica.position.version}: see ${RESTORED}`;
+    return `the database's history has diverged from this broker, which is at version ${this.#options.replica.position.version}: see ${RUNBOOK}`;
   }
 
   #tampered(what: string): string {
-    return `in the shared database, ${what}: see ${RESTORED}`;
+    return `in the shared database, ${what}: see ${RUNBOOK}`;
   }
 }

@@ -42,9 +42,9 @@ const SNAPSHOT = z.object({
 });
 
 /** Multiplies `timeoutMs` for statements that transfer a snapshot or delete thousands of records. */
-const UPKEEP_PATIENCE = 10;
+const BULK_TIMEOUT_FACTOR = 10;
 /** The interval between probes for a newly promoted primary. */
-const SUCCESSOR_MS = 5000;
+const PRIMARY_PROBE_MS = 5000;
 
 export class PostgresJournal implements Journal {
   readonly #settings: () => DatabaseSettings;
@@ -52,9 +52,9 @@ export class PostgresJournal implements Journal {
   #open: { readonly session: Session; readonly settings: DatabaseSettings } | undefined;
   #notice: (() => void) | undefined;
   /** The time of the next probe, in monotonic milliseconds. */
-  #seeksAt = 0;
+  #nextProbeAt = 0;
   /** A session whose server has been superseded by a newer primary. */
-  #deposed: Session | undefined;
+  #superseded: Session | undefined;
 
   /** Connects on first use. Reconnects after a failure, and whenever `settings` returns a different object. */
   constructor(settings: () => DatabaseSettings, migrations: readonly Migration[] = MIGRATIONS) {
@@ -66,8 +66,8 @@ export class PostgresJournal implements Journal {
     const { page, ...more } = read(LOOK, await this.#call('reads', 'look', [fromVersion]));
     if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
       more.durability = 'single';
-    if (more.durability !== 'synchronous') this.#seekSuccessor();
-    return { ...this.#served(page), ...more };
+    if (more.durability !== 'synchronous') this.#probeForNewPrimary();
+    return { ...this.#checkSchema(page), ...more };
   }
 
   async #hasFailoverCandidate(): Promise<boolean> {
@@ -82,16 +82,16 @@ export class PostgresJournal implements Journal {
    * still respond. A broker that stayed there would miss all changes while its peers waited for it. A failed probe
    * changes nothing.
    */
-  #seekSuccessor(): void {
+  #probeForNewPrimary(): void {
     const { session, settings } = this.#open!;
-    if (settings.hosts.length === 1 || performance.now() < this.#seeksAt) return;
-    this.#seeksAt = performance.now() + settings.timeoutMs + SUCCESSOR_MS;
-    const seeking = Session.open(settings, settings.timeoutMs).then((primary) => {
-      if (primary.succeeds(session)) this.#deposed = session;
+    if (settings.hosts.length === 1 || performance.now() < this.#nextProbeAt) return;
+    this.#nextProbeAt = performance.now() + settings.timeoutMs + PRIMARY_PROBE_MS;
+    const probe = Session.open(settings, settings.timeoutMs).then((primary) => {
+      if (primary.succeeds(session)) this.#superseded = session;
       primary.close();
     });
-    void Promise.allSettled([seeking]).then(() => {
-      this.#seeksAt = performance.now() + SUCCESSOR_MS;
+    void Promise.allSettled([probe]).then(() => {
+      this.#nextProbeAt = performance.now() + PRIMARY_PROBE_MS;
     });
   }
 
@@ -119,18 +119,18 @@ export class PostgresJournal implements Journal {
 
   async rewrite({ epoch, headVersion, cluster, base }: Parameters<Journal['rewrite']>[0]): Promise<void> {
     const values = [epoch, headVersion, cluster, base.version, Buffer.from(base.root, 'hex')];
-    await this.#aside('writes', 'SELECT lastmile.rewrite($1, $2, $3, $4, $5)', values);
+    await this.#runSeparately('writes', 'SELECT lastmile.rewrite($1, $2, $3, $4, $5)', values);
   }
 
   async snapshot(): Promise<Snapshot | undefined> {
-    const row = await this.#aside('reads', 'SELECT * FROM lastmile.snapshot', []);
+    const row = await this.#runSeparately('reads', 'SELECT * FROM lastmile.snapshot', []);
     if (row === undefined) return undefined;
     const { version, content, ...statement } = read(SNAPSHOT, row);
     return { version, statement, content };
   }
 
   async putSnapshot({ version, statement, content }: Snapshot): Promise<void> {
-    await this.#aside(
+    await this.#runSeparately(
       'writes',
       `INSERT INTO lastmile.snapshot VALUES (true, $1, $2, $3, $4, $5) ON CONFLICT (one) DO UPDATE
        SET (version, origin, body, signature, content) = ($1, $2, $3, $4, $5) WHERE snapshot.version <= $1`,
@@ -139,7 +139,7 @@ export class PostgresJournal implements Journal {
   }
 
   async prune(version: number): Promise<void> {
-    await this.#aside('writes', 'SELECT lastmile.prune($1)', [version]);
+    await this.#runSeparately('writes', 'SELECT lastmile.prune($1)', [version]);
   }
 
   listen(notice: () => void): void {
@@ -150,7 +150,7 @@ export class PostgresJournal implements Journal {
     this.#open?.session.close();
   }
 
-  #served({ serves, ...page }: z.output<typeof PAGE>): Page {
+  #checkSchema({ serves, ...page }: z.output<typeof PAGE>): Page {
     requireServed(serves, this.#migrations);
     return page;
   }
@@ -160,7 +160,7 @@ export class PostgresJournal implements Journal {
     if (
       this.#open?.settings !== settings ||
       !this.#open.session.isOpen ||
-      this.#open.session === this.#deposed
+      this.#open.session === this.#superseded
     ) {
       this.#open?.session.close();
       const session = await this.#connect(settings, settings.timeoutMs);
@@ -172,9 +172,9 @@ export class PostgresJournal implements Journal {
   }
 
   /** Runs a statement on a separate connection, so that it does not delay heartbeats and records. */
-  async #aside(effect: 'reads' | 'writes', text: string, values: unknown[]): Promise<unknown> {
+  async #runSeparately(effect: 'reads' | 'writes', text: string, values: unknown[]): Promise<unknown> {
     const settings = this.#settings();
-    const session = await this.#connect(settings, settings.timeoutMs * UPKEEP_PATIENCE);
+    const session = await this.#connect(settings, settings.timeoutMs * BULK_TIMEOUT_FACTOR);
     return session.run(effect, { text, values }).finally(() => session.close());
   }
 
@@ -197,7 +197,7 @@ export class PostgresJournal implements Journal {
 function read<T>(form: z.ZodType<T>, answer: unknown, kind: JournalError['kind'] = 'away'): T {
   const { data, error } = form.safeParse(answer);
   if (error === undefined) return data;
-  throw new JournalError(kind, 'the shared database has answered what Lastmile does not write', {
+  throw new JournalError(kind, 'the shared database returned a malformed response', {
     cause: error,
   });
 }

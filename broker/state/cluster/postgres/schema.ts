@@ -195,7 +195,7 @@ SELECT EXISTS (
 export const MIGRATIONS: readonly Migration[] = [{ sql: FIRST, serves: 1 }];
 
 /** The advisory lock (`LMst`) that serialises the migrations of brokers that start together. */
-const MIGRATING = 0x4c4d7374;
+const MIGRATION_LOCK = 0x4c4d7374;
 
 /**
  * Builds one atomic statement that applies the missing migrations, and leaves a current or newer database unchanged. It
@@ -210,7 +210,7 @@ export function migrating(migrations: readonly Migration[]): string {
     END IF;`,
   );
   return `DO $migrating$ BEGIN
-    PERFORM pg_advisory_xact_lock(${MIGRATING});
+    PERFORM pg_advisory_xact_lock(${MIGRATION_LOCK});
     IF NOT EXISTS (SELECT FROM pg_namespace WHERE nspname = 'lastmile') THEN CREATE SCHEMA lastmile; END IF;
     IF NOT EXISTS (SELECT FROM pg_tables WHERE schemaname = 'lastmile' AND tablename = 'schema') THEN
       CREATE TABLE lastmile.schema AS SELECT 0 AS version, 0 AS serves;
@@ -222,13 +222,10 @@ export function migrating(migrations: readonly Migration[]): string {
 /** @throws JournalError */
 export function requireServed(serves: unknown, migrations: readonly Migration[]): void {
   if (typeof serves !== 'number')
-    throw new JournalError(
-      'away',
-      'the shared database does not say which schema it has: is it being restored?',
-    );
+    throw new JournalError('away', 'the shared database has no schema version: is it being restored?');
   if (serves > migrations.length)
     throw new JournalError(
       'unfit',
-      `the shared database was changed by a newer version of Lastmile, for brokers that know schema ${serves}, and this one knows ${migrations.length}: upgrade this broker`,
+      `the shared database was migrated by a newer version of Lastmile and requires schema ${serves}, but this broker supports ${migrations.length}: upgrade this broker`,
     );
 }

@@ -89,7 +89,7 @@ export class Session {
         ),
     );
     const tries = await Promise.allSettled(
-      sessions.map((session) => session.#within(timeoutMs, session.#connect())),
+      sessions.map((session) => session.#withTimeout(timeoutMs, session.#connect())),
     );
     const [primary] = sessions
       .filter((session) => session.isOpen && session.#timeline > 0)
@@ -98,7 +98,7 @@ export class Session {
     if (primary !== undefined) return primary;
     const findings = tries.map(
       (tried, i) =>
-        `${sessions[i]!.#address}: ${tried.status === 'rejected' ? wordsOf(tried.reason) : 'a standby'}`,
+        `${sessions[i]!.#address}: ${tried.status === 'rejected' ? sanitizedMessage(tried.reason) : 'a standby'}`,
     );
     throw new JournalError('away', `the shared database cannot be reached (${findings.join('; ')})`);
   }
@@ -131,7 +131,7 @@ export class Session {
       await this.#client.query(`SELECT ${call}`).catch((cause: unknown) => {
         if (!(cause instanceof pg.DatabaseError)) throw cause;
         throw new Error(
-          `the server refuses ${name}(), which Lastmile needs (see "Managed PostgreSQL" in deploy/cluster.md): ${cause.message}`,
+          `the server refuses ${name}(), which Lastmile needs (see "Managed PostgreSQL" in docs/guides/cluster.md): ${cause.message}`,
           { cause },
         );
       });
@@ -158,13 +158,13 @@ export class Session {
     statement: { readonly name?: string; readonly text: string; readonly values?: unknown[] },
   ): Promise<Readonly<Record<string, unknown>> | undefined> {
     try {
-      return (await this.#within(this.#limitMs, this.#client.query(statement))).rows[0];
+      return (await this.#withTimeout(this.#limitMs, this.#client.query(statement))).rows[0];
     } catch (cause) {
       this.close();
-      const isUndone = cause instanceof pg.DatabaseError && ROLLED_BACK.test(cause.code ?? '');
+      const isRolledBack = cause instanceof pg.DatabaseError && ROLLED_BACK.test(cause.code ?? '');
       throw new JournalError(
-        effect === 'reads' || isUndone ? 'away' : 'unknown',
-        `the shared database has failed (${this.#address}: ${wordsOf(cause)})`,
+        effect === 'reads' || isRolledBack ? 'away' : 'unknown',
+        `the shared database has failed (${this.#address}: ${sanitizedMessage(cause)})`,
         { cause },
       );
     }
@@ -176,7 +176,7 @@ export class Session {
     await this.run('reads', { text: `LISTEN ${pg.escapeIdentifier(channel)}` });
   }
 
-  async #within<T>(limitMs: number, work: Promise<T>): Promise<T> {
+  async #withTimeout<T>(limitMs: number, work: Promise<T>): Promise<T> {
     const late = Promise.withResolvers<never>();
     // Defer the rejection: after an event loop stall, the response may have arrived but not been read yet.
     const timer = setTimeout(
@@ -204,7 +204,11 @@ async function readCredentials({ passwordFile: file, tls }: DatabaseSettings) {
     const text = file === undefined ? '' : decodeText(await readBytes(file), file, 'refuse');
     return { password: text.replace(/\n+$/, ''), tlsFor: tls && (await readTls(tls)) };
   } catch (cause) {
-    throw new JournalError('away', `the shared database cannot be logged into: ${wordsOf(cause)}`, { cause });
+    throw new JournalError(
+      'away',
+      `cannot load the credentials for the shared database: ${sanitizedMessage(cause)}`,
+      { cause },
+    );
   }
 }
 
@@ -231,14 +235,14 @@ async function readTls(tls: TlsSettings): Promise<(host: string) => ConnectionOp
     });
   } catch (cause) {
     throw new Error(
-      `${client?.certificateFile} and ${client?.keyFile} are not a PEM certificate and its key: ${wordsOf(cause)}`,
+      `${client?.certificateFile} and ${client?.keyFile} are not a PEM certificate and its key: ${sanitizedMessage(cause)}`,
       { cause },
     );
   }
 }
 
 /** Truncates and sanitises an error message. The server controls the text, and it reaches terminals and logs. */
-function wordsOf(error: unknown): string {
+function sanitizedMessage(error: unknown): string {
   const { message, code } = error as NodeJS.ErrnoException;
   return String(message || code)
     .slice(0, 300)
