@@ -1,71 +1,71 @@
-/** The policy that the brokers of a cluster go by, how it came to be that, and the texts of policies. */
+/** Stores a cluster's active policy, its activation history, and the policy texts. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** What approvers have signed for an activation: every broker checks it for itself. */
+/** The signed approval for an activation. Every broker verifies it independently. */
 export interface Agreement {
-  /** Of the approval. */
+  /** The approval's id. */
   readonly id: string;
-  /** The canonical document. */
+  /** The approval request, in canonical form. */
   readonly act: string;
-  /** What they were shown, where the act has its digest alone; base64. */
+  /** The content shown to approvers, in base64, if the approval request has only its digest. */
   readonly attached?: string | undefined;
   /** `ApproverKey` and `VoteSignature` as JSON. */
   readonly votes: readonly { readonly approver: string; readonly key: string; readonly signature: string }[];
 }
 
-/** One wish that a policy be in force at all brokers. */
+/** A request to activate a policy on all brokers. */
 export interface Activation {
-  /** Random: a policy can be activated more than once. */
+  /** Random, because the same policy can be activated more than once. */
   readonly id: string;
   readonly hash: string;
-  /** Of the policy that it replaces; empty for the first. */
+  /** The hash of the policy that it replaces. Empty for the first policy. */
   readonly before: string;
   readonly way: 'founded' | 'narrower' | 'at-once' | 'staged';
-  /** SPIFFE ID of who asked; empty for the first. */
+  /** The requester's SPIFFE ID. Empty for the first policy. */
   readonly by: string;
   readonly why: string;
-  /** Of the broker that was asked. */
+  /** The origin of the broker that received the request. */
   readonly origin: string;
-  /** As many as an entry has room for, and how many more there are. */
+  /** The differences that fit in an audit entry. `furtherDifferences` counts the rest. */
   readonly differences: readonly string[];
   readonly furtherDifferences: number;
   readonly agreement?: Agreement | undefined;
 }
 
 export interface StagePlan {
-  /** How many brokers have the policy in each step, rising. After the last, all have. */
+  /** The number of brokers that enforce the policy in each step, ascending. After the last step, all do. */
   readonly steps: readonly number[];
-  /** Of each step. */
+  /** The duration of each step. */
   readonly holdMs: number;
-  /** With fewer at the staged brokers, a step has shown nothing. */
+  /** A step is inconclusive until the canary brokers have handled this many requests. */
   readonly minRequests: number;
-  /** What a simulation finds refused is meant to be. */
+  /** True if the denials that the simulation predicts are intended. */
   readonly expectsDenials: boolean;
 }
 
 export interface Stage {
   readonly activation: Activation;
   readonly plan: StagePlan;
-  /** From 1. In step 0 the brokers read and simulate the policy, and none goes by it. */
+  /** Rollout steps count from 1. In step 0 the brokers load and simulate the policy, but none enforces it. */
   readonly step: number;
-  /** Origins of those that go by it. */
+  /** The origins of the brokers that enforce the staged policy. */
   readonly brokers: readonly string[];
-  /** Of this step, RFC 3339, for people: nothing is timed by it. */
+  /** When this step began (RFC 3339). For display only: no timer depends on it. */
   readonly since: string;
-  /** Undefined: it is under way. */
+  /** Undefined while the rollout is in progress. */
   readonly outcome?: 'completed' | 'went-back' | 'aborted' | 'overtaken' | undefined;
-  /** What this step was begun by, or the stage ended by, in words. */
+  /** Describes why this step began or the rollout ended. */
   readonly finding: string;
 }
 
-/** How things stand after one change. */
+/** The cluster's policy state after one change. */
 export interface Activated {
-  /** From 1, without gaps. */
+  /** Consecutive, starting at 1. */
   readonly number: number;
   readonly inForce: Activation;
-  /** The last, also when it has ended. */
+  /** The latest staged rollout, even if it has ended. */
   readonly stage?: Stage | undefined;
 }
 
@@ -77,10 +77,10 @@ export interface PackedPolicy {
 
 export type ActivatedStore = Port<ActivatedRows>;
 
-/** Policies that were proposed and never activated. */
+/** The number of policies kept that were proposed but never activated. */
 const MAX_PROPOSED = 16;
 
-/** Nothing that was activated is changed or removed: a broker that was away checks each step from where it was. */
+/** The activation history is append-only, so a broker that was offline can verify every change that it missed. */
 export class ActivatedRows {
   readonly #store: StateStore;
 
@@ -88,17 +88,17 @@ export class ActivatedRows {
     this.#store = store;
   }
 
-  /** Of the last change; 0: there is no policy yet. */
+  /** Returns the number of the last change, or 0 if there is no policy yet. */
   number(): number {
     return Number(this.#store.sql('SELECT max(number) AS last FROM policy_activated').get()?.['last'] ?? 0);
   }
 
-  /** The same, once this broker has heard of all that the others have done. */
+  /** Like `number`, but the port first catches up with the journal. */
   freshNumber(): number {
     return this.number();
   }
 
-  /** This change and all later ones, in order. */
+  /** Returns this change and all later ones, in order. */
   from(number: number): readonly Activated[] {
     return this.#store
       .sql('SELECT body FROM policy_activated WHERE number >= ? ORDER BY number')
@@ -106,7 +106,10 @@ export class ActivatedRows {
       .map(({ body }) => JSON.parse(String(body)) as Activated);
   }
 
-  /** The number of the first change that used up this approval: by activating its policy everywhere, or by ending its stage. */
+  /**
+   * Returns the number of the first change that consumed this approval, by activating its policy everywhere or ending
+   * its rollout.
+   */
   firstUnder(approval: string): number | undefined {
     const row = this.#store
       .sql(
@@ -126,8 +129,10 @@ export class ActivatedRows {
   }
 
   /**
-   * @param text of a policy that it names for the first time: kept for good
-   * @returns false: another change has that number, and nothing was done
+   * Appends a change.
+   *
+   * @param text the text of a policy that the change references for the first time; it is kept permanently
+   * @returns false, without writing, if `next.number` is not the next number
    */
   change(next: Activated, text?: PackedPolicy): boolean {
     return this.#store.transaction(() => {
@@ -144,12 +149,12 @@ export class ActivatedRows {
     });
   }
 
-  /** The first policy of a cluster, unless it has one. */
+  /** Stores the cluster's first policy, unless it already has one. */
   found(first: Activation, text: PackedPolicy): void {
     this.change({ number: 1, inForce: first }, text);
   }
 
-  /** The oldest proposals make room. */
+  /** Stores a proposed policy, and evicts the oldest proposals beyond `MAX_PROPOSED`. */
   propose({ hash, packed }: PackedPolicy): void {
     this.#store.transaction(() => {
       this.#store

@@ -1,4 +1,4 @@
-/** Approvals, the votes on them, and notices of them that nobody has been told yet. */
+/** Stores approvals, their votes, and their undelivered notifications. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -13,29 +13,32 @@ import {
 import { LogRows } from './log-rows.ts';
 import { type Write, WriteRows } from './writes.ts';
 
-/** One request for approvals. What it says has no authority: signatures and the log have. */
+/** One approval request. The row is not authoritative: the signatures and the audit log are. */
 export interface ApprovalRow extends UseCount {
   readonly id: string;
-  /** What the same request asked again has in common with this one. */
+  /** The deduplication key, which identical requests share. */
   readonly requestKey: string;
-  /** The canonical document. */
+  /** The document that approvers sign, in canonical form. */
   readonly act: string;
   readonly catalogEntry: string;
   /** `Quorum` as JSON. */
   readonly quorum: string;
   readonly state: string;
-  /** Why it was asked for, in the words of who did; empty: nobody said. */
+  /** The requester's justification, or empty. */
   readonly why: string;
   /** Why it was closed. */
   readonly reason: string;
   readonly closedBy: string;
-  /** Milliseconds of the Unix epoch; `closedAt` 0: it is not. */
+  /** Unix milliseconds, like the next two. `closedAt` is 0 until the approval is closed. */
   readonly openedAt: number;
   readonly notAfter: number;
   readonly closedAt: number;
-  /** Rises with every change to any approval. */
+  /** A sequence number that increases with every change to any approval. */
   readonly change: number;
-  /** Leaf index of the entry that opened it; null while that is not durable, and then it is not open. */
+  /**
+   * The leaf index of the audit entry that opened it. Null until that entry is durable; the approval is not open before
+   * then.
+   */
   readonly openedLeaf: number | null;
 }
 
@@ -46,55 +49,59 @@ export type NewApproval = Omit<
 
 export interface ApprovalClosing {
   readonly id: string;
-  /** States that it may leave for this one. */
+  /** The states from which it may be closed. */
   readonly from: readonly string[];
   readonly ending: ApprovalEnding;
-  /** Written where this closes it. */
+  /** Queued only if this call closes the approval. */
   readonly notice: ApprovalNoticeRow | undefined;
-  /** Where it is used up instead, this becomes its reason: a use that comes back opens it no more. */
+  /** If the approval is already exhausted, this is stored as its reason, so that a released use cannot reopen it. */
   readonly orIfUsed?: string | undefined;
 }
 
 export interface ApprovalVoteRow {
   readonly approval: string;
-  /** From 1, by approval. */
+  /** Counts from 1 within each approval. */
   readonly number: number;
   readonly approver: string;
   /** `ApproverKey` and `VoteSignature` as JSON. */
   readonly key: string;
   readonly signature: string;
-  /** Of its entry; null while that is not durable, and then it does not count. */
+  /**
+   * The leaf index of the vote's audit entry. Null until that entry is durable; the vote does not count before then.
+   */
   readonly leaf: number | null;
-  /** Of the log that has the entry. Empty or absent: the one that the act names. */
+  /** The origin of the audit log that has the entry. If empty or absent, the origin in the approval request. */
   readonly origin?: string | undefined;
 }
 
-/** Something that approvers or others have not been told yet. */
+/** A notification that is waiting for delivery. */
 export interface ApprovalNoticeRow {
   readonly approval: string;
   readonly kind: string;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly at: number;
 }
 
-/** Uses of one approval that are taken together, with all that is written for them. */
+/** A reservation of several uses of one approval, with the writes that commit atomically with it. */
 export interface UseTaking {
   readonly approval: string;
-  /** Those that seem free by what was heard last. None: what was taken before is handed out. */
+  /** The use numbers that appeared free at the last read. Empty when handing out uses that were reserved earlier. */
   readonly numbers: readonly number[];
-  /** The whole budget. */
+  /** The total number of uses allowed. */
   readonly uses: number;
-  /** By what was heard last, the last one is handed out: where the row says so too, it is used up. */
+  /** True if the caller believes that this is the last use. If the row agrees, the approval is closed as used. */
   readonly isLast: boolean;
   readonly at: number;
   readonly writes: readonly Write[];
   readonly notice: ApprovalNoticeRow | undefined;
 }
 
-/** `not-free`: somebody else has one of the numbers, and others are left. Nothing is written but where it is `taken`. */
+/**
+ * `not-free` means that one of the numbers is already reserved but others remain. Uses are reserved only on `taken`.
+ */
 export interface UseAnswer {
   readonly outcome: 'taken' | 'not-free' | 'used-up' | 'closed';
-  /** What the row said before; undefined: it is not open. */
+  /** The count before this call. Undefined if the approval is not open. */
   readonly count: UseCount | undefined;
 }
 
@@ -105,8 +112,8 @@ const COLUMNS = `id, request_key AS requestKey, act, catalog_entry AS catalogEnt
   opened_leaf AS openedLeaf`;
 
 /**
- * Each method is one step of the store: whoever comes at the same time comes before it or after it, and what it depends on is
- * looked at within it. To ask for the same once more, when an answer got lost, does not do it twice.
+ * Each method is atomic, and checks its preconditions in the same transaction. Retrying a call after a lost response
+ * does not apply it twice.
  */
 export class ApprovalRows {
   readonly #store: StateStore;
@@ -119,7 +126,7 @@ export class ApprovalRows {
     this.#writer = new WriteRows(store);
   }
 
-  /** All with these states, by `change`. */
+  /** Returns the approvals in these states, ordered by `change`. */
   inStates(states: readonly string[]): readonly ApprovalRow[] {
     return this.#rows('state IN (SELECT value FROM json_each(?)) ORDER BY change', JSON.stringify(states));
   }
@@ -132,17 +139,17 @@ export class ApprovalRows {
     return this.#rows('change > ? ORDER BY change LIMIT ?', change, limit);
   }
 
-  /** Those that changed before, the newest first. */
+  /** Newest first. */
   changedBefore(change: number, limit: number): readonly ApprovalRow[] {
     return this.#rows('change < ? ORDER BY change DESC LIMIT ?', change, limit);
   }
 
-  /** With this state, closed then or later. */
+  /** Returns the approvals in `state` that were closed at or after `at`. */
   closedSince(state: string, at: number): readonly ApprovalRow[] {
     return this.#rows('state = ? AND closed_at >= ? ORDER BY closed_at', state, at);
   }
 
-  /** Asked for then or later, whatever became of them, the oldest first. */
+  /** Returns the approvals requested at or after `at`, in any state, oldest first. */
   openedSince(at: number): readonly ApprovalRow[] {
     return this.#rows('opened_at >= ? ORDER BY opened_at', at);
   }
@@ -162,7 +169,7 @@ export class ApprovalRows {
     return row === undefined ? undefined : (row as { content: Uint8Array }).content;
   }
 
-  /** On any of these approvals, by number. */
+  /** Returns the votes on these approvals, ordered by number. */
   votes(ids: readonly string[]): readonly ApprovalVoteRow[] {
     return this.#store
       .sql(
@@ -197,7 +204,7 @@ export class ApprovalRows {
     });
   }
 
-  /** Its entry is durable. */
+  /** Opens the approval once its audit entry is durable. */
   open(id: string, leaf: number, notice?: ApprovalNoticeRow): void {
     this.#store.transaction(() => {
       this.#store
@@ -207,7 +214,10 @@ export class ApprovalRows {
     });
   }
 
-  /** For each, whether it is closed like this: now, or by an earlier call whose answer got lost. */
+  /**
+   * Returns true for each approval that is now closed as requested, by this call or by an earlier one whose response
+   * was lost.
+   */
   close(closings: readonly ApprovalClosing[]): readonly boolean[] {
     return this.#store.transaction(() => closings.map((closing) => this.#close(closing)));
   }
@@ -231,10 +241,10 @@ export class ApprovalRows {
   }
 
   /**
-   * Adds a vote where the approval is open and this approver has no other vote on it.
+   * Adds a vote if the approval is open and this approver has no other vote on it.
    *
-   * @param beside numbers of this approver's votes that do not count, and stand in nobody's way
-   * @returns its number
+   * @param beside the numbers of this approver's votes that no longer count, and so do not block a new one
+   * @returns the vote's number
    */
   addVote(
     { approval, approver, key, signature, origin = '' }: Omit<ApprovalVoteRow, 'number' | 'leaf'>,
@@ -259,7 +269,7 @@ export class ApprovalRows {
     });
   }
 
-  /** The entry of the vote is durable. `isApproved`: with it, there are as many as it takes. */
+  /** Counts a vote once its audit entry is durable. `isApproved` is true if the quorum is met with this vote. */
   countVote(
     { approval, number, leaf }: Pick<ApprovalVoteRow, 'approval' | 'number'> & { readonly leaf: number },
     isApproved: boolean,
@@ -278,7 +288,7 @@ export class ApprovalRows {
     });
   }
 
-  /** Other votes count on these approvals than before: a change of each that is still open, all in one sync. */
+  /** Updates the approvals that are still open after their set of valid votes has changed, in one transaction. */
   recount(
     all: readonly {
       readonly id: string;
@@ -298,7 +308,7 @@ export class ApprovalRows {
     });
   }
 
-  /** All in one sync; each by itself. */
+  /** Processes each reservation independently, in one transaction. */
   takeUses(takings: readonly UseTaking[]): readonly UseAnswer[] {
     return this.#store.transaction(() => takings.map((taking) => this.#take(taking)));
   }
@@ -315,7 +325,7 @@ export class ApprovalRows {
       this.#writer.within(writes);
       this.#note(notice);
     }
-    // Nothing will ever come of it: left open, it would keep a new one from being asked for.
+    // Close an exhausted approval. Left open, it would block a new identical request.
     if (after === undefined || (isLast && after.used >= uses)) {
       const ending = { state: 'used', reason: '', by: '', at };
       this.#close({ id: approval, from: ['open', 'approved'], ending, notice: undefined });
@@ -323,7 +333,7 @@ export class ApprovalRows {
     return { outcome: isEmpty ? 'used-up' : 'taken', count };
   }
 
-  /** They never were. */
+  /** Deletes approvals with their attachments, votes and notifications. */
   remove(ids: readonly string[]): void {
     this.#store.transaction(() => {
       for (const id of ids) this.#remove(id);
@@ -340,7 +350,7 @@ export class ApprovalRows {
       this.#store.sql(text).run(id);
   }
 
-  /** Forgets what was closed before; how many. */
+  /** Deletes up to 1,000 approvals closed before the given time, and returns how many. */
   prune(closedBefore: number): number {
     return this.#store.transaction(() => {
       const rows = this.#rows('closed_at > 0 AND closed_at < ? ORDER BY change LIMIT 1000', closedBefore);
@@ -362,7 +372,7 @@ export class ApprovalRows {
         .run(notice.approval, notice.kind, notice.at);
   }
 
-  /** The oldest first, and uses of emergency access before everything else. */
+  /** Returns emergency access notifications first, and otherwise the oldest first. */
   notices(limit: number): readonly ApprovalNoticeRow[] {
     return this.#store
       .sql(`SELECT approval, kind, at FROM approval_notice ORDER BY kind = 'emergency-used' DESC, at LIMIT ?`)
@@ -375,7 +385,7 @@ export class ApprovalRows {
       .run(approval, kind, at);
   }
 
-  /** How many entries of the log these rows are known to agree with. */
+  /** Returns the number of audit entries that these rows are known to be consistent with. */
   progress(): number {
     return new LogRows(this.#store).progress('approvals');
   }

@@ -1,13 +1,13 @@
 /**
- * How far approvals are used: each use has a number, no number is above the budget, and no two uses that count have the
- * same one.
+ * Tracks the uses of approvals. Each use has a number, no number exceeds the allowed total, and no two unreleased uses
+ * share a number.
  */
 
 import type { StateStore } from '../sqlite/database.ts';
 
 /**
- * Uses that count; the highest number that was ever taken, which never goes down; and the numbers that were given back
- * and are taken first, as a JSON list.
+ * `used` counts the unreleased uses. `taken` is the highest number ever reserved, and never decreases. `returned` is a
+ * JSON list of released numbers, which are reused first.
  */
 export interface UseCount {
   readonly used: number;
@@ -15,19 +15,19 @@ export interface UseCount {
   readonly returned: string;
 }
 
-/** How and by whom an approval was closed, as its row says it. */
+/** How, when and by whom an approval was closed. */
 export interface ApprovalEnding {
   readonly state: string;
   readonly reason: string;
   readonly by: string;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly at: number;
 }
 
 export const NEXT_CHANGE = '(SELECT coalesce(max(change), 0) + 1 FROM approval)';
 const OPEN_AGAIN: ApprovalEnding = { state: 'approved', reason: '', by: '', at: 0 };
 
-/** The next `count` numbers, or as many as a budget of `uses` has left. */
+/** Returns the next `count` free numbers, or fewer if the total of `uses` does not allow that many. */
 export function freeNumbers({ used, taken, returned }: UseCount, uses: number, count: number): number[] {
   const left = Math.max(0, Math.min(count, uses - used));
   const again = numbersIn(returned).slice(0, left);
@@ -35,7 +35,7 @@ export function freeNumbers({ used, taken, returned }: UseCount, uses: number, c
   return [...again, ...Array.from({ length: Math.max(0, fresh) }, (_, i) => taken + 1 + i)];
 }
 
-/** Once these are taken; undefined: one of them is not free. */
+/** Returns the count after reserving `numbers`, or undefined if one of them is not free. */
 export function withTaken(
   { used, taken, returned }: UseCount,
   numbers: readonly number[],
@@ -50,7 +50,7 @@ export function withTaken(
   };
 }
 
-/** Once these are given back. One that is free already changes nothing. */
+/** Returns the count after releasing `numbers`. Numbers that are already free are ignored. */
 export function withReturned({ used, taken, returned }: UseCount, numbers: readonly number[]): UseCount {
   const free = numbersIn(returned);
   const back = numbers.filter((number) => number <= taken && !free.includes(number));
@@ -58,7 +58,7 @@ export function withReturned({ used, taken, returned }: UseCount, numbers: reado
   return { used: Math.max(0, used - back.length), taken, returned: JSON.stringify(all) };
 }
 
-/** Whether the row says that this number was given back: then no use of it ran. */
+/** Returns true if this number was released, which means that no operation ran under it. */
 export function isReturned({ returned }: UseCount, number: number): boolean {
   return numbersIn(returned).includes(number);
 }
@@ -67,7 +67,7 @@ export function numbersIn(returned: string): number[] {
   return JSON.parse(returned) as number[];
 }
 
-/** Within the transaction of whoever calls. */
+/** These methods run in the caller's transaction. */
 export class UseRows {
   readonly #store: StateStore;
 
@@ -75,7 +75,7 @@ export class UseRows {
     this.#store = store;
   }
 
-  /** Undefined: there is no such approval, or it is not open. */
+  /** Returns undefined if the approval does not exist or is not open. */
   ofOpen(id: string): UseCount | undefined {
     return this.#store
       .sql(`SELECT used, taken, returned FROM approval WHERE id = ? AND state IN ('open', 'approved')`)
@@ -88,7 +88,10 @@ export class UseRows {
       .run(used, taken, returned, id);
   }
 
-  /** Somebody would have ended it, had it not been used up. The first reason stays. */
+  /**
+   * Records that an exhausted approval would otherwise have been closed, so that it cannot reopen. The first reason is
+   * kept.
+   */
   seal(id: string, reason: string, by: string): void {
     this.#store
       .sql(
@@ -99,8 +102,8 @@ export class UseRows {
   }
 
   /**
-   * By their numbers. What was used up is approved again, or ends like this; what was closed otherwise stays that, and what was
-   * sealed expires.
+   * Releases uses by number. An exhausted approval becomes approved again, or takes the state in `ending`; if it was
+   * sealed, it expires. An approval that was closed for another reason stays closed.
    */
   give(id: string, numbers: readonly number[], ending: ApprovalEnding = OPEN_AGAIN): void {
     const count = this.#store.sql('SELECT used, taken, returned FROM approval WHERE id = ?').get(id);

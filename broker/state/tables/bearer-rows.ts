@@ -1,4 +1,4 @@
-/** Which key each bearer token is bound to, until it expires. Rows have digests, never a bearer token itself. */
+/** Stores the key that each bearer token is bound to, until the token expires. Rows hold digests, never the tokens. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -6,25 +6,28 @@ import type { Port } from '../sqlite/port.ts';
 const HOUR_MS = 3_600_000;
 
 export interface BearerRow {
-  /** SHA-256, hex, of the JWT without its signature. */
+  /** The SHA-256 (hex) of the JWT without its signature. */
   readonly digest: string;
-  /** 0 for the first key, one more with each rebind. The highest counts. */
+  /** 0 for the first binding, incremented by each rebind. The highest number is the current binding. */
   readonly number: number;
-  /** Stands for the key and the SPIFFE ID that it is bound to. */
+  /** Identifies the key and SPIFFE ID that the token is bound to. */
   readonly holder: string;
-  /** Issuer and pod uid where it may be bound again; otherwise empty. */
+  /** The issuer and pod UID if the token may be rebound, otherwise empty. */
   readonly pod: string;
-  /** When it was bound, and when the token expires: milliseconds since the epoch. */
+  /** When the token was bound, in Unix milliseconds like `expires`. */
   readonly at: number;
   readonly expires: number;
 }
 
 export interface BearerClaim extends Omit<BearerRow, 'number'> {
-  /** How often the tokens of `pod` may move to another key within an hour; 0: never. */
+  /** The number of rebinds allowed per hour for the tokens of `pod`. 0 allows none. */
   readonly rebindsPerHour: number;
 }
 
-/** The rows in force for all claims, in their order, and the digests that moved to this holder now; or the first that is refused. */
+/**
+ * On success, the current binding for each claim in order, and the digests that were just rebound. Otherwise the first
+ * refused claim.
+ */
 export type Bound =
   | { readonly rows: readonly BearerRow[]; readonly moved: readonly string[] }
   | { readonly refused: BearerClaim };
@@ -39,12 +42,13 @@ export class BearerRows {
   }
 
   /**
-   * Binds the tokens of each attestation, all of them or none, and forgets some that have expired. One durable step for many
-   * attestations; no digest may occur twice in one of them.
+   * Binds the tokens of each attestation, all or none, and prunes some expired rows. All attestations share one
+   * transaction. A digest must not occur twice within one attestation.
    */
   bind(attestations: readonly (readonly BearerClaim[])[], now: number): Bound[] {
     return this.#store.transaction(() => {
-      // An hour late: rebinds are counted for so long, and clocks differ. More go than can come, and never many at once.
+      // Keep rows for an hour after expiry, for the rebind count and for clock skew. Pruning outpaces insertion, but is
+      // bounded per call.
       this.#store
         .sql(
           `DELETE FROM bearer WHERE (digest, number) IN
@@ -55,7 +59,7 @@ export class BearerRows {
     });
   }
 
-  /** The binding that counts; undefined: the token is not bound. */
+  /** Returns the token's current binding, if any. */
   last(digest: string): BearerRow | undefined {
     const row = this.#store
       .sql('SELECT * FROM bearer WHERE digest = ? ORDER BY number DESC LIMIT 1')
@@ -63,14 +67,14 @@ export class BearerRows {
     return row && ({ ...row } as unknown as BearerRow);
   }
 
-  /** Every binding but the first of each token, the oldest first. */
+  /** Returns all rebinds, oldest first. */
   moved(): readonly BearerRow[] {
     return this.#store
       .sql('SELECT * FROM bearer WHERE number > 0 ORDER BY at')
       .all() as unknown as BearerRow[];
   }
 
-  /** Whether the row was missing. */
+  /** Inserts the row if it is missing, and returns true if so. */
   put({ digest, number, holder, pod, at, expires }: BearerRow): boolean {
     const insert = this.#store.sql('INSERT OR IGNORE INTO bearer VALUES (?, ?, ?, ?, ?, ?)');
     return insert.run(digest, number, holder, pod, at, expires).changes > 0;

@@ -1,9 +1,9 @@
-/** What was used of budgets that never come back: a row for each limit and whom it counts, in the broker's own SQLite file. */
+/** Stores the usage of budgets (lifetime limits), with one row per limit and subject. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** They are taken as `Claim`s. */
+/** Budgets are reserved through `Claim`s, not through this port. */
 export type BudgetStore = Port<Pick<BudgetRows, 'used' | 'all' | 'raise'>>;
 
 interface BudgetUse {
@@ -14,9 +14,9 @@ interface BudgetUse {
 
 export interface BudgetClaim extends BudgetUse {
   readonly kind: 'budget';
-  /** All that the subject may ever use. */
+  /** The subject's lifetime limit. */
   readonly max: number;
-  /** Subjects that the counter may have. */
+  /** The maximum number of distinct subjects for this counter. */
   readonly maxSubjects: number;
 }
 
@@ -27,7 +27,7 @@ export class BudgetRows {
     this.#store = store;
   }
 
-  /** Undefined when nothing was ever used. */
+  /** Returns undefined if the subject has never used this budget. */
   used(counter: string, subject: string): number | undefined {
     const row = this.#store
       .sql('SELECT used FROM limit_budget WHERE counter = ? AND subject = ?')
@@ -46,7 +46,7 @@ export class BudgetRows {
       }));
   }
 
-  /** Within a transaction. What keeps it from being taken; undefined: it is. */
+  /** Reserves the claim in the caller's transaction. Returns the reason for a refusal, or undefined on success. */
   take(claim: BudgetClaim): 'used-up' | 'too-many-subjects' | undefined {
     const { counter, subject, amount, max, maxSubjects } = claim;
     if (this.#store.sql('SELECT 1 FROM limit_spent WHERE counter = ?').get(counter) !== undefined)
@@ -58,7 +58,7 @@ export class BudgetRows {
     return undefined;
   }
 
-  /** For every subject and for good, whatever `max` becomes. */
+  /** Marks the budget as permanently exhausted for all subjects, even if `max` is raised. */
   spend(counter: string): void {
     this.#store.sql('INSERT INTO limit_spent VALUES (?) ON CONFLICT DO NOTHING').run(counter);
   }
@@ -83,7 +83,7 @@ export class BudgetRows {
     return (row as { subjects: number }).subjects;
   }
 
-  /** Never lowers one. How many it raised. */
+  /** Raises the stored usage to these totals, and never lowers it. Returns the number of rows changed. */
   raise(totals: Iterable<BudgetUse>): number {
     return this.#store.transaction(() => {
       let raised = 0;

@@ -1,18 +1,21 @@
-/** The certificates that were issued, who got them, and which are revoked. Times are milliseconds of the Unix epoch. */
+/** Stores issued certificates with their recipients and revocation status. Times are Unix milliseconds. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** What a certificate says of itself; `detail.certificate` of its entry. */
+/** Fields taken from the certificate. They also appear as `detail.certificate` in its audit entry. */
 export type CertificateSummary = {
   /** Lower-case hex, whole octets, no leading zero octet. */
   readonly serial: string;
-  /** keyIdentifier of its authorityKeyIdentifier, lower-case hex. With `serial` it names the certificate. */
+  /**
+   * The keyIdentifier of its authorityKeyIdentifier, in lower-case hex. Together with `serial` it identifies the
+   * certificate.
+   */
   readonly authorityKeyId: string;
-  /** A digest of its issuer's name, which all keys of that issuer share. */
+  /** A digest of the issuer's name, which is the same for all of that issuer's keys. */
   readonly issuerName: string;
   readonly profile: string;
-  /** For people: its first alternative name, or its subject. */
+  /** For display: the first subject alternative name, or the subject. */
   readonly name: string;
   readonly notBefore: number;
   readonly notAfter: number;
@@ -21,17 +24,23 @@ export type CertificateSummary = {
 export type IssuedCertificate = CertificateSummary & {
   readonly key: string;
   readonly version: number;
-  /** SPIFFE ID. Empty: it is known from a file alone. */
+  /** The recipient's SPIFFE ID. Empty if the certificate is known only from a file. */
   readonly workload: string;
-  /** SHA-256, hex. Given with those of its evidence behind it, after spaces: a filter finds each, and the first is read back. */
+  /**
+   * The credential's SHA-256 (hex). On insert, the hashes of its evidence follow, separated by spaces. A filter matches
+   * any of them, but reads return only the first.
+   */
   readonly credential: string;
   readonly issuedAt: number;
 };
 
 export interface CertificateRow extends IssuedCertificate {
-  /** Orders all issuances and revocations. A row gets a higher one when it is revoked, and no number comes twice. */
+  /**
+   * A sequence number over all issuances and revocations. Revoking a row gives it a new number, and numbers are never
+   * reused.
+   */
   readonly change: number;
-  /** 0: it is not revoked. */
+  /** 0 if the certificate is not revoked. */
   readonly revokedAt: number;
   /** CRLReason (RFC 5280, section 5.3.1). */
   readonly reasonCode: number;
@@ -39,17 +48,18 @@ export interface CertificateRow extends IssuedCertificate {
 
 export type RevokedCertificate = Omit<CertificateRow, 'change'>;
 
-/** One step of `lastmile certificates revoke`; `detail.revocation` of its entries. */
+/** One batch of `lastmile certificates revoke`. It also appears as `detail.revocation` in the audit entries. */
 export type Revocation = {
   readonly at: number;
   readonly reasonCode: number;
-  /** By `authorityKeyId`. */
   readonly serials: { readonly [authorityKeyId: string]: readonly string[] };
-  /** Those of them that have no row yet. One takes the place of a row with its serial that expires sooner. */
+  /**
+   * The certificates to revoke that have no row yet. Each replaces any row with the same serial that expires earlier.
+   */
   readonly adopted: readonly IssuedCertificate[];
 };
 
-/** All that is given has to hold. */
+/** A certificate must match every field that is set. */
 export interface CertificateFilter {
   /** Not expired at this time. */
   readonly liveAt: number;
@@ -58,10 +68,10 @@ export interface CertificateFilter {
   readonly credential?: string | undefined;
   readonly key?: string | undefined;
   readonly version?: number | undefined;
-  /** Of `issuedAt`, inclusive. */
+  /** Inclusive lower bound on `issuedAt`. */
   readonly since?: number | undefined;
   readonly isRevoked?: boolean | undefined;
-  /** Of `change`, exclusive. */
+  /** Exclusive upper bound on `change`. */
   readonly before?: number | undefined;
 }
 
@@ -91,7 +101,7 @@ export class CertificateRows {
     this.#store = store;
   }
 
-  /** One that is there stays as it is. @returns how many were new */
+  /** Inserts certificates, leaving existing rows unchanged. @returns the number inserted */
   add(certificates: readonly IssuedCertificate[]): number {
     const insert = this.#store.sql(
       `INSERT INTO certificate (${ISSUED}) VALUES (:serial, :authorityKeyId, :issuerName, :profile, :name, :notBefore,
@@ -100,7 +110,7 @@ export class CertificateRows {
     return this.#store.transaction(() => certificates.filter((one) => insert.run(one).changes > 0).length);
   }
 
-  /** The first revocation of a certificate stands. @returns how many were not revoked before */
+  /** Revokes certificates. An earlier revocation is never overwritten. @returns the number newly revoked */
   revoke({ at, reasonCode, serials, adopted }: Revocation): number {
     const replace = this.#store.sql(
       `REPLACE INTO certificate (${ISSUED}, revoked_at, reason_code)
@@ -118,7 +128,7 @@ export class CertificateRows {
     });
   }
 
-  /** The highest `change` first. */
+  /** Ordered by descending `change`. */
   select(filter: CertificateFilter, limit: number): readonly CertificateRow[] {
     const { where, values } = conditionsOf(filter);
     return this.#rows(`${where} ORDER BY change DESC LIMIT ?`, ...values, limit);
@@ -129,23 +139,23 @@ export class CertificateRows {
     return this.#number('count(*)', where, ...values);
   }
 
-  /** The lowest `change` first. Whoever has read up to a number never finds a lower one later. */
+  /** Ordered by ascending `change`. Safe as a cursor: a lower number never appears later. */
   changedAfter(change: number, limit: number): readonly CertificateRow[] {
     return this.#rows('change > ? ORDER BY change LIMIT ?', change, limit);
   }
 
-  /** The same for what one issuer has revoked, and had not expired at `liveAt`. */
+  /** Like `changedAfter`, for one issuer's revoked certificates that are unexpired at `liveAt`. */
   revokedAfter(issuerName: string, liveAt: number, change: number, limit: number): readonly CertificateRow[] {
     const where = 'issuer_name = ? AND revoked_at > 0 AND not_after >= ? AND change > ?';
     return this.#rows(`${where} ORDER BY change LIMIT ?`, issuerName, liveAt, change, limit);
   }
 
-  /** `change` of an issuer's last revocation; 0: there was none. */
+  /** Returns the `change` of the issuer's last revocation, or 0. */
   lastRevocation(issuerName: string): number {
     return this.#number('max(change)', 'issuer_name = ? AND revoked_at > 0', issuerName);
   }
 
-  /** When the last of the revoked, or of the other, certificates of an issuer's key expires; 0: there is none. */
+  /** Returns the latest expiry among the revoked, or unrevoked, certificates of an issuer key. 0 if there are none. */
   lastExpiry(authorityKeyId: string, isRevoked: boolean): number {
     return this.#number(
       'max(not_after)',
@@ -155,7 +165,7 @@ export class CertificateRows {
     );
   }
 
-  /** Whether `prune` would forget any. */
+  /** Returns true if `prune` would delete a row. */
   hasExpired(before: number): boolean {
     return (
       this.#store.sql('SELECT 1 FROM certificate WHERE revoked_at = 0 AND not_after < ?').get(before) !==
@@ -163,7 +173,9 @@ export class CertificateRows {
     );
   }
 
-  /** Forgets up to `limit` that expired before a time. Never a revoked one: a wrong clock must not undo a revocation. */
+  /**
+   * Deletes up to `limit` expired certificates. Revoked ones are kept, so that a wrong clock cannot undo a revocation.
+   */
   prune(expiredBefore: number, limit: number): void {
     this.#store
       .sql(

@@ -1,4 +1,4 @@
-/** Which workloads use which versions of keys, and which versions they know: for whoever replaces a key. */
+/** Stores which key versions each workload has used or fetched, to inform key rotation. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -8,15 +8,15 @@ export interface ConsumerRow {
   /** SPIFFE ID. */
   readonly workload: string;
   readonly version: number;
-  /** Milliseconds of the Unix epoch: when it used this version last. 0: never. */
+  /** When the workload last used this version, in Unix milliseconds. 0 if never. */
   readonly usedAt: number;
-  /** When it looked last and this was the newest version that it knew then. 0: never. */
+  /** When the workload last fetched the key while this was the newest version that it knew. 0 if never. */
   readonly lookedAt: number;
-  /** Its clients and the algorithms that it accepts, as `Statements.stored` had them then; empty: nothing. */
+  /** The workload's declared clients and accepted algorithms at that time, from `Statements.stored`. May be empty. */
   readonly stated: string;
 }
 
-/** A workload is served by several brokers, and each knows of its own connections alone: what is later holds. */
+/** Each broker sees only its own connections from a workload, so rows are merged and the latest time wins. */
 export type ConsumerStore = Port<ConsumerRows>;
 
 export class ConsumerRows {
@@ -26,7 +26,7 @@ export class ConsumerRows {
     this.#store = store;
   }
 
-  /** The latest first; as many as are wanted at most. */
+  /** Returns up to `limit` rows, most recently active first. */
   latest(limit: number): readonly ConsumerRow[] {
     return this.#store
       .sql(
@@ -36,7 +36,7 @@ export class ConsumerRows {
       .all(limit) as unknown as readonly ConsumerRow[];
   }
 
-  /** Nothing is ever set back to an earlier time. All of it, or nothing. */
+  /** Merges the rows atomically. Timestamps never decrease. */
   put(rows: readonly ConsumerRow[]): void {
     this.#store.transaction(() => {
       for (const { key, workload, version, usedAt, lookedAt, stated } of rows) {
@@ -51,7 +51,7 @@ export class ConsumerRows {
     });
   }
 
-  /** Those of whom nothing was heard since. */
+  /** Deletes the rows with no activity since `before`. */
   forget(before: number): void {
     this.#store.sql('DELETE FROM key_consumer WHERE max(used_at, looked_at) < ?').run(before);
   }

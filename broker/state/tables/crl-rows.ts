@@ -1,4 +1,4 @@
-/** The newest CRL of each issuer's key: it is served on after a restart, also where that key cannot sign now. */
+/** Stores the latest CRL of each issuer key, so that it is still served after a restart even if the key cannot sign. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -12,12 +12,12 @@ export type CrlRow = {
   readonly authorityKeyId: string;
   /** cRLNumber. */
   readonly number: number;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly signedAt: number;
   readonly nextUpdate: number;
-  /** It has every revocation up to this `change` of the certificates. */
+  /** The CRL includes every revocation up to this `CertificateRow.change`. */
   readonly covers: number;
-  /** How many certificates it lists. */
+  /** The number of certificates listed. */
   readonly revoked: number;
   readonly der: Uint8Array;
 };
@@ -41,9 +41,9 @@ export class CrlRows {
   }
 
   /**
-   * False: one with the same or a higher number is there, and stays.
+   * Stores a CRL. Returns false, without writing, if the stored one has the same or a higher number.
    *
-   * @param after the same for one with a number above this: it may have revocations that were not known when `row` was made
+   * @param after also refuse if the stored number is above this, because that CRL may list revocations that `row` lacks
    */
   put(row: CrlRow, after: number = row.number - 1): boolean {
     const replace = this.#store.sql(
@@ -54,7 +54,7 @@ export class CrlRows {
     return replace.run({ ...row, after }).changes > 0;
   }
 
-  /** Removes the one at `path`, where its number is below this. */
+  /** Removes the CRL at `path` if its number is below `number`. */
   removeBelow(path: string, number: number): void {
     this.#store.sql('DELETE FROM crl WHERE path = ? AND number < ?').run(path, number);
   }

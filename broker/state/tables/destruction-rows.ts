@@ -1,4 +1,4 @@
-/** Versions of keys that are to be destroyed: when, for whom, and on which tokens it is done. */
+/** Stores scheduled destructions of key versions, with their due time, requester and progress. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -6,18 +6,18 @@ import type { Port } from '../sqlite/port.ts';
 export interface DestructionRow {
   readonly key: string;
   readonly version: number;
-  /** Milliseconds of the Unix epoch: until then it can be taken back. */
+  /** Unix milliseconds. The destruction can be cancelled until then. */
   readonly dueAt: number;
-  /** How many ciphertexts are lost with it, by the word of who wanted it. */
+  /** The number of ciphertexts that the requester agreed to lose. */
   readonly abandoned: number;
-  /** Serials of the tokens on which it is no more. */
+  /** The serials of the tokens on which the version has been destroyed. */
   readonly done: readonly string[];
-  /** SPIFFE ID of the operator, or `lastmile` where the state had lost who it was. */
+  /** The operator's SPIFFE ID, or `lastmile` if the state had lost that information. */
   readonly by: string;
   readonly reason: string;
 }
 
-/** That a version is to be destroyed, its own state says; the row has what is beside that. */
+/** The version's own state determines whether it is to be destroyed. This row only adds the details. */
 export type DestructionStore = Port<DestructionRows>;
 
 const SELECT = 'SELECT key, version, due_at AS dueAt, abandoned, done, by, reason FROM key_destruction';
@@ -38,7 +38,7 @@ export class DestructionRows {
     return row === undefined ? undefined : fromTable(row);
   }
 
-  /** In place of what was there. */
+  /** Replaces any existing row. */
   put({ key, version, dueAt, abandoned, done, by, reason }: DestructionRow): void {
     this.#store
       .sql(
@@ -48,12 +48,15 @@ export class DestructionRows {
       .run(key, version, dueAt, abandoned, JSON.stringify(done), by, reason);
   }
 
-  /** Unless there is one: the broker at which an operator has asked may write the true one at any moment. */
+  /**
+   * Inserts only if no row exists, because the broker that received the operator's request may write the real row at
+   * any time.
+   */
   add(row: DestructionRow): void {
     if (this.find(row.key, row.version) === undefined) this.put(row);
   }
 
-  /** On one more token it is no more. Two brokers may say so of two tokens at once. */
+  /** Records the destruction on one more token. Safe when two brokers report different tokens concurrently. */
   putDone(key: string, version: number, tokenSerial: string): void {
     this.#store
       .sql(
@@ -67,7 +70,9 @@ export class DestructionRows {
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(key, version);
   }
 
-  /** Unless the version is to be destroyed by now: then the row is that of a later scheduling. */
+  /**
+   * Deletes the row, unless the version has been scheduled for destruction again and the row belongs to that schedule.
+   */
   endUnlessWanted(key: string, version: number): void {
     this.#store
       .sql(

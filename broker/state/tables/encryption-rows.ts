@@ -1,4 +1,4 @@
-/** How often each AES-GCM key version may have encrypted, and has. */
+/** Counts the reserved and performed encryptions of each AES-GCM key version. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -6,13 +6,13 @@ import type { Port } from '../sqlite/port.ts';
 interface EncryptionCountRow {
   readonly name: string;
   readonly version: number;
-  /** That may have been made. */
+  /** An upper bound on the encryptions performed. */
   readonly reserved: number;
-  /** That were made. */
+  /** The encryptions known to have been performed. */
   readonly used: number;
 }
 
-/** Random IVs run out for a key, not for a broker: whoever encrypts with it counts here. */
+/** The limit on random IVs applies per key, so all brokers share these counts. */
 export type EncryptionStore = Port<Pick<EncryptionRows, 'reserve' | 'reserved'>>;
 
 export class EncryptionRows {
@@ -23,11 +23,11 @@ export class EncryptionRows {
   }
 
   /**
-   * Adds `count` to what this key version may have encrypted, unless that would be more than `limit`: one statement, so that
-   * two blocks never overlap and the last one is given once. A crash loses the unused rest of a block, never a used count;
-   * so does an answer that gets lost.
+   * Reserves `count` more encryptions, unless the total would exceed `limit`. It is one statement, so blocks never
+   * overlap and only one caller gets the last. A crash or a lost response wastes the rest of a block, but never loses a
+   * used count.
    *
-   * @returns the new total; undefined when there is no room for so many
+   * @returns the new total, or undefined if it would exceed `limit`
    */
   reserve(name: string, version: number, count: number, limit: number): number | undefined {
     const row = this.#store
@@ -47,7 +47,7 @@ export class EncryptionRows {
     return row === undefined ? 0 : (row as { reserved: number }).reserved;
   }
 
-  /** So many more were made since they were counted last, as this broker's own log shows them. */
+  /** Adds the encryptions that this broker's audit log shows since they were last counted. */
   addUsed(name: string, version: number, count: number): void {
     this.#store
       .sql(

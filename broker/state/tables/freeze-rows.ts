@@ -1,4 +1,4 @@
-/** What operators have frozen. */
+/** Stores freezes. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -10,13 +10,13 @@ export interface FreezeRow {
   readonly by: string;
   readonly since: string;
   /**
-   * Of a freeze that a tenant's owners can lift: it takes the place of one by this name alone. Its broker may not have heard
-   * of an operator's yet. Not kept.
+   * If set, the freeze replaces an existing one only if that has this `by`. Used for freezes that a tenant's owners can
+   * lift, so that they cannot overwrite an operator's freeze that this broker has not seen yet. Not stored.
    */
   readonly replacesOnly?: string;
 }
 
-/** The kill switch is everybody's: whoever is frozen at one broker is frozen at all. */
+/** Freezes are replicated, so a freeze on one broker applies on all. */
 export type FreezeStore = Port<FreezeRows>;
 
 export class FreezeRows {
@@ -43,9 +43,9 @@ export class FreezeRows {
   }
 
   /**
-   * Lifts this very freeze.
+   * Removes the freeze only if all its fields match.
    *
-   * @returns what holds about its subject all the same: somebody has frozen it again meanwhile
+   * @returns the newer freeze, if the subject has been frozen again
    */
   remove({ kind, subject, reason, by, since }: FreezeRow): FreezeRow | undefined {
     return this.#store.transaction(() => {

@@ -1,15 +1,15 @@
 /**
- * The values that guards have seen, in the broker's own SQLite file. What is in here may have been signed.
+ * Stores the values that guards have seen. Any stored value may have been signed.
  *
- * A number takes some 60 bytes, and only the last few are kept; a value that may be signed once takes some 90 bytes,
- * for ever.
+ * A `monotonic` value takes about 60 bytes, and only the last few are kept. A `unique` value takes about 90 bytes, and
+ * is kept forever.
  */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 import { LogRows } from './log-rows.ts';
 
-/** A guard's value as the log knows it: a number, or the SHA-256 of a text. */
+/** A guarded value as the audit log records it: a number, or the SHA-256 of a string. */
 export type GuardValue = {
   readonly guard: string;
 } & (
@@ -18,8 +18,8 @@ export type GuardValue = {
 );
 
 /**
- * A value for exactly one content, given as its SHA-256. A number has to be above all that may have been signed with, and
- * any value is let through once more for the identical content.
+ * Reserves a value for one content, identified by its SHA-256. A `monotonic` value must exceed every value that may
+ * have been signed. A reserved value is accepted again only for identical content.
  */
 export type GuardClaim = GuardValue & {
   readonly key: string;
@@ -27,32 +27,32 @@ export type GuardClaim = GuardValue & {
 } & (
     | {
         readonly kind: 'monotonic';
-        /** A number that was signed with, or may have been: those below it are not needed any more. */
+        /** A value that has been, or may have been, signed. Lower values can be deleted. */
         readonly signed: bigint | undefined;
       }
-    /** How many values the guard may remember for the key. */
+    /** `maxValues` limits the number of values that the guard stores for the key. */
     | { readonly kind: 'unique'; readonly maxValues: number }
   );
 
-/** What entries of the log tell of one use. */
+/** The guarded values of one key use, from the audit log. */
 export interface LoggedGuards {
   readonly key: string;
   readonly guards: readonly GuardValue[];
-  /** SHA-256 of what was signed, where the entry has it: nothing else may be tried again with these values. */
+  /** The SHA-256 of the signed content, if the entry has it. Only that content may be retried with these values. */
   readonly content?: Uint8Array | undefined;
 }
 
-/** Where one guard stands for one key. */
+/** The current state of one guard for one key. */
 export interface GuardHead {
   readonly guard: string;
   readonly key: string;
   readonly kind: GuardValue['kind'];
   readonly count: number;
-  /** Of a `monotonic` guard that has one. */
+  /** Set only for a `monotonic` guard that has a value. */
   readonly highest: bigint | undefined;
 }
 
-/** All values that guards have seen, for whoever holds them against the log. They are taken as `Claim`s. */
+/** The port for comparing guarded values with the audit log. Values are reserved through `Claim`s instead. */
 export type GuardStore = Port<Pick<GuardRows, 'progress' | 'absorb' | 'heads'>>;
 
 const UNKNOWN_CONTENT = new Uint8Array(32);
@@ -70,7 +70,7 @@ export class GuardRows {
     this.#store = store;
   }
 
-  /** Within a transaction. What keeps it from being taken; undefined: it is. */
+  /** Reserves the claim in the caller's transaction. Returns the reason for a refusal, or undefined on success. */
   take(claim: GuardClaim): 'not-higher' | 'other-content' | 'too-many-values' | undefined {
     const { id, count } = this.#history(claim);
     if (claim.kind === 'monotonic') {
@@ -95,7 +95,10 @@ export class GuardRows {
     return undefined;
   }
 
-  /** A value is free again once all have given it back who took it: with any of the others it may have been signed. */
+  /**
+   * Releases one reservation. The value is freed only when all are released, because any other holder may have signed
+   * it.
+   */
   giveBack(claim: GuardClaim): void {
     const { id } = this.#history(claim);
     this.#addReservations(id, claim, -1);
@@ -111,7 +114,9 @@ export class GuardRows {
     this.#store.sql('UPDATE guard_history SET count = count - ? WHERE id = ?').run(changes, id);
   }
 
-  /** Adds what is lacking of these uses, and notes the progress. How many values that were, of each use. */
+  /**
+   * Adds the missing values of these uses, and stores the audit log progress. Returns the number added for each use.
+   */
   absorb(uses: readonly LoggedGuards[], progress: number): readonly number[] {
     return this.#store.transaction(() => {
       new LogRows(this.#store).putProgress('guards', progress);
@@ -122,12 +127,14 @@ export class GuardRows {
     });
   }
 
-  /** How many values of each use `absorb` would add. */
+  /** Returns the number of values that `absorb` would add for each use. */
   lacking(uses: readonly LoggedGuards[]): readonly number[] {
     return uses.map(({ key, guards }) => guards.filter((guard) => this.#lacks({ ...guard, key })).length);
   }
 
-  /** As `absorb`, for brokers that share the values and have a log each. */
+  /**
+   * Like `absorb` without the progress, for clusters, where values are shared but each broker has its own audit log.
+   */
   add(uses: readonly LoggedGuards[]): void {
     this.#store.transaction(() => {
       for (const { key, guards, content = UNKNOWN_CONTENT } of uses)
@@ -135,7 +142,7 @@ export class GuardRows {
     });
   }
 
-  /** Entries of the log that the values are known to agree with. */
+  /** Returns the number of audit entries that the values are known to be consistent with. */
   progress(): number {
     return new LogRows(this.#store).progress('guards');
   }
@@ -170,7 +177,7 @@ export class GuardRows {
     return highest === undefined || highest.value < logged.value;
   }
 
-  /** Whether it was missing. */
+  /** Adds the value if it is missing, and returns true if so. */
   #absorb(logged: GuardValue & { readonly key: string }, content: Uint8Array): boolean {
     const { id } = this.#history(logged);
     if (logged.kind === 'unique') {

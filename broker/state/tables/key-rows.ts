@@ -1,4 +1,4 @@
-/** Which keys there are: their versions, and the objects on tokens that hold them. */
+/** Stores the key catalog: key versions, and the token objects that hold them. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -8,11 +8,11 @@ export interface TokenObjectRow {
   readonly ckaId: string;
   /** SubjectPublicKeyInfo, DER; empty for secret keys. */
   readonly publicKey: Uint8Array;
-  /** What proves a secret key by use: a canary ciphertext (encrypt) or a MAC (mac); empty for key pairs. */
+  /** The self-test reference for a secret key: a canary ciphertext (encrypt) or a MAC (mac). Empty for key pairs. */
   readonly proof: Uint8Array;
-  /** RFC 3339: an operator said that this token is gone for good. Empty: it is counted on. */
+  /** When an operator permanently removed this replica (RFC 3339). Empty while it is in service. */
   readonly takenOffAt: string;
-  /** It was bound after its version was made (`addReplica`). */
+  /** Set if `addReplica` added the replica after the version was created. */
   readonly isRestored?: true;
 }
 
@@ -24,22 +24,22 @@ export interface KeyVersionRow {
   /** `KeySpec` as JSON. */
   readonly spec: string;
   readonly state: string;
-  /** RFC 3339; empty: not known. */
+  /** RFC 3339, or empty if unknown. */
   readonly stateSince: string;
-  /** RFC 3339: since when somebody else may have it, whatever has become of it since. Empty: nobody said so. */
+  /** When the version was marked compromised (RFC 3339), or empty. It is kept through later state changes. */
   readonly compromisedAt: string;
   readonly createdAt: string;
   readonly provenance: string;
   readonly verify: string;
   readonly decryptOnly: boolean;
   readonly rawSigning: boolean;
-  /** On how many tokens it was made. */
+  /** The number of replicas at creation. */
   readonly madeWith: number;
-  /** Also those that were taken off. */
+  /** Includes removed replicas. */
   readonly objects: readonly TokenObjectRow[];
 }
 
-/** What a key may be used for, beside what its object can. */
+/** The broker's restrictions on a key version, in addition to its token object's attributes. */
 export interface KeySettingsRow {
   readonly name: string;
   readonly version: number;
@@ -49,19 +49,21 @@ export interface KeySettingsRow {
   readonly rawSigning: boolean;
 }
 
-/** Of one version. */
+/** A conditional state transition of one version. */
 interface StateChange {
   readonly version: number;
   readonly from: string;
-  /** Since when it has to be in that state, as `stateSince`; undefined: whenever it came into it. */
+  /** If set, `stateSince` must also equal this. */
   readonly since?: string;
   readonly to: string;
 }
 
-/** Of a `RotationRow`. */
+/** Identifies the current step of a `RotationRow`. */
 export type RotationStep = { readonly step: string; readonly since: number };
 
-/** Tokens are shared, and so are the keys on them: a name and an object have one owner, whichever broker made it. */
+/**
+ * The catalog is replicated, because brokers share tokens. Key names and token objects are unique across the cluster.
+ */
 export type KeyStore = Port<
   Pick<KeyRows, 'all' | 'insert' | 'changeStates' | 'restrict' | 'addReplica' | 'takeOff' | 'lostVersion'>
 >;
@@ -73,7 +75,7 @@ export class KeyRows {
     this.#store = store;
   }
 
-  /** @param key the versions of this one alone */
+  /** @param key restricts the result to this key's versions */
   all(key?: string): KeyVersionRow[] {
     const [where, values] = key === undefined ? ['', []] : ['WHERE name = ?', [key]];
     const objects = this.#store
@@ -133,7 +135,9 @@ export class KeyRows {
     }));
   }
 
-  /** @throws when the name already has that version, or one of the objects belongs to another key: then none of it is there */
+  /**
+   * Inserts a version and its objects atomically. @throws if the version exists, or an object belongs to another key
+   */
   insert(row: KeyVersionRow): void {
     this.#store.transaction(() => {
       this.#store
@@ -177,12 +181,12 @@ export class KeyRows {
   }
 
   /**
-   * All of them, or none where one is no longer in the state that it is thought to be in; one that is to stay in its state is only
-   * looked at. An earlier plan to destroy a version ends in the step that schedules it anew. Durable when it returns.
+   * Applies all transitions atomically and durably, or none if any version is not in its `from` state. A transition
+   * with `from` equal to `to` is only a precondition. Scheduling a destruction deletes any earlier destruction plan.
    *
    * @param at RFC 3339
-   * @param during none of them either, unless the key's rotation is still at this step, and is not paused
-   * @returns whether they were changed
+   * @param during also requires the key's rotation to be at this step and not paused
+   * @returns true if the transitions were applied
    */
   changeStates(name: string, changes: readonly StateChange[], at: string, during?: RotationStep): boolean {
     return this.#store.transaction(() => {
@@ -215,7 +219,7 @@ export class KeyRows {
     return select.get(name, step, since) !== undefined;
   }
 
-  /** Takes a version out of use from whichever state it has by then: see `stateAfterRestriction`. @param at RFC 3339 */
+  /** Restricts a version from any current state: see `stateAfterRestriction`. `at` is RFC 3339. */
   restrict(name: string, version: number, to: string, at: string): void {
     const from = this.settings(name, version)?.state;
     if (from === undefined) return;
@@ -225,12 +229,12 @@ export class KeyRows {
     });
   }
 
-  /** To destroy it: the next scheduling has a plan of its own. */
+  /** Deletes the version's destruction plan, so that a new schedule starts with its own. */
   #endPlan(name: string, version: number): void {
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(name, version);
   }
 
-  /** Since then somebody else may have it. What was said before holds. */
+  /** Records the time of a compromise. The earliest time is kept. */
   putCompromised(name: string, version: number, at: string): void {
     this.#store
       .sql(
@@ -241,10 +245,10 @@ export class KeyRows {
   }
 
   /**
-   * The token with serial `to` has a copy of the version's object on the token `from`. Durable when it returns.
+   * Durably records that the token with serial `to` has a copy of the version's object on token `from`.
    *
-   * @returns false: there is no such object, the version is being destroyed, it has an object on `to` already, or that CKA_ID is
-   *   another key's there
+   * @returns false if the source object does not exist, the version is destroyed or being destroyed, it already has an
+   * object on `to`, or another key has that CKA_ID there
    */
   addReplica(name: string, version: number, from: string, to: string): boolean {
     const { changes } = this.#store
@@ -259,13 +263,13 @@ export class KeyRows {
   }
 
   /**
-   * These keys have no replica on that token any more, but for those that have no other and are not being destroyed. All of it or
-   * nothing; durable when it returns.
+   * Removes these versions' replicas on a token, atomically and durably. A version's last replica is kept, unless the
+   * version is being destroyed.
    */
   takeOff(tokenSerial: string, keys: readonly Pick<KeyVersionRow, 'name' | 'version'>[], at: string): void {
     this.#store.transaction(() => {
       for (const { name, version } of keys) {
-        // In one statement: of two brokers that take off one of two replicas each, the second finds the last.
+        // One statement, so that two brokers cannot each remove one of the last two replicas.
         this.#store
           .sql(
             `UPDATE token_object SET taken_off_at = ?1
@@ -279,7 +283,7 @@ export class KeyRows {
     });
   }
 
-  /** The newest version that the log knows and the state has lost; 0: none. */
+  /** Returns the newest version that is in the audit log but missing from the state, or 0. */
   lostVersion(name: string): number {
     const row = this.#store.sql('SELECT version FROM key_lost WHERE name = ?').get(name);
     return row === undefined ? 0 : (row as { version: number }).version;
@@ -308,7 +312,7 @@ export class KeyRows {
     return { name, version, state, verify, decryptOnly: decryptOnly === 1, rawSigning: rawSigning === 1 };
   }
 
-  /** @param since when it came into that state, where that is another one than it had */
+  /** @param since stored as `stateSince` only if the state changes */
   putSettings(
     { name, version, state, verify, decryptOnly, rawSigning }: KeySettingsRow,
     since: string,
@@ -323,7 +327,7 @@ export class KeyRows {
       .run(state, since, state, verify, decryptOnly ? 1 : 0, rawSigning ? 1 : 0, name, version);
   }
 
-  /** Whether its encryptions are counted; undefined: the state has no such key. */
+  /** Returns true for an AES key, whose encryptions are counted. Undefined if the version does not exist. */
   isSymmetric(name: string, version: number): boolean | undefined {
     const row = this.#store
       .sql("SELECT spec ->> '$.type' AS type FROM key_version WHERE name = ? AND version = ?")
@@ -331,7 +335,7 @@ export class KeyRows {
     return row === undefined ? undefined : row.type === 'aes';
   }
 
-  /** `name#version` of the keys that have a replica on this token and another one elsewhere. */
+  /** Returns `name#version` for each version that has a replica on this token and at least one elsewhere. */
   replicasOn(tokenSerial: string): readonly string[] {
     const rows = this.#store
       .sql(
@@ -345,14 +349,14 @@ export class KeyRows {
   }
 }
 
-/** By the state that is wanted: the state that it leads to from each one that allows more. */
+/** Maps a requested state, then a more permissive current state, to the resulting state. */
 const WAYS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   suspended: { active: 'suspended' },
   deactivated: { active: 'deactivated' },
   'compromised-decrypts': {
     active: 'compromised-decrypts',
     deactivated: 'compromised-decrypts',
-    // These open nothing, and are not to begin with it.
+    // These states do not allow decryption, and a restriction must not enable it.
     suspended: 'compromised',
     'destroy-scheduled': 'compromised',
   },
@@ -367,8 +371,8 @@ const WAYS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
 };
 
 /**
- * What becomes of a version that an operator takes out of use, when another broker may have changed it meanwhile. Never a state that
- * allows what `from` does not: so it can be done late, and twice.
+ * Returns the state that results from restricting a version, which another broker may have changed meanwhile. The
+ * result never allows more than `from`, so a restriction is safe to apply late or twice.
  */
 export function stateAfterRestriction(from: string, wanted: string): string {
   return WAYS[wanted]?.[from] ?? from;

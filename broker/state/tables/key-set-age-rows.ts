@@ -1,4 +1,6 @@
-/** How long verifiers were told that they may keep each key set: a shorter `maxAge` does not reach those who have it already. */
+/**
+ * Tracks how long verifiers may cache each key set, because a shorter `maxAge` does not affect copies already served.
+ */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -13,9 +15,9 @@ export class KeySetAgeRows {
   }
 
   /**
-   * The key set under `path` is handed out with this max-age from `now` on.
+   * Records that the key set at `path` is served with this max-age from `now` on.
    *
-   * @returns until when a copy that was handed out so far may be kept, milliseconds of the Unix epoch
+   * @returns when the last copy served so far expires, in Unix milliseconds
    */
   handOut(path: string, maxAgeMs: number, now: number): number {
     const row = this.#store

@@ -1,8 +1,8 @@
 /**
- * What this broker knows of its own log: how far the state agrees with it, and the newest tree that was signed.
+ * Stores how far the state is consistent with this broker's audit log, and the log's latest signed tree.
  *
- * Local by its nature, and so without a port: another broker has another log, and a log is held against what is remembered
- * before any store but the broker's own disk can be asked.
+ * These tables are local and have no port. Each broker has its own log, and checks it against them before any remote
+ * store is available.
  */
 
 import { commandName } from '../../common/command-hint.ts';
@@ -15,13 +15,16 @@ export class LogRows {
     this.#store = store;
   }
 
-  /** How many entries of the log the state named `what` is known to agree with; 0 when nobody looked. */
+  /**
+   * Returns the number of audit entries that the part of the state named `what` is known to be consistent with. 0 if
+   * never checked.
+   */
   progress(what: string): number {
     const row = this.#store.sql('SELECT entries FROM log_progress WHERE what = ?').get(what);
     return row === undefined ? 0 : (row as { entries: number }).entries;
   }
 
-  /** Root hash, base64, of those entries; empty where it was not noted. */
+  /** Returns the root hash (base64) over those entries, or an empty string if none was stored. */
   progressRoot(what: string): string {
     return String(
       this.#store.sql('SELECT root_hash FROM log_progress WHERE what = ?').get(what)?.['root_hash'] ?? '',
@@ -34,17 +37,17 @@ export class LogRows {
       .run(what, entries, rootHash);
   }
 
-  /** The first entry that a start would read for any part of the state. */
+  /** Returns the first entry that startup would have to read for any part of the state. */
   leastProgress(): number {
     return Number(this.#store.sql('SELECT min(entries) AS least FROM log_progress').get()?.['least'] ?? 0);
   }
 
-  /** Every part of the state is to be held against the log again, from this entry on. */
+  /** Makes every part of the state be compared with the audit log again, from this entry on. */
   rewindProgress(entries: number): void {
     this.#store.sql("UPDATE log_progress SET entries = min(entries, ?), root_hash = ''").run(entries);
   }
 
-  /** The newest tree that a log is known to have signed. Never goes back. `rootHash` in base64. */
+  /** Stores the log's latest signed tree. The size never decreases. `rootHash` is base64. */
   putSignedTree(origin: string, treeSize: number, rootHash: string): void {
     this.#store
       .sql(
@@ -55,7 +58,7 @@ export class LogRows {
       .run(origin, treeSize, rootHash);
   }
 
-  /** For an operator's decision alone: otherwise what is remembered only grows. */
+  /** Call only on an operator's explicit decision. Otherwise the stored tree may only grow. */
   forgetSignedTree(origin: string): void {
     this.#store.sql('DELETE FROM signed_tree WHERE origin = ?').run(origin);
   }
@@ -75,11 +78,11 @@ interface SignedTree {
 const STORE_EVERY_MS = 60_000;
 
 /**
- * The newest tree that the log's key has signed, as the broker itself remembers it: a log that was rewritten and
- * stripped of its checkpoint would pass for one that was never signed.
+ * Keeps the latest signed tree outside the audit log. Otherwise a rewritten log without its checkpoint would pass for
+ * one that was never signed.
  *
- * Written at the first signature, then once a minute and at the end: each write waits for the disk. A crash forgets
- * the last minute, never what came before.
+ * Each write syncs the disk, so the tree is stored at the first signature, then once a minute, and at shutdown. A crash
+ * loses at most the last minute.
  */
 export class SignedTreeMemory {
   readonly #rows: LogRows;
@@ -99,7 +102,7 @@ export class SignedTreeMemory {
     return found && { treeSize: found.treeSize, rootHash: Buffer.from(found.rootHash, 'base64') };
   }
 
-  /** @throws when it is time to write it, and it cannot be written */
+  /** @throws if a write is due and fails */
   signed(tree: SignedTree): void {
     this.#unstored = tree;
     if (this.#storedAt === undefined || this.#now() - this.#storedAt >= STORE_EVERY_MS) this.flush();
@@ -114,7 +117,11 @@ export class SignedTreeMemory {
   }
 }
 
-/** For pruned entries before `gapEnd` that are in no archive. @throws StateError unless a part of the state at `progress` has seen them */
+/**
+ * Checks that a part of the state at `progress` has already processed the pruned, unarchived entries before `gapEnd`.
+ *
+ * @throws StateError if it has not
+ */
 export function requireSeen(progress: number, gapEnd: number): void {
   if (gapEnd > progress)
     throw new StateError(

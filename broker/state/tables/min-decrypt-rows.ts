@@ -1,4 +1,4 @@
-/** `min_decrypt_version` of keys: the oldest version of each that still decrypts. Without a row it is 1. */
+/** Stores each key's `min_decrypt_version`, the oldest version that may still decrypt. It defaults to 1. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -29,7 +29,7 @@ export class MinDecryptRows {
     );
   }
 
-  /** Compare and set. @returns false when it is not `from` any more */
+  /** Compare-and-set. @returns false if the current value is not `from` */
   change(key: string, from: number, to: number): boolean {
     if (this.of(key) !== from) return false;
     this.#store.sql('INSERT OR REPLACE INTO key_min_decrypt (key, version) VALUES (?, ?)').run(key, to);

@@ -1,27 +1,30 @@
-/** For each token serial: whether its logins are held, and how far the last change of its PIN has come. */
+/** Stores, by token serial, whether logins are on hold and the progress of the last PIN change. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
 /**
- * - `waiting`: for the operator's word that other brokers hold their logins
- * - `changing`: logins are held, and C_SetPIN may have been called
- * - `changed`: the token has the next PIN; a fresh worker has to prove it and take over
- * - `done`: no worker has the old PIN any more
+ * - `waiting`: the operator has yet to confirm that other brokers hold their logins.
+ * - `changing`: logins are on hold, and C_SetPIN may have been called.
+ * - `changed`: the token has the new PIN. A new worker must verify it and take over.
+ * - `done`: no worker has the old PIN.
  */
 export const PIN_STEPS = ['waiting', 'changing', 'changed', 'done'] as const;
 
 export interface PinRow {
   readonly serial: string;
-  /** Counts the changes of this row, from 1: of the state and the log, the higher number is right. */
+  /** The row's revision, from 1. If the state and the audit log differ, the higher revision wins. */
   readonly number: number;
-  /** By `tokens hold`. */
+  /** Set by `tokens hold`. */
   readonly isHeld: boolean;
   readonly step: (typeof PIN_STEPS)[number] | 'none';
-  /** Where the two PINs come from, as the login ledger names it (`file:/etc/…`). Never a PIN. */
+  /** The sources of the old and the next PIN, as the login ledger names them (`file:/etc/…`). Never a PIN. */
   readonly old: string;
   readonly next: string;
-  /** When the file of `next` was last written before the token took its PIN (ns since 1970). Empty: no file, or not known. */
+  /**
+   * The last write time of the `next` file before the token accepted its PIN, in Unix nanoseconds. Empty if unknown or
+   * not a file.
+   */
   readonly written: string;
 }
 
@@ -41,7 +44,7 @@ export class PinRows {
       .map(({ held, ...row }) => ({ ...row, isHeld: held === 1 }) as PinRow);
   }
 
-  /** @returns false when the stored row has this number or a higher one: nothing is written then */
+  /** @returns false, without writing, if the stored row has the same or a higher number */
   put({ serial, number, isHeld, step, old, next, written }: PinRow): boolean {
     const { changes } = this.#store
       .sql(

@@ -1,4 +1,4 @@
-/** Bulk plans: which keys each has selected, and in which order. How far each key is, its `RotationRow` and the catalog say. */
+/** Stores bulk rotation plans with their keys in order. Each key's progress is in its `RotationRow` and the catalog. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
@@ -6,15 +6,15 @@ import { type RotationRow, RotationRows } from './rotation-rows.ts';
 
 export interface PlanTerms {
   readonly id: string;
-  /** As the operator wrote them, sorted. */
+  /** The operator's selectors, sorted. */
   readonly selectors: readonly string[];
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly startedAt: number;
-  /** The same; 0: none. */
+  /** Unix milliseconds, or 0 for no deadline. */
   readonly deadline: number;
-  /** Keys between the making of their next version and its use, at a time; 0: any number. */
+  /** The maximum number of keys that may have a new version awaiting activation at once. 0 means unlimited. */
   readonly atMost: number;
-  /** That it switches its keys to; empty: each keeps its own. */
+  /** The algorithm that the keys switch to. If empty, each keeps its own. */
   readonly algorithm: string;
   readonly isPaused: boolean;
   readonly by: string;
@@ -23,14 +23,14 @@ export interface PlanTerms {
 
 export interface PlanKey {
   readonly key: string;
-  /** The one that is to be replaced. */
+  /** The version to replace. */
   readonly version: number;
-  /** The lowest goes first. */
+  /** The position in the plan. The lowest rotates first. */
   readonly place: number;
 }
 
 export interface PlanRow extends PlanTerms {
-  /** By place. */
+  /** Ordered by `place`. */
   readonly keys: readonly PlanKey[];
 }
 
@@ -43,7 +43,7 @@ export class PlanRows {
     this.#store = store;
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   all(): readonly PlanRow[] {
     const rows = this.#store
       .sql(
@@ -66,9 +66,9 @@ export class PlanRows {
   }
 
   /**
-   * Begins the rotations and puts their keys into the plan, which is made with its first key: all in one step.
+   * Atomically starts the rotations and adds their keys to the plan. The plan is created with its first key.
    *
-   * @returns the keys that it has taken; the others rotate already
+   * @returns the keys that were added; the others are already rotating
    */
   add(plan: PlanTerms, keys: readonly (PlanKey & { readonly rotation: RotationRow })[]): readonly string[] {
     const { id, selectors, startedAt, deadline, atMost, isPaused, by, reason, algorithm } = plan;
@@ -99,7 +99,7 @@ export class PlanRows {
     this.#store.sql('UPDATE rotation_plan SET paused = ? WHERE id = ?').run(Number(isPaused), id);
   }
 
-  /** Ends all rotations of the plan where they are. @returns how many there were */
+  /** Ends all rotations of the plan at their current step. @returns how many were ended */
   cancel(id: string): number {
     return Number(this.#store.sql('DELETE FROM rotation WHERE plan = ?').run(id).changes);
   }

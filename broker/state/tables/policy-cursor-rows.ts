@@ -1,4 +1,4 @@
-/** How far one broker has checked the activations of its cluster. */
+/** Stores how far this broker has verified the cluster's policy activations. */
 
 import type { StateStore } from '../sqlite/database.ts';
 
@@ -9,7 +9,7 @@ export class FollowedRows {
     this.#store = store;
   }
 
-  /** Of the last change that it went by; undefined: it is new in its cluster. */
+  /** Returns the number of the last change that this broker applied, or undefined if it has just joined. */
   number(): number | undefined {
     const row = this.#store.sql('SELECT number FROM policy_followed').get();
     return row && Number(row['number']);
@@ -19,7 +19,10 @@ export class FollowedRows {
     this.#store.sql('REPLACE INTO policy_followed VALUES (1, ?)').run(number);
   }
 
-  /** For a broker that goes on alone: a cluster that it founds later must not begin with the policy of the one that it has left. */
+  /**
+   * Deletes the cluster's policy history when the broker becomes standalone, so that a cluster it founds later does not
+   * inherit it.
+   */
   forgetCluster(): void {
     if (this.#store.sql('SELECT 1 FROM policy_activated').get() === undefined) return;
     this.#store.transaction(() => {

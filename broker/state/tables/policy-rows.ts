@@ -1,17 +1,18 @@
-/** Which policy is in force, as it is remembered beside the log. */
+/** Stores which policy is active, independently of the audit log. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** A policy as the state remembers it. */
 export interface KnownPolicy {
   /** `sha256:<hex>` of the file. */
   readonly hash: string;
-  /** It has `governance`. */
+  /** True if the policy has `governance`. */
   readonly isGoverned: boolean;
 }
 
-/** `next`: what was about to come into force when the broker ended, or failed to. Undefined: none was, ever. */
+/**
+ * `next` is a policy whose activation was interrupted or failed. `inForce` is undefined if no policy was ever active.
+ */
 export interface KnownPolicies {
   readonly inForce: KnownPolicy | undefined;
   readonly next: KnownPolicy | undefined;
@@ -20,11 +21,11 @@ export interface KnownPolicies {
 export type PolicyStore = Port<PolicyRows>;
 
 /**
- * Which policy is in force, as the broker itself remembers it beside the log: whoever can write the log's files or its
- * index could otherwise make the broker forget that the policy has `governance`.
+ * Keeps the active policy outside the audit log. Otherwise an attacker with write access to the log's files or index
+ * could make the broker forget that the policy has `governance`.
  *
- * A change writes `next` before its entry and `in-force` after it. A crash between the two leaves a `next` that the log
- * has or has not: both are the order of things, and anything else is not.
+ * An activation writes `next` before its audit entry, and `in-force` after it. After a crash between the two, the log
+ * may or may not have the entry for `next`. Both cases are valid, and any other mismatch is not.
  */
 export class PolicyRows {
   readonly #store: StateStore;
@@ -37,7 +38,7 @@ export class PolicyRows {
     return this.#store.transaction(() => ({ inForce: this.#read('in-force'), next: this.#read('next') }));
   }
 
-  /** Before the entry that puts `next` into force. Durable when it returns. */
+  /** Call before writing the audit entry that activates `next`. Durable on return. */
   begin(inForce: KnownPolicy | undefined, next: KnownPolicy): void {
     this.#store.transaction(() => {
       this.#write('in-force', inForce);
@@ -45,7 +46,7 @@ export class PolicyRows {
     });
   }
 
-  /** The log and the state agree on this; undefined: on none. */
+  /** Records the policy on which the audit log and the state agree, if any, and clears `next`. */
   settle(inForce: KnownPolicy | undefined): void {
     this.#store.transaction(() => {
       this.#write('in-force', inForce);

@@ -1,35 +1,35 @@
 /**
- * Requests that took something which outlives the broker, in its own SQLite file. A row lets the request that it names use
- * what was taken for it; its absence makes a request that is made again a new one, which takes its own.
+ * Stores idempotency records for requests that made a durable reservation. A row lets a retry reuse that reservation.
+ * Without the row, a retry counts as a new request and is charged again.
  */
 
 import { hash, randomBytes } from 'node:crypto';
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** How long a request can be made again after something was taken for it, milliseconds: a day. */
+/** How long a request can be retried after its reservation: one day. */
 const KEPT_MS = 86_400_000;
-/** All of them, and of one workload: about 1 kB each. The oldest go first. */
+/** Row limits, in total and per workload. A row takes about 1 kB, and the oldest are pruned first. */
 const MAX_ROWS = 100_000;
 const MAX_ROWS_PER_SUBJECT = 20_000;
 
 export interface RequestRow {
   readonly subject: string;
   readonly id: Uint8Array;
-  /** Of the request's fields. */
+  /** The digest of the request's fields. */
   readonly digest: Uint8Array;
-  /** Milliseconds of the Unix epoch. */
+  /** Unix milliseconds. */
   readonly at: number;
-  /** JSON of whoever wrote it. */
+  /** JSON, in a format that the writer defines. */
   readonly body: string;
   readonly result: Uint8Array | null;
 }
 
-/** One try of a request at one of several brokers, and what it goes by. */
+/** One attempt of a request at one broker of a cluster, with the row that it observed. */
 export interface RequestTry {
-  /** Its own, and `writer` in each body that it writes. */
+  /** The attempt's unique id. It is also the `writer` field of each body that the attempt writes. */
   readonly writer: string;
-  /** `digestOfBody` of the row that it has found; undefined: it has found none. */
+  /** `digestOfBody` of the row that the attempt found, or undefined if it found none. */
   readonly found: string | undefined;
 }
 
@@ -37,7 +37,7 @@ export function digestOfBody({ body }: RequestRow): string {
   return hash('sha256', body, 'base64url');
 }
 
-/** What it reads is changed by `Write`s alone, together with what the request takes or gives back. */
+/** Rows are written only through `Write`s, atomically with the request's reservations and releases. */
 export type RequestStore = Port<
   Pick<RequestRows, 'secret' | 'find' | 'isOvertaken' | 'hasSurplus' | 'prune'>
 >;
@@ -50,8 +50,8 @@ export class RequestRows {
   }
 
   /**
-   * 32 random bytes, made once: what a digest of a request is made with, so that nobody who reads the log can try what was
-   * encrypted.
+   * Returns the 32-byte random key for request digests, creating it on first use. It keeps readers of the audit log
+   * from testing guesses at a plaintext.
    */
   secret(): Uint8Array {
     this.#store.sql('INSERT OR IGNORE INTO request_secret VALUES (1, ?)').run(randomBytes(32));
@@ -65,7 +65,10 @@ export class RequestRows {
       .get(subject, id) as unknown as RequestRow | undefined;
   }
 
-  /** Whether the row is neither what this try has found nor what it has written. */
+  /**
+   * Returns true if another attempt has changed the row: it is neither the one that this attempt found nor one that it
+   * wrote.
+   */
   isOvertaken(subject: string, id: Uint8Array, { writer, found }: RequestTry): boolean {
     const row = this.find(subject, id);
     if (row === undefined) return found !== undefined;
@@ -82,7 +85,7 @@ export class RequestRows {
     this.#store.sql('DELETE FROM request WHERE subject = ? AND id = ?').run(subject, id);
   }
 
-  /** Whether `prune` would forget any. */
+  /** Returns true if `prune` would delete a row. */
   hasSurplus(nowMs: number): boolean {
     const { has } = this.#store
       .sql(
@@ -93,7 +96,7 @@ export class RequestRows {
     return has === 1;
   }
 
-  /** Forgets what is too old or too much, to be called now and then. How many. */
+  /** Deletes expired and excess rows, and returns how many. Call it periodically. */
   prune(nowMs: number): number {
     return this.#store.transaction(() => {
       let gone = Number(this.#store.sql('DELETE FROM request WHERE at < ?').run(nowMs - KEPT_MS).changes);

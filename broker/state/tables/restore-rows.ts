@@ -1,21 +1,27 @@
-/** The restores that this state has been through, and what each takes away from it. */
+/** Stores the state's restore history, and applies the restrictions that a restore requires. */
 
 import type { StateStore } from '../sqlite/database.ts';
 
 interface RestoreRow {
-  /** Of the log that it began. */
+  /** The origin of the audit log that the restore started. */
   readonly origin: string;
-  /** Origin of the log that the backup was of. Empty: the log goes on, and its broker has left a cluster. */
+  /**
+   * The origin of the backed-up audit log. Empty if the log continues and the row records that the broker left a
+   * cluster.
+   */
   readonly predecessor: string;
   /** RFC 3339. */
   readonly at: string;
-  /** Above every number that an earlier log gave to a CRL or a list of key states: this log's count on from it. */
+  /** The base for this log's CRL and key status numbers. It exceeds every number that an earlier log issued. */
   readonly numberFloor: number;
-  /** Totals of the uses in all earlier logs, as JSON. */
+  /** The usage totals of all earlier logs, as JSON. */
   readonly sums: string;
 }
 
-/** Microseconds since 1970: no log has grown by an entry in each. The other term is for a clock that is behind. */
+/**
+ * Uses Unix microseconds, because no log grows by one entry per microsecond. The second term covers a clock that is
+ * behind.
+ */
 export function numberFloorAt(at: string, before: RestoreRow | undefined): number {
   return Math.max(Date.parse(at) * 1000, (before?.numberFloor ?? 0) + 2 ** 40);
 }
@@ -41,17 +47,17 @@ export class RestoreRows {
       .run({ ...row });
   }
 
-  /** Whether a restore has put another log in the place of this one. */
+  /** Returns true if a restore has replaced the audit log with this origin. */
   hasEnded(origin: string): boolean {
     return this.#store.sql('SELECT 1 FROM restore WHERE predecessor = ?').get(origin) !== undefined;
   }
 
-  /** Makes every version of an AES key one that only decrypts. */
+  /** Makes every AES key version decrypt-only. */
   stopEncrypting(): void {
     this.#store.sql("UPDATE key_version SET decrypt_only = 1 WHERE spec ->> '$.type' = 'aes'").run();
   }
 
-  /** Names of the keys that have encrypted here, and whose version in use only decrypts. */
+  /** Returns the created or replicated keys whose current version is decrypt-only. */
   keysToRotate(): readonly string[] {
     return this.#store
       .sql(
@@ -63,21 +69,24 @@ export class RestoreRows {
       .map(({ name }) => String(name));
   }
 
-  /** Drops what is of use with the old log alone. Part of the transaction that is open. */
+  /** Deletes the data that is valid only with the old audit log. Runs in the caller's transaction. */
   leaveLog(): void {
     for (const statement of [
       'DELETE FROM log_progress',
-      // A request that is made again would go on with the approval and the budget that it took.
+      // A retry would otherwise reuse its old approval and budget reservation.
       'DELETE FROM request',
       'DELETE FROM request_secret',
       'DELETE FROM approval_notice',
-      // No revocation has this number: each CRL is signed anew as soon as its key can.
+      // No revocation has this number, so each CRL is signed again as soon as its key is usable.
       'UPDATE crl SET covers = -1',
     ])
       this.#store.sql(statement).run();
   }
 
-  /** Runs `replay`, and leaves free the numbers of versions that it finds lost: their ciphertexts open under those numbers alone. */
+  /**
+   * Runs `replay` without reserving the numbers of the versions that it finds missing. Their ciphertexts decrypt only
+   * under those numbers, so the numbers must stay available.
+   */
   keepingNumbersFree(replay: () => void): void {
     const before = this.#store.sql('SELECT name, version FROM key_lost').all();
     replay();

@@ -1,40 +1,48 @@
-/** Rotations of keys that are under way: one row a key. */
+/** Stores the key rotations in progress, one row per key. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
 export interface RotationRow {
   readonly key: string;
-  /** The next version; 0: it is not made yet. */
+  /** The new version, or 0 until it is created. */
   readonly version: number;
-  /** What is done next. */
+  /** The next step to perform. */
   readonly step: string;
-  /** Milliseconds of the Unix epoch: since when that is what is next. */
+  /** When the rotation reached this step, in Unix milliseconds. */
   readonly since: number;
-  /** Milliseconds between the making of the next version and its use. */
+  /** The time between the new version's creation and its activation. */
   readonly overlapMs: number;
-  /** Milliseconds for which the one before stays active then; undefined: as long as what it made lives. */
+  /**
+   * How long the previous version stays active after that. If undefined, until everything that it issued has expired.
+   */
   readonly keepMs: number | undefined;
-  /** Milliseconds that it waits after that for workloads that do not know the next version; undefined: for nobody. */
+  /**
+   * How long to wait after the overlap for workloads that have not fetched the new version. If undefined, there is no
+   * wait.
+   */
   readonly waitMs: number | undefined;
   readonly isPaused: boolean;
-  /** SPIFFE ID of the operator, or `lastmile` where the policy wants it. */
+  /** The operator's SPIFFE ID, or `lastmile` if the policy triggered the rotation. */
   readonly by: string;
   readonly reason: string;
-  /** Of the next version; empty: the same. */
+  /** The new version's algorithm. Empty if it is unchanged. */
   readonly algorithm: string;
-  /** It switches to `algorithm` whatever workloads have stated. */
+  /** Switches to `algorithm` even if workloads have not declared support for it. */
   readonly overruleWorkloads?: true | undefined;
-  /** Id of the bulk plan that it belongs to; empty: none. */
+  /** The id of its bulk plan, or empty. */
   readonly plan: string;
-  /** For the log's key: name of the token on which the next version is made. */
+  /** For the log key only: the name of the token on which to create the new version. */
   readonly token?: string;
 }
 
-/** A key rotates once at a time, whichever broker began it. */
+/** A key has at most one rotation at a time across the cluster. */
 export type RotationStore = Port<RotationRows>;
 
-/** The next version is in use, and only the one before is left to deactivate, perhaps in months: another rotation takes that over. */
+/**
+ * Returns true if a new rotation may replace this one, because only the old version's deactivation remains, possibly
+ * months away.
+ */
 export function givesWay({ step, isPaused }: RotationRow): boolean {
   return step === 'deactivate' && !isPaused;
 }
@@ -83,7 +91,7 @@ export class RotationRows {
     this.#store = store;
   }
 
-  /** @param key that of this one alone */
+  /** @param key restricts the result to this key */
   all(key?: string): readonly RotationRow[] {
     const [where, values] = key === undefined ? ['', []] : ['WHERE key = ?', [key]];
     const rows = this.#store
@@ -112,7 +120,7 @@ export class RotationRows {
     }));
   }
 
-  /** False: the key rotates already. A rotation that `givesWay` is replaced. */
+  /** Returns false if the key is already rotating. Replaces a rotation for which `givesWay` is true. */
   begin(row: RotationRow): boolean {
     const { changes } = this.#store
       .sql(
@@ -123,7 +131,7 @@ export class RotationRows {
     return changes === 1;
   }
 
-  /** False: there is none any more, or it is no longer `before`. */
+  /** Returns false if the rotation has ended, or no longer equals `before`. */
   change(row: RotationRow, before?: RotationRow): boolean {
     if (!this.#isStill(before)) return false;
     return (
@@ -134,7 +142,7 @@ export class RotationRows {
 
   /**
    * @param inactive a version that must not have been activated meanwhile
-   * @returns false: it was, or the row is no longer `before`
+   * @returns false if it was activated, or the row no longer equals `before`
    */
   end(key: string, before?: RotationRow, inactive = 0): boolean {
     const active = this.#store.sql(

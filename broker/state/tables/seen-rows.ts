@@ -1,8 +1,8 @@
-/** Since when this broker has known the rows of shared windows. Local by its nature, and so without a port. */
+/** Stores when this broker first saw the rows of shared rate limit windows. The table is local and has no port. */
 
 import type { Tables } from './tables.ts';
 
-/** All rows up to this number were known when the broker had run for so many milliseconds, over all its lives. */
+/** All rows up to `number` were known once the broker had run for `runMs` in total, across restarts. */
 export type Sighting = readonly [number: number, runMs: number];
 
 interface Seen {

@@ -1,39 +1,44 @@
 /**
- * What the brokers of a cluster share about a token, by its serial: whose turn it is to log in, whether it is drained, and who changes
- * its PIN. Names of tokens and sources of PINs are each broker's own, and nothing here is derived from a PIN.
+ * Stores the token state that a cluster shares, by serial: the login turn, drains and PIN changes. Token names and PIN
+ * sources are local to each broker, and nothing here is derived from a PIN.
  */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** Brokers log in one after the other: none can tell whether its PIN is the one that another is trying. */
+/**
+ * Brokers take turns to log in, because a broker cannot know whether another is trying the same, possibly wrong, PIN.
+ */
 export interface LoginTurn {
-  /** Of the last turn; 0: there was none. */
+  /** The number of the last turn, or 0. */
   readonly number: number;
   readonly origin: string;
-  /** Where that broker's PIN comes from, as its own ledger names it. */
+  /** The source of that broker's PIN, as its login ledger names it. */
   readonly pin: string;
   readonly isOpen: boolean;
-  /** Turns that ended without an outcome since a PIN was last accepted. */
+  /** The number of turns with an unknown outcome since a PIN was last accepted. */
   readonly unknown: number;
-  /** The broker whose PIN the token has refused; empty: none since the last `unblock`. */
+  /** The origin of the broker whose PIN the token rejected. Empty if there has been none since the last `unblock`. */
   readonly refusedAt: string;
   readonly refusedPin: string;
   readonly unblocks: number;
 }
 
 export interface PinPlan {
-  /** Of the last plan; 0: there was none. */
+  /** The number of the last plan, or 0. */
   readonly number: number;
-  /** `joining`: the others hold their logins and say so. `changing`: C_SetPIN may have been called. */
+  /**
+   * `joining`: waiting for the other brokers to confirm that they hold their logins. `changing`: C_SetPIN may have been
+   * called.
+   */
   readonly step: 'none' | 'joining' | 'changing';
-  /** Of the last plan; empty: an operator has ended it. */
+  /** The origin of the broker that runs the last plan. Empty after an operator's release. */
   readonly changer: string;
-  /** Of the changer's own `PinRow` when the plan began: a later one tells how far it came. */
+  /** The number of the changer's `PinRow` when the plan began. A later row shows how far the change got. */
   readonly rowNumber: number;
-  /** By `tokens hold`. */
+  /** Set by `tokens hold`. */
   readonly isHeld: boolean;
-  /** How often the token has got its next PIN. */
+  /** The number of completed PIN changes. */
   readonly changes: number;
 }
 
@@ -49,7 +54,7 @@ const NO_TURN: LoginTurn = {
 };
 const NO_PLAN: PinPlan = { number: 0, step: 'none', changer: '', rowNumber: 0, isHeld: false, changes: 0 };
 
-/** Whether a hold, or another broker's plan, keeps this broker from logging in. */
+/** Returns true if a hold, or another broker's PIN change, blocks logins by `origin`. */
 export function holdsLoginsOf({ step, changer, isHeld }: PinPlan, origin: string): boolean {
   return step === 'none' ? isHeld : changer !== origin;
 }
@@ -74,11 +79,11 @@ export class SerialRows {
   }
 
   /**
-   * Takes the turn after `last`. One that is still open is passed over, and counts as without an outcome.
+   * Takes the turn after `last`. If that is still open, it is superseded and its outcome counts as unknown.
    *
-   * @param last as the broker has judged it
-   * @param changes of the PIN, as far as the broker has followed them
-   * @returns false: something has come between, or speaks against a login
+   * @param last the turn on which the broker based its decision
+   * @param changes the number of PIN changes that the broker has applied
+   * @returns false if the turn or the PIN has changed since, or if a rejection, hold or plan blocks the login
    */
   takeTurn(
     serial: string,
@@ -95,7 +100,7 @@ export class SerialRows {
     return true;
   }
 
-  /** @param outcome `harmless`: no wrong PIN was sent in it, and perhaps none at all */
+  /** @param outcome `harmless` means that no wrong PIN was sent, and possibly no PIN at all */
   endTurn(serial: string, number: number, outcome: 'accepted' | 'harmless' | 'unknown'): void {
     const turn = this.turn(serial);
     if (turn.number !== number || !turn.isOpen) return;
@@ -103,14 +108,14 @@ export class SerialRows {
     this.#putTurn(serial, { ...turn, isOpen: false, unknown });
   }
 
-  /** Whether or not it was that broker's turn. The first one is kept. */
+  /** Records a rejected PIN, even outside that broker's turn. Only the first rejection is kept. */
   putRefusal(serial: string, origin: string, pin: string): void {
     const turn = this.turn(serial);
     const first = turn.refusedAt === '' ? { refusedAt: origin, refusedPin: pin } : {};
     this.#putTurn(serial, { ...turn, ...first, isOpen: turn.isOpen && turn.origin !== origin });
   }
 
-  /** @param givenUp the number of a turn whose broker is gone; any other that is open goes on */
+  /** @param givenUp the number of a turn whose broker is gone, which is closed. Any other open turn continues */
   unblock(serial: string, givenUp: number): void {
     const turn = this.turn(serial);
     this.#putTurn(serial, {
@@ -155,7 +160,7 @@ export class SerialRows {
     this.#putPlan(serial, { ...this.plan(serial), isHeld: true });
   }
 
-  /** @returns its number; undefined: there is a plan or a hold, or the PIN has changed more often than the broker knows */
+  /** @returns the plan's number, or undefined if a plan or hold exists or the broker has missed a PIN change */
   beginPlan(serial: string, changer: string, rowNumber: number, changes: number): number | undefined {
     const plan = this.plan(serial);
     if (plan.step !== 'none' || plan.isHeld || plan.changes !== changes) return undefined;
@@ -163,7 +168,7 @@ export class SerialRows {
     return plan.number + 1;
   }
 
-  /** Before C_SetPIN. @returns false: the plan has ended, or a hold has come before */
+  /** Call before C_SetPIN. @returns false if the plan has ended or a hold came first */
   beginChange(serial: string, number: number): boolean {
     const plan = this.plan(serial);
     if (plan.number !== number || plan.step === 'none' || (plan.step === 'joining' && plan.isHeld))
@@ -173,9 +178,10 @@ export class SerialRows {
   }
 
   /**
-   * Ends a plan that is still at this step.
+   * Ends the plan if it is still at the given step.
    *
-   * @param guess the changer's next PIN: that the token has refused it says nothing against the one that all go on with
+   * @param guess the source of the changer's next PIN. If the PIN is unchanged, a rejection of it is cleared, because
+   * it says nothing about the PIN that the brokers still use
    */
   endPlan(serial: string, at: Pick<PinPlan, 'number' | 'step'>, isChanged: boolean, guess: string): void {
     const [plan, turn] = [this.plan(serial), this.turn(serial)];
@@ -185,7 +191,7 @@ export class SerialRows {
       this.#putTurn(serial, { ...turn, refusedAt: '', refusedPin: '' });
   }
 
-  /** An operator ends the hold or the plan that they have seen. @returns false: it is another by now */
+  /** Ends the hold or plan that an operator has seen. @returns false if it has changed since */
   release(serial: string, at: Pick<PinPlan, 'number' | 'step' | 'changes'>, isChanged: boolean): boolean {
     const plan = this.plan(serial);
     if (plan.number !== at.number || plan.step !== at.step || plan.changes !== at.changes) return false;

@@ -1,4 +1,4 @@
-/** Steps on approvals that only the brokers of a cluster take: each settles what a single broker knows from its own memory. */
+/** Approval operations for clusters. Each resolves atomically a race that a standalone broker resolves in memory. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from './approval-rows.ts';
@@ -7,12 +7,12 @@ import { type Write, WriteRows } from './writes.ts';
 
 interface SharedTaking {
   readonly approval: string;
-  /** The one that seems free. */
+  /** The use number that appeared free. */
   readonly number: number;
-  /** The whole budget. */
+  /** The total number of uses allowed. */
   readonly uses: number;
   readonly at: number;
-  /** They name `number`, and are written only where that is taken. */
+  /** These refer to `number`, so they are applied only if that number is reserved. */
   readonly writes: readonly Write[];
   readonly notice: ApprovalNoticeRow | undefined;
 }
@@ -20,13 +20,13 @@ interface SharedTaking {
 interface Tally {
   readonly id: string;
   readonly isApproved: boolean;
-  /** Places of all its votes whose keys are enrolled no more; undefined: as it is said already. */
+  /** The positions of all votes whose keys are no longer enrolled. Undefined keeps the stored flags. */
   readonly lost: readonly string[] | undefined;
-  /** The time of its notice; undefined: there is nobody to tell. */
+  /** The time for the notification, or undefined to send none. */
   readonly toldAt: number | undefined;
 }
 
-/** Of a vote's entry: as `placeOf` says it. */
+/** The position of a vote's audit entry, in the format of `placeOf`. */
 const PLACE = `origin || ' ' || leaf`;
 const LISTED = '(SELECT value FROM json_each(?))';
 
@@ -44,9 +44,10 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Opens an approval whose entry is durable, unless the same request has one: no broker leaves a row half done.
+   * Inserts and opens an approval whose audit entry is durable, unless an identical request is already open. It is
+   * atomic, so no broker leaves an incomplete row.
    *
-   * @returns the id of the one that the request has now
+   * @returns the id of the request's open approval
    */
   publish(
     row: NewApproval,
@@ -69,9 +70,10 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Takes one use. Where another broker was faster it is the next that is free: who only tried again could be late each time.
+   * Reserves one use. If another broker reserved `number` first, it takes the next free one, because a retrying caller
+   * could starve.
    *
-   * @returns its number; undefined: the approval is closed, or used up
+   * @returns the use's number, or undefined if the approval is closed or exhausted
    */
   takeUse({ approval, number, uses, at, writes, notice }: SharedTaking): number | undefined {
     return this.#store.transaction(() => {
@@ -92,9 +94,10 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Says how the votes on an open approval count. Of several who say the same, the first changes it and has it told.
+   * Stores the result of counting an open approval's votes. If several brokers report the same result, only the first
+   * changes the row and queues a notification.
    *
-   * @returns the places of the votes that were not said to be lost before
+   * @returns the positions of the votes that are newly marked as lost
    */
   tally({ id, isApproved, lost, toldAt }: Tally): readonly string[] {
     return this.#store.transaction(() => {
@@ -119,7 +122,7 @@ export class SharedApprovalRows {
     });
   }
 
-  /** The votes that are said to be lost. */
+  /** Returns the votes that are marked as lost. */
   lostVotes(): readonly { readonly approval: string; readonly place: string }[] {
     return this.#store.sql(`SELECT approval, ${PLACE} AS place FROM approval_vote WHERE lost`).all() as {
       approval: string;
@@ -128,8 +131,8 @@ export class SharedApprovalRows {
   }
 
   /**
-   * Up to 1,000 that can be forgotten: closed before, or never opened and over before. Never the one that changed last: brokers
-   * follow each other by `change`, which must not go back.
+   * Returns up to 1,000 approvals that were closed, or expired unopened, before the given time. The most recently
+   * changed approval is excluded: brokers use `change` as a cursor, so it must never decrease.
    */
   forgettable(before: number): readonly string[] {
     return this.#store

@@ -1,4 +1,4 @@
-/** What this folder needs of `StateStore`. It cannot name that: `writes.ts`, which stands beside it, takes from these tables. */
+/** The subset of `StateStore` that a table class needs to run statements and transactions. */
 
 import type { StatementSync } from 'node:sqlite';
 

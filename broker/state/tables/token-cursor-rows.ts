@@ -1,19 +1,22 @@
-/** How far one broker has carried what its cluster says of a serial into its own ledger, drains and PINs. */
+/** Stores how far this broker has applied the cluster's token state to its local login ledger, drains and PINs. */
 
 import type { StateStore } from '../sqlite/database.ts';
 
 export interface Followed {
-  /** As `LoginTurn` counts them. */
+  /** The last `LoginTurn.unblocks` applied. */
   readonly unblocks: number;
-  /** As `PinPlan` counts them. */
+  /** The last `PinPlan.changes` applied. */
   readonly changes: number;
-  /** The broker's own drain is that of the cluster, and ends with it. */
+  /** True if the local drain mirrors the cluster's drain, and ends with it. */
   readonly isDrained: boolean;
-  /** Its own hold is that of the cluster, and is followed by the PIN that it has, or by `next_pin`; empty: it is not. */
+  /**
+   * Set if the local hold mirrors the cluster's hold. It names the PIN to use afterwards: the current one or
+   * `next_pin`.
+   */
   readonly afterHold: '' | 'same' | 'next_pin';
 }
 
-/** Local by its nature, and so without a port. */
+/** The table is local and has no port. */
 export class FollowedRows {
   readonly #store: StateStore;
 
@@ -21,7 +24,7 @@ export class FollowedRows {
     this.#store = store;
   }
 
-  /** Undefined: this broker has not had the device in a cluster. */
+  /** Returns undefined if this broker has never used the device in a cluster. */
   find(serial: string): Followed | undefined {
     const row = this.#store
       .sql(
@@ -31,7 +34,7 @@ export class FollowedRows {
     return row && ({ ...row, isDrained: row['isDrained'] === 1 } as Followed);
   }
 
-  /** Durable when it returns. */
+  /** Durable on return. */
   put(serial: string, { unblocks, changes, isDrained, afterHold }: Followed): void {
     this.#store
       .sql('REPLACE INTO token_followed VALUES (?, ?, ?, ?, ?)')

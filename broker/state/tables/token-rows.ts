@@ -1,9 +1,9 @@
-/** Tokens: which one a label stands for, logins that were tried, what was found against one, and which are out of service. */
+/** Stores token state: label bindings, login attempts, findings and drains. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
-/** A token counts wrong PINs whoever tries them, and returns wrong bytes to whoever asks. */
+/** Failed logins and wrong results are properties of the token, and affect every broker that uses it. */
 export type TokenStore = Port<Omit<TokenRows, 'putLogin'>>;
 
 export class TokenRows {
@@ -14,11 +14,11 @@ export class TokenRows {
   }
 
   /**
-   * Puts the next attempt with this PIN on record, unless the last one speaks against it: one step, so that of several that
-   * log in at once one tries a PIN of which nobody knows whether it is right.
+   * Records a new login attempt, unless the previous one with this PIN was rejected or unfinished. It is atomic, so
+   * only one of several concurrent logins tries an unverified PIN.
    *
-   * @param isUncounted the token itself shows that no wrong PIN was counted: an attempt without an outcome is harmless
-   * @returns its number, from 1; or what became of the last one
+   * @param isUncounted the token's flags show no failed attempt, so an unfinished attempt was harmless
+   * @returns the attempt's number, from 1, or the outcome that blocks it
    */
   beginLogin(
     tokenSerial: string,
@@ -38,7 +38,7 @@ export class TokenRows {
     return this.lastLogin(tokenSerial, pinReference)?.outcome === 'rejected' ? 'rejected' : 'unfinished';
   }
 
-  /** Of its last attempt. A PIN that was refused stays refused until it is cleared, whatever comes late. */
+  /** Records the outcome of the last attempt. A rejection stays until it is cleared, even if a late result arrives. */
   putLoginOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): void {
     this.#store
       .sql(
@@ -57,7 +57,7 @@ export class TokenRows {
       .get(tokenSerial, pinReference) as { outcome: string; number: number } | undefined;
   }
 
-  /** The last attempt with this PIN, as the log has it. */
+  /** Restores the last attempt with this PIN from the audit log. */
   putLogin(tokenSerial: string, pinReference: string, outcome: string, number: number): void {
     this.#store
       .sql(
@@ -67,14 +67,17 @@ export class TokenRows {
       .run(tokenSerial, pinReference, outcome, new Date().toISOString(), number);
   }
 
-  /** None of them stands against another. Their numbers stay, by which the log's are known; and so does that a PIN was right. */
+  /**
+   * Clears the attempts that block a login. Keeps accepted outcomes, and the numbers that match attempts to audit
+   * entries.
+   */
   clearLogins(tokenSerial: string): void {
     this.#store
       .sql("UPDATE login_attempt SET outcome = 'cleared' WHERE token_serial = ? AND outcome <> 'accepted'")
       .run(tokenSerial);
   }
 
-  /** Keeps the first: what came later may be a consequence of it. */
+  /** Keeps only the first finding, because later ones may be its consequences. */
   putFinding(tokenSerial: string, finding: string): void {
     this.#store
       .sql('INSERT INTO token_finding (token_serial, finding, at) VALUES (?, ?, ?) ON CONFLICT DO NOTHING')
@@ -90,7 +93,7 @@ export class TokenRows {
     this.#store.sql('DELETE FROM token_finding WHERE token_serial = ?').run(tokenSerial);
   }
 
-  /** By the name in lastmile.yaml: it need not have been reached. */
+  /** Uses the name in lastmile.yaml, so that a token can be drained before it has been reached. */
   putDrain(name: string): void {
     this.#store
       .sql('INSERT INTO token_drain (name, at) VALUES (?, ?) ON CONFLICT DO NOTHING')
@@ -107,7 +110,7 @@ export class TokenRows {
   }
 }
 
-/** What a token said of itself when it was last let in. */
+/** The identity that a token reported when it was last admitted. */
 export interface DeviceRow {
   readonly serial: string;
   readonly firmware: string;
@@ -115,8 +118,8 @@ export interface DeviceRow {
 }
 
 /**
- * Which token a label stands for. Local by its nature, and so without a port: what a module shows under a label is a matter of
- * the machine that it runs on.
+ * Maps token names and labels to devices. The tables are local and have no port, because the mapping is specific to the
+ * machine.
  */
 export class KnownTokenRows {
   readonly #store: StateStore;
@@ -125,19 +128,19 @@ export class KnownTokenRows {
     this.#store = store;
   }
 
-  /** The devices that the token of this name in lastmile.yaml has been. */
+  /** Returns the devices that have served as the configured token `name`. */
   devices(name: string): readonly DeviceRow[] {
     const sql = 'SELECT serial, firmware, mode FROM token_device WHERE name = ?';
     return this.#store.sql(sql).all(name) as unknown as DeviceRow[];
   }
 
-  /** The names in lastmile.yaml that this device has had. */
+  /** Returns the configured names that this device has had. */
   namesOf(serial: string): readonly string[] {
     const rows = this.#store.sql('SELECT name FROM token_device WHERE serial = ?').all(serial);
     return rows.map(({ name }) => String(name));
   }
 
-  /** Durable when it returns. @returns whether anything has changed */
+  /** Durable on return. @returns true if the row changed */
   putDevice(name: string, { serial, firmware, mode }: DeviceRow): boolean {
     const { changes } = this.#store
       .sql(
@@ -148,7 +151,7 @@ export class KnownTokenRows {
     return changes > 0;
   }
 
-  /** The serial that the token of this name in lastmile.yaml has had under this label. */
+  /** Returns the serial last seen for the configured token `name` under `label`. */
   knownSerial(name: string, label: string): string | undefined {
     const row = this.#store
       .sql('SELECT serial FROM token_known WHERE name = ? AND label = ?')
@@ -156,7 +159,7 @@ export class KnownTokenRows {
     return row?.serial;
   }
 
-  /** Durable when it returns. */
+  /** Durable on return. */
   putKnownSerial(name: string, label: string, serial: string): void {
     this.#store
       .sql(

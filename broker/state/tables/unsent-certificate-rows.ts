@@ -1,4 +1,4 @@
-/** Certificates that this broker has issued and its cluster may not know of: issuing does not wait for the database. */
+/** The outbox of issued certificates that are pending replication. Issuance does not wait for the database. */
 
 import type { StateStore } from '../sqlite/database.ts';
 import type { IssuedCertificate } from './certificate-rows.ts';
@@ -10,7 +10,7 @@ export class UnsentCertificateRows {
     this.#store = store;
   }
 
-  /** All of them or none. */
+  /** Adds the certificates atomically. */
   keep(certificates: readonly IssuedCertificate[]): void {
     const insert = this.#store.sql('INSERT INTO certificate_unsent (certificate) VALUES (?)');
     this.#store.transaction(() => {
@@ -18,7 +18,7 @@ export class UnsentCertificateRows {
     });
   }
 
-  /** The oldest first. */
+  /** Oldest first. */
   first(limit: number): readonly { readonly place: number; readonly certificate: IssuedCertificate }[] {
     return this.#store
       .sql('SELECT place, certificate FROM certificate_unsent ORDER BY place LIMIT ?')

@@ -1,78 +1,83 @@
 /**
- * Limits over time that several brokers count together: what was spent of each, and what brokers hold to spend. Together that is
- * never above `max`.
+ * Stores cluster-wide rate limit windows as spent amounts and leased amounts. Their sum never exceeds `max`.
  *
- * No row has a time, for no two clocks agree. Rows have numbers that only rise, and whoever takes a step says up to which number it
- * has known them for long enough: a row is older than any broker's knowledge of it.
+ * Rows have no timestamps, because clocks differ. They have increasing numbers instead, and each caller states up to
+ * which number it has known the rows long enough for them to expire. This is safe, because a row is older than any
+ * broker's knowledge of it.
  */
 
 import type { Tables } from './tables.ts';
 
-/** How long a broker may spend what it holds, from the moment at which it asked. Brokers of all versions have to agree on it. */
+/**
+ * Returns how long a lease lasts, counted from the broker's request. All Lastmile versions must use the same formula.
+ */
 export function leaseMs(perMs: number): number {
   return Math.min(Math.max(perMs / 4, 20_000), 600_000);
 }
 
-/** Up to which number the rows of windows of one length count no longer. */
+/** The row numbers up to which windows of length `perMs` have expired. */
 export interface RunOut {
   readonly perMs: number;
-  /** They are older than `perMs`. */
+  /** Spent rows up to this number are older than `perMs`. */
   readonly spentUpTo: number;
-  /** They are older than that and `leaseMs`. */
+  /** Leased rows up to this number are older than `perMs` plus `leaseMs`. */
   readonly heldUpTo: number;
 }
 
-/** One subject of one limit. */
+/** The window of one limit for one subject. */
 export interface SharedWindow extends RunOut {
   readonly counter: string;
   readonly subject: string;
   readonly max: number;
 }
 
-/** One use, in a row of its own. */
+/** A single use, stored in its own row. */
 export interface WindowClaim extends SharedWindow {
   readonly kind: 'window';
-  /** No other claim has it. */
+  /** Unique among claims. */
   readonly id: string;
   readonly amount: number;
 }
 
-/** What a broker has made of what it holds, and what it wants to hold. All that it neither keeps nor has used is free again. */
+/**
+ * Reports a lease's usage and requests its renewal. Any part of the old lease that is neither kept nor used is
+ * released.
+ */
 export interface LeaseAsk extends SharedWindow {
-  /** One life of one broker. */
+  /** Identifies one run of one broker. */
   readonly holder: string;
-  /** Since the last ask that was answered. */
+  /** The amount used since the last request that got a response. */
   readonly used: number;
   readonly keeps: number;
-  /** Requests wait for so much. */
+  /** The amount that waiting requests need. */
   readonly needs: number;
-  /** It would like so much, and gets half of what is free at most. */
+  /** The desired amount. Beyond `needs`, the broker gets at most half of the free capacity. */
   readonly wants: number;
-  /** Of `used` of earlier asks: what did not run after all, by `Leased.spentIn`. Never sent twice. */
+  /** Refunds of amounts reported as `used` whose operations did not run, by `Leased.spentIn`. Never sent twice. */
   readonly unspent: readonly { readonly spentIn: number; readonly amount: number }[];
-  /** What was used joins the last row where that began after this number. */
+  /** The used amount is merged into the last spent row if that row began after this number. */
   readonly joinsAfter: number;
-  /** The others are to give back what they hold. */
+  /** Asks the other brokers to return their leases. */
   readonly isRecall: boolean;
 }
 
 interface Leased {
   readonly held: number;
-  /** Undefined: `used` cannot be given back. */
+  /** Identifies the row that holds `used`. Undefined if that amount cannot be refunded. */
   readonly spentIn: number | undefined;
 }
 
 export interface WindowRow {
   readonly number: number;
   readonly amount: number;
-  /** Null: it is spent. */
+  /** The lease holder, or null for a spent row. */
   readonly holder: string | null;
 }
 
 interface Oldest {
   readonly perMs: number;
   readonly isHeld: boolean;
-  /** The lowest that one of them has, and that one has had. */
+  /** The lowest current row number. `began` is the lowest number that any of the rows had before merging. */
   readonly number: number;
   readonly began: number;
 }
@@ -87,7 +92,7 @@ export class WindowRows {
     this.#store = store;
   }
 
-  /** Those that count, oldest first. */
+  /** Returns the unexpired rows, oldest first. */
   rows(window: SharedWindow): readonly WindowRow[] {
     return this.#store
       .sql(
@@ -96,14 +101,14 @@ export class WindowRows {
       .all(...named(window), window.spentUpTo, window.heldUpTo) as unknown as WindowRow[];
   }
 
-  /** That any row has ever had; 0: there was none. */
+  /** Returns the highest row number ever assigned, or 0. */
   lastNumber(): number {
     return Number(
       this.#store.sql("SELECT seq FROM sqlite_sequence WHERE name = 'window_use'").get()?.['seq'] ?? 0,
     );
   }
 
-  /** For each length of window, of what is spent and of what is held. */
+  /** Returns the oldest spent row and the oldest leased row for each window length. */
   oldest(): readonly Oldest[] {
     return this.#store
       .sql(`SELECT per_ms, holder IS NOT NULL AS held, min(number) AS number, min(coalesce(began, number)) AS began
@@ -117,7 +122,7 @@ export class WindowRows {
       }));
   }
 
-  /** Within a transaction. What keeps it from being taken; undefined: it is. */
+  /** Reserves the claim in the caller's transaction. Returns the reason for a refusal, or undefined on success. */
   take(claim: WindowClaim): 'used-up' | undefined {
     if (this.#free(claim) < claim.amount) return 'used-up';
     if (claim.amount > 0) this.#insert(claim, claim.amount, { claim: claim.id });
@@ -138,7 +143,8 @@ export class WindowRows {
       const before = this.#store
         .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND holder = ? RETURNING amount`)
         .get(...named(ask), ask.holder);
-      // Less than it says where its lease has run out, or where an answer got lost and it tells of the same uses again.
+      // May be less than the broker reports, if its lease has expired or it is repeating a report after a lost
+      // response.
       const had = Number(before?.['amount'] ?? 0);
       const kept = Math.min(ask.keeps, had);
       const spent = Math.min(ask.used, had - kept);
@@ -151,7 +157,7 @@ export class WindowRows {
     });
   }
 
-  /** Of all limits and subjects. */
+  /** Deletes the expired rows of all limits and subjects. */
   prune(all: readonly RunOut[]): void {
     this.#store.transaction(() => {
       for (const { perMs, spentUpTo, heldUpTo } of all)
@@ -161,7 +167,7 @@ export class WindowRows {
     });
   }
 
-  /** Negative where `max` has been lowered. */
+  /** Deletes expired rows and returns the free capacity, which can be negative after `max` is lowered. */
   #free(window: SharedWindow): number {
     this.#store
       .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND ${RUN_OUT}`)
@@ -172,7 +178,10 @@ export class WindowRows {
     return window.max - Number(row?.['taken']);
   }
 
-  /** What it joins becomes as young as it is. @returns the number with which its row began */
+  /**
+   * Adds a spent amount. A row that it is merged with gets the new number, and so expires later. @returns the row's
+   * original number
+   */
   #spend(ask: LeaseAsk, amount: number): number {
     const joined = this.#store
       .sql(

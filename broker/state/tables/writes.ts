@@ -1,9 +1,9 @@
 /**
- * Changes of the state as data: what several rooms change for one use is one list, and durable as a whole or not at all.
+ * Represents state changes as data, so that all modules' changes for one key use commit atomically.
  *
- * A store that is reached over a network takes the list in one step, where functions that call each other inside a
- * transaction would hold it open while they are away. What a use may take only while there is room is a claim, which the
- * store checks in that very step: of two who take the last unit or the same value at once, one is refused.
+ * A remote store can apply such a list in one round trip, whereas nested function calls would hold a transaction open
+ * across the network. A claim is a conditional reservation that the store checks in the same step. If two requests race
+ * for the last unit or the same value, one is refused.
  */
 
 import { Failure } from '../../common/errors/failure.ts';
@@ -15,23 +15,29 @@ import { type GuardClaim, GuardRows } from './guard-rows.ts';
 import { type RequestRow, RequestRows, type RequestTry } from './request-rows.ts';
 import { type WindowClaim, WindowRows } from './window-rows.ts';
 
-/** What a use takes of what never comes back, and of small limits that brokers share. */
+/** A reservation against a budget, a guard, or a small cluster-wide rate limit. */
 export type Claim = BudgetClaim | GuardClaim | WindowClaim;
 
 export type Write =
-  /** What a request that carries an id has taken; or that it has taken nothing. */
+  /** Stores or removes the idempotency record of a request's reservations. */
   | { readonly kind: 'put-request'; readonly row: RequestRow }
   | { readonly kind: 'remove-request'; readonly subject: string; readonly id: Uint8Array }
-  /** The whole step is refused with BUSY where another broker has gone on with this request. First of its list. */
+  /** Fails the whole list with BUSY if another broker has taken over this request. Must come first in the list. */
   | {
       readonly kind: 'own-request';
       readonly subject: string;
       readonly id: Uint8Array;
       readonly by: RequestTry;
     }
-  /** For an operation that provably did not run, and once: a claim that is given back twice is somebody else's. */
+  /**
+   * Releases a claim, only if its operation provably did not run. Send it once: a second release would free another
+   * request's claim.
+   */
   | { readonly kind: 'give-back'; readonly claim: Claim }
-  /** Uses of an approval, by their numbers. What was used up is approved again; or closed, where it has ended meanwhile. */
+  /**
+   * Releases uses of an approval by number. An exhausted approval becomes approved again, or is closed if it has ended
+   * meanwhile.
+   */
   | {
       readonly kind: 'give-uses';
       readonly approval: string;
@@ -40,34 +46,35 @@ export type Write =
     };
 
 export interface Refusal {
-  /** Its place among those that were made. */
+  /** The index of the refused claim. */
   readonly claim: number;
   readonly why: NonNullable<ReturnType<BudgetRows['take'] | GuardRows['take']>>;
 }
 
-/** A port: what brokers that share a database implement over that. */
+/** A port for atomic writes, which a cluster implements over its journal. */
 export interface StateWriter {
   /**
-   * All of them or none. Resolves when they are durable; when it rejects, they may be all the same: the answer can get lost
-   * after the deed. What is not done by then is never done.
+   * Applies all writes or none, and resolves once they are durable. After a rejection they may still have been applied,
+   * because the response can be lost. They are never applied later than the rejection.
    */
   write(writes: readonly Write[]): Promise<void>;
 }
 
-/** A port: what a use takes before a token is asked. */
+/** A port for the reservations that a key use makes before it reaches a token. */
 export interface ReservationStore extends StateWriter {
   /**
-   * Takes all that is claimed, together with `writes`, or nothing. Undefined: taken, and durable.
+   * Reserves all claims atomically with `writes`, or does nothing. Resolves to undefined once the reservation is
+   * durable.
    *
-   * When it rejects, all of it may be taken, as with `write`: then it stays taken, and nothing is used under it but by the
-   * same request, made again, which finds what was written for it.
+   * As with `write`, a rejected call may have succeeded. The claims then stay reserved, and only a retry of the same
+   * request can use them, through its idempotency record.
    */
   reserve(claims: readonly Claim[], writes: readonly Write[]): Promise<Refusal | undefined>;
-  /** What `reserve` would refuse now. Takes nothing. */
+  /** A dry run of `reserve`, which returns its refusal and reserves nothing. */
   refusal(claims: readonly Claim[]): Promise<Refusal | undefined>;
 }
 
-/** In the broker's SQLite file, and in that of every other broker of its cluster. */
+/** Writes to the broker's SQLite file and, in a cluster, to every replica. */
 export class SqliteWriter implements ReservationStore {
   readonly #port: Port<WriteRows>;
 
@@ -88,7 +95,7 @@ export class SqliteWriter implements ReservationStore {
   }
 }
 
-/** The steps behind `ReservationStore`. */
+/** The synchronous operations behind `ReservationStore`. */
 export class WriteRows {
   readonly #store: StateStore;
   readonly #requests: RequestRows;
@@ -110,14 +117,15 @@ export class WriteRows {
     this.#store.transaction(() => this.within(writes));
   }
 
-  /** For the stores of this broker that take something in the same transaction: it is theirs, and open. */
+  /** Applies the writes in the caller's open transaction. */
   within(writes: readonly Write[]): void {
     for (const write of writes) this.#one(write);
   }
 
   reserve(claims: readonly Claim[], writes: readonly Write[]): Refusal | undefined {
     return this.#unlessUndone(() => {
-      // Before the claims: a request is not told that there is no room where it has taken the last itself.
+      // Check ownership first, so that a retry is not refused as over the limit when its own earlier attempt took the
+      // last unit.
       this.within(writes.filter(({ kind }) => kind === 'own-request'));
       this.#take(claims);
       this.within(writes.filter(({ kind }) => kind !== 'own-request'));
@@ -126,7 +134,7 @@ export class WriteRows {
 
   refusal(claims: readonly Claim[]): Refusal | undefined {
     return this.#unlessUndone(() => {
-      // Nothing of it stays.
+      // Writing to shared tables is safe here, because the transaction is rolled back.
       this.#store.applying(() => this.#take(claims));
       throw new Undone(undefined);
     });
@@ -178,7 +186,7 @@ export class WriteRows {
   }
 }
 
-/** Ends a transaction that is to leave nothing behind. */
+/** Thrown to roll back a transaction, with the refusal as its result. */
 class Undone extends Error {
   readonly refusal: Refusal | undefined;
   constructor(refusal: Refusal | undefined) {
