@@ -210,7 +210,7 @@ export class ApprovalRows {
       this.#store
         .sql(`UPDATE approval SET opened_leaf = ?, change = ${NEXT_CHANGE} WHERE id = ?`)
         .run(leaf, id);
-      this.#note(notice);
+      this.#queueNotification(notice);
     });
   }
 
@@ -236,7 +236,7 @@ export class ApprovalRows {
         this.#rows('id = ? AND state = ? AND reason = ? AND closed_by = ?', id, state, reason, by).length > 0
       );
     this.#store.sql('DELETE FROM approval_attachment WHERE approval = ?').run(id);
-    this.#note(notice);
+    this.#queueNotification(notice);
     return true;
   }
 
@@ -284,7 +284,7 @@ export class ApprovalRows {
           `UPDATE approval SET change = ${NEXT_CHANGE}, state = iif(state = 'open' AND ?, 'approved', state) WHERE id = ?`,
         )
         .run(isApproved ? 1 : 0, approval);
-      this.#note(notice);
+      this.#queueNotification(notice);
     });
   }
 
@@ -303,7 +303,7 @@ export class ApprovalRows {
             `UPDATE approval SET change = ${NEXT_CHANGE}, state = ? WHERE id = ? AND state IN ('open', 'approved')`,
           )
           .run(isApproved ? 'approved' : 'open', id);
-        if (changes === 1) this.#note(notice);
+        if (changes === 1) this.#queueNotification(notice);
       }
     });
   }
@@ -316,21 +316,21 @@ export class ApprovalRows {
   #take({ approval, numbers, uses, isLast, at, writes, notice }: UseTaking): UseAnswer {
     const count = this.#uses.ofOpen(approval);
     if (count === undefined) return { outcome: 'closed', count };
-    const isEmpty = numbers.length > 0 && freeNumbers(count, uses, 1).length === 0;
-    const after = isEmpty ? undefined : withTaken(count, numbers);
-    if (!isEmpty && (after === undefined || after.used > uses || after.taken > uses))
+    const isExhausted = numbers.length > 0 && freeNumbers(count, uses, 1).length === 0;
+    const after = isExhausted ? undefined : withTaken(count, numbers);
+    if (!isExhausted && (after === undefined || after.used > uses || after.taken > uses))
       return { outcome: 'not-free', count };
     if (after !== undefined) {
       this.#uses.put(approval, after);
       this.#writer.within(writes);
-      this.#note(notice);
+      this.#queueNotification(notice);
     }
     // Close an exhausted approval. Left open, it would block a new identical request.
     if (after === undefined || (isLast && after.used >= uses)) {
       const ending = { state: 'used', reason: '', by: '', at };
       this.#close({ id: approval, from: ['open', 'approved'], ending, notice: undefined });
     }
-    return { outcome: isEmpty ? 'used-up' : 'taken', count };
+    return { outcome: isExhausted ? 'used-up' : 'taken', count };
   }
 
   /** Deletes approvals with their attachments, votes and notifications. */
@@ -361,11 +361,11 @@ export class ApprovalRows {
 
   putNotices(notices: readonly ApprovalNoticeRow[]): void {
     this.#store.transaction(() => {
-      for (const notice of notices) this.#note(notice);
+      for (const notice of notices) this.#queueNotification(notice);
     });
   }
 
-  #note(notice: ApprovalNoticeRow | undefined): void {
+  #queueNotification(notice: ApprovalNoticeRow | undefined): void {
     if (notice !== undefined)
       this.#store
         .sql('INSERT INTO approval_notice (approval, kind, at) VALUES (?, ?, ?) ON CONFLICT DO NOTHING')

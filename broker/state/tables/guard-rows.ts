@@ -122,7 +122,7 @@ export class GuardRows {
       new LogRows(this.#store).putProgress('guards', progress);
       return uses.map(
         ({ key, guards, content = UNKNOWN_CONTENT }) =>
-          guards.filter((guard) => this.#absorb({ ...guard, key }, content)).length,
+          guards.filter((guard) => this.#addIfMissing({ ...guard, key }, content)).length,
       );
     });
   }
@@ -138,7 +138,7 @@ export class GuardRows {
   add(uses: readonly LoggedGuards[]): void {
     this.#store.transaction(() => {
       for (const { key, guards, content = UNKNOWN_CONTENT } of uses)
-        for (const guard of guards) this.#absorb({ ...guard, key }, content);
+        for (const guard of guards) this.#addIfMissing({ ...guard, key }, content);
     });
   }
 
@@ -178,7 +178,7 @@ export class GuardRows {
   }
 
   /** Adds the value if it is missing, and returns true if so. */
-  #absorb(logged: GuardValue & { readonly key: string }, content: Uint8Array): boolean {
+  #addIfMissing(logged: GuardValue & { readonly key: string }, content: Uint8Array): boolean {
     const { id } = this.#history(logged);
     if (logged.kind === 'unique') {
       if (this.#contentOf(id, logged.hash) !== undefined) return false;

@@ -191,21 +191,21 @@ export class KeyRows {
   changeStates(name: string, changes: readonly StateChange[], at: string, during?: RotationStep): boolean {
     return this.#store.transaction(() => {
       if (during !== undefined && !this.#isAt(name, during)) return false;
-      const isAsThought = ({ version, from, since }: StateChange): boolean =>
+      const isInExpectedState = ({ version, from, since }: StateChange): boolean =>
         this.#store
           .sql(
             `SELECT 1 FROM key_version
              WHERE name = ?1 AND version = ?2 AND state = ?3 AND state_since = coalesce(?4, state_since)`,
           )
           .get(name, version, from, since ?? null) !== undefined;
-      if (!changes.every(isAsThought)) return false;
+      if (!changes.every(isInExpectedState)) return false;
       for (const { version, from, to } of changes) {
         if (from === to) continue;
         this.#store
           .sql('UPDATE key_version SET state = ?, state_since = ? WHERE name = ? AND version = ?')
           .run(to, at, name, version);
         if (to.startsWith('compromised')) this.putCompromised(name, version, at);
-        if (to === 'destroy-scheduled') this.#endPlan(name, version);
+        if (to === 'destroy-scheduled') this.#deleteDestructionPlan(name, version);
       }
       return true;
     });
@@ -230,7 +230,7 @@ export class KeyRows {
   }
 
   /** Deletes the version's destruction plan, so that a new schedule starts with its own. */
-  #endPlan(name: string, version: number): void {
+  #deleteDestructionPlan(name: string, version: number): void {
     this.#store.sql('DELETE FROM key_destruction WHERE key = ? AND version = ?').run(name, version);
   }
 
@@ -318,7 +318,7 @@ export class KeyRows {
     since: string,
   ): void {
     if (state === 'destroy-scheduled' && this.settings(name, version)?.state !== state)
-      this.#endPlan(name, version);
+      this.#deleteDestructionPlan(name, version);
     this.#store
       .sql(
         `UPDATE key_version SET state_since = CASE state WHEN ? THEN state_since ELSE ? END,
@@ -350,7 +350,7 @@ export class KeyRows {
 }
 
 /** Maps a requested state, then a more permissive current state, to the resulting state. */
-const WAYS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
+const RESTRICTED_STATES: Readonly<Record<string, Readonly<Record<string, string>>>> = {
   suspended: { active: 'suspended' },
   deactivated: { active: 'deactivated' },
   'compromised-decrypts': {
@@ -375,5 +375,5 @@ const WAYS: Readonly<Record<string, Readonly<Record<string, string>>>> = {
  * result never allows more than `from`, so a restriction is safe to apply late or twice.
  */
 export function stateAfterRestriction(from: string, wanted: string): string {
-  return WAYS[wanted]?.[from] ?? from;
+  return RESTRICTED_STATES[wanted]?.[from] ?? from;
 }

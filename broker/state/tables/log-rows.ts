@@ -125,6 +125,6 @@ export class SignedTreeMemory {
 export function requireSeen(progress: number, gapEnd: number): void {
   if (gapEnd > progress)
     throw new StateError(
-      `the state has seen ${progress} entries of the log, later ones are pruned, and the archive lacks entry ${gapEnd - 1}: what they shut out is not known. Bring the archive back to audit.retention.archive, or a newer state: ${commandName('restore')} takes one from a backup, or goes on without those entries`,
+      `the state has seen ${progress} entries of the audit log, later ones are pruned, and the archive lacks entry ${gapEnd - 1}, so restrictions in them cannot be recovered. Restore the archive to audit.retention.archive, or use a newer state: ${commandName('restore')} takes one from a backup, or continues without those entries`,
     );
 }

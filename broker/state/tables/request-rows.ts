@@ -8,7 +8,7 @@ import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
 /** How long a request can be retried after its reservation: one day. */
-const KEPT_MS = 86_400_000;
+const RETENTION_MS = 86_400_000;
 /** Row limits, in total and per workload. A row takes about 1 kB, and the oldest are pruned first. */
 const MAX_ROWS = 100_000;
 const MAX_ROWS_PER_SUBJECT = 20_000;
@@ -92,14 +92,16 @@ export class RequestRows {
         `SELECT EXISTS (SELECT 1 FROM request WHERE at < ?) OR (SELECT count(*) FROM request) > ?
          OR EXISTS (SELECT 1 FROM request GROUP BY subject HAVING count(*) > ?) AS has`,
       )
-      .get(nowMs - KEPT_MS, MAX_ROWS, MAX_ROWS_PER_SUBJECT) as { has: number };
+      .get(nowMs - RETENTION_MS, MAX_ROWS, MAX_ROWS_PER_SUBJECT) as { has: number };
     return has === 1;
   }
 
   /** Deletes expired and excess rows, and returns how many. Call it periodically. */
   prune(nowMs: number): number {
     return this.#store.transaction(() => {
-      let gone = Number(this.#store.sql('DELETE FROM request WHERE at < ?').run(nowMs - KEPT_MS).changes);
+      let deleted = Number(
+        this.#store.sql('DELETE FROM request WHERE at < ?').run(nowMs - RETENTION_MS).changes,
+      );
       const crowded = this.#store
         .sql('SELECT subject, count(*) AS rows FROM request GROUP BY subject HAVING rows > ?')
         .all(MAX_ROWS_PER_SUBJECT) as unknown as readonly { subject: string; rows: number }[];
@@ -110,16 +112,16 @@ export class RequestRows {
              (SELECT id FROM request WHERE subject = ?1 ORDER BY at, id LIMIT ?2)`,
           )
           .run(subject, rows - MAX_ROWS_PER_SUBJECT);
-        gone += Number(changes);
+        deleted += Number(changes);
       }
       const { rows } = this.#store.sql('SELECT count(*) AS rows FROM request').get() as { rows: number };
-      if (rows <= MAX_ROWS) return gone;
+      if (rows <= MAX_ROWS) return deleted;
       const { changes } = this.#store
         .sql(
           'DELETE FROM request WHERE (subject, id) IN (SELECT subject, id FROM request ORDER BY at, subject, id LIMIT ?)',
         )
         .run(rows - MAX_ROWS);
-      return gone + Number(changes);
+      return deleted + Number(changes);
     });
   }
 }

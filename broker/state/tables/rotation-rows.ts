@@ -133,7 +133,7 @@ export class RotationRows {
 
   /** Returns false if the rotation has ended, or no longer equals `before`. */
   change(row: RotationRow, before?: RotationRow): boolean {
-    if (!this.#isStill(before)) return false;
+    if (!this.#isUnchanged(before)) return false;
     return (
       this.#store.sql(`UPDATE rotation SET (${COLUMNS}) = (${VALUES}) WHERE key = :key`).run(valuesOf(row))
         .changes === 1
@@ -148,12 +148,12 @@ export class RotationRows {
     const active = this.#store.sql(
       "SELECT 1 FROM key_version WHERE name = ? AND version = ? AND state = 'active'",
     );
-    if (!this.#isStill(before) || active.get(key, inactive) !== undefined) return false;
+    if (!this.#isUnchanged(before) || active.get(key, inactive) !== undefined) return false;
     this.#store.sql('DELETE FROM rotation WHERE key = ?').run(key);
     return true;
   }
 
-  #isStill(before: RotationRow | undefined): boolean {
+  #isUnchanged(before: RotationRow | undefined): boolean {
     if (before === undefined) return true;
     const [now] = this.all(before.key);
     return now !== undefined && JSON.stringify(valuesOf(now)) === JSON.stringify(valuesOf(before));

@@ -5,7 +5,7 @@ import type { Tables } from './tables.ts';
 /** All rows up to `number` were known once the broker had run for `runMs` in total, across restarts. */
 export type Sighting = readonly [number: number, runMs: number];
 
-interface Seen {
+interface SightingHistory {
   readonly runMs: number;
   /** Oldest first. */
   readonly sightings: readonly Sighting[];
@@ -18,12 +18,12 @@ export class SeenRows {
     this.#store = store;
   }
 
-  get(): Seen {
+  get(): SightingHistory {
     const row = this.#store.sql('SELECT run_ms, sightings FROM window_seen').get();
     return { runMs: Number(row?.['run_ms'] ?? 0), sightings: JSON.parse(String(row?.['sightings'] ?? '[]')) };
   }
 
-  put({ runMs, sightings }: Seen): void {
+  put({ runMs, sightings }: SightingHistory): void {
     this.#store.sql('REPLACE INTO window_seen VALUES (1, ?, ?)').run(runMs, JSON.stringify(sightings));
   }
 }

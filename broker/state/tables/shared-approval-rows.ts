@@ -5,7 +5,7 @@ import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from './approv
 import { freeNumbers, UseRows, withTaken } from './approval-uses.ts';
 import { type Write, WriteRows } from './writes.ts';
 
-interface SharedTaking {
+interface UseRequest {
   readonly approval: string;
   /** The use number that appeared free. */
   readonly number: number;
@@ -75,7 +75,7 @@ export class SharedApprovalRows {
    *
    * @returns the use's number, or undefined if the approval is closed or exhausted
    */
-  takeUse({ approval, number, uses, at, writes, notice }: SharedTaking): number | undefined {
+  takeUse({ approval, number, uses, at, writes, notice }: UseRequest): number | undefined {
     return this.#store.transaction(() => {
       const count = this.#uses.ofOpen(approval);
       if (count === undefined) return undefined;
@@ -103,7 +103,7 @@ export class SharedApprovalRows {
     return this.#store.transaction(() => {
       const state = this.#approvals.find(id)?.state;
       if (state !== 'open' && state !== 'approved') return [];
-      const turned =
+      const flipped =
         lost === undefined
           ? []
           : this.#store
@@ -112,13 +112,14 @@ export class SharedApprovalRows {
                  AND lost <> (${PLACE} IN ${LISTED}) RETURNING ${PLACE} AS place, lost`,
               )
               .all(id, JSON.stringify(lost));
-      if (turned.length === 0 && isApproved === (state === 'approved')) return [];
-      const gone = turned.flatMap((vote) => (vote['lost'] === 0 ? [] : String(vote['place'])));
-      const kind = gone.length > 0 ? 'vote-lost' : isApproved && state === 'open' ? 'approved' : undefined;
+      if (flipped.length === 0 && isApproved === (state === 'approved')) return [];
+      const newlyLost = flipped.flatMap((vote) => (vote['lost'] === 0 ? [] : String(vote['place'])));
+      const kind =
+        newlyLost.length > 0 ? 'vote-lost' : isApproved && state === 'open' ? 'approved' : undefined;
       const notice =
         kind === undefined || toldAt === undefined ? undefined : { approval: id, kind, at: toldAt };
       this.#approvals.recount([{ id, isApproved, notice }]);
-      return gone;
+      return newlyLost;
     });
   }
 

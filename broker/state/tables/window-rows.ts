@@ -53,7 +53,7 @@ export interface LeaseAsk extends SharedWindow {
   readonly needs: number;
   /** The desired amount. Beyond `needs`, the broker gets at most half of the free capacity. */
   readonly wants: number;
-  /** Refunds of amounts reported as `used` whose operations did not run, by `Leased.spentIn`. Never sent twice. */
+  /** Refunds of amounts reported as `used` whose operations did not run, by `LeaseResult.spentIn`. Never sent twice. */
   readonly unspent: readonly { readonly spentIn: number; readonly amount: number }[];
   /** The used amount is merged into the last spent row if that row began after this number. */
   readonly joinsAfter: number;
@@ -61,7 +61,7 @@ export interface LeaseAsk extends SharedWindow {
   readonly isRecall: boolean;
 }
 
-interface Leased {
+interface LeaseResult {
   readonly held: number;
   /** Identifies the row that holds `used`. Undefined if that amount cannot be refunded. */
   readonly spentIn: number | undefined;
@@ -83,7 +83,7 @@ interface Oldest {
 }
 
 const OF_WINDOW = 'counter = ? AND subject = ? AND per_ms = ?';
-const RUN_OUT = 'number <= iif(holder IS NULL, ?, ?)';
+const EXPIRED = 'number <= iif(holder IS NULL, ?, ?)';
 
 export class WindowRows {
   readonly #store: Tables;
@@ -96,9 +96,9 @@ export class WindowRows {
   rows(window: SharedWindow): readonly WindowRow[] {
     return this.#store
       .sql(
-        `SELECT number, amount, holder FROM window_use WHERE ${OF_WINDOW} AND NOT ${RUN_OUT} ORDER BY number`,
+        `SELECT number, amount, holder FROM window_use WHERE ${OF_WINDOW} AND NOT ${EXPIRED} ORDER BY number`,
       )
-      .all(...named(window), window.spentUpTo, window.heldUpTo) as unknown as WindowRow[];
+      .all(...windowKey(window), window.spentUpTo, window.heldUpTo) as unknown as WindowRow[];
   }
 
   /** Returns the highest row number ever assigned, or 0. */
@@ -130,28 +130,30 @@ export class WindowRows {
   }
 
   giveBack(claim: WindowClaim): void {
-    this.#store.sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND claim = ?`).run(...named(claim), claim.id);
+    this.#store
+      .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND claim = ?`)
+      .run(...windowKey(claim), claim.id);
   }
 
-  lease(ask: LeaseAsk): Leased {
+  lease(ask: LeaseAsk): LeaseResult {
     return this.#store.transaction(() => {
       for (const { spentIn, amount } of ask.unspent)
         this.#store
           .sql(`UPDATE window_use SET amount = max(0, amount - ?) WHERE ${OF_WINDOW} AND began = ?`)
-          .run(amount, ...named(ask), spentIn);
+          .run(amount, ...windowKey(ask), spentIn);
       const free = this.#free(ask);
       const before = this.#store
         .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND holder = ? RETURNING amount`)
-        .get(...named(ask), ask.holder);
+        .get(...windowKey(ask), ask.holder);
       // May be less than the broker reports, if its lease has expired or it is repeating a report after a lost
       // response.
       const had = Number(before?.['amount'] ?? 0);
       const kept = Math.min(ask.keeps, had);
       const spent = Math.min(ask.used, had - kept);
       const spentIn = spent > 0 ? this.#spend(ask, spent) : undefined;
-      const room = free + had - kept - spent;
-      const more = Math.max(ask.needs - kept, Math.min(ask.wants - kept, Math.ceil(room / 2)));
-      const held = kept + Math.max(0, Math.min(room, more));
+      const available = free + had - kept - spent;
+      const more = Math.max(ask.needs - kept, Math.min(ask.wants - kept, Math.ceil(available / 2)));
+      const held = kept + Math.max(0, Math.min(available, more));
       if (held > 0) this.#insert(ask, held, { holder: ask.holder });
       return { held, spentIn: spent === ask.used ? spentIn : undefined };
     });
@@ -162,7 +164,7 @@ export class WindowRows {
     this.#store.transaction(() => {
       for (const { perMs, spentUpTo, heldUpTo } of all)
         this.#store
-          .sql(`DELETE FROM window_use WHERE per_ms = ? AND ${RUN_OUT}`)
+          .sql(`DELETE FROM window_use WHERE per_ms = ? AND ${EXPIRED}`)
           .run(perMs, spentUpTo, heldUpTo);
     });
   }
@@ -170,11 +172,11 @@ export class WindowRows {
   /** Deletes expired rows and returns the free capacity, which can be negative after `max` is lowered. */
   #free(window: SharedWindow): number {
     this.#store
-      .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND ${RUN_OUT}`)
-      .run(...named(window), window.spentUpTo, window.heldUpTo);
+      .sql(`DELETE FROM window_use WHERE ${OF_WINDOW} AND ${EXPIRED}`)
+      .run(...windowKey(window), window.spentUpTo, window.heldUpTo);
     const row = this.#store
       .sql(`SELECT total(amount) AS taken FROM window_use WHERE ${OF_WINDOW}`)
-      .get(...named(window));
+      .get(...windowKey(window));
     return window.max - Number(row?.['taken']);
   }
 
@@ -188,7 +190,7 @@ export class WindowRows {
         `DELETE FROM window_use WHERE number = (SELECT max(number) FROM window_use WHERE ${OF_WINDOW} AND began > ?)
          RETURNING began, amount`,
       )
-      .get(...named(ask), ask.joinsAfter);
+      .get(...windowKey(ask), ask.joinsAfter);
     const began = Number(joined?.['began'] ?? this.lastNumber() + 1);
     this.#insert(ask, amount + Number(joined?.['amount'] ?? 0), { began });
     return began;
@@ -203,10 +205,10 @@ export class WindowRows {
       .sql(
         'INSERT INTO window_use (counter, subject, per_ms, amount, holder, claim, began) VALUES (?, ?, ?, ?, ?, ?, ?)',
       )
-      .run(...named(window), amount, of.holder ?? null, of.claim ?? null, of.began ?? null);
+      .run(...windowKey(window), amount, of.holder ?? null, of.claim ?? null, of.began ?? null);
   }
 }
 
-function named({ counter, subject, perMs }: SharedWindow): [string, string, number] {
+function windowKey({ counter, subject, perMs }: SharedWindow): [string, string, number] {
   return [counter, subject, perMs];
 }

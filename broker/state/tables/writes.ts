@@ -119,38 +119,38 @@ export class WriteRows {
 
   /** Applies the writes in the caller's open transaction. */
   within(writes: readonly Write[]): void {
-    for (const write of writes) this.#one(write);
+    for (const write of writes) this.#apply(write);
   }
 
   reserve(claims: readonly Claim[], writes: readonly Write[]): Refusal | undefined {
-    return this.#unlessUndone(() => {
+    return this.#catchRollback(() => {
       // Check ownership first, so that a retry is not refused as over the limit when its own earlier attempt took the
       // last unit.
       this.within(writes.filter(({ kind }) => kind === 'own-request'));
-      this.#take(claims);
+      this.#reserveClaims(claims);
       this.within(writes.filter(({ kind }) => kind !== 'own-request'));
     });
   }
 
   refusal(claims: readonly Claim[]): Refusal | undefined {
-    return this.#unlessUndone(() => {
+    return this.#catchRollback(() => {
       // Writing to shared tables is safe here, because the transaction is rolled back.
-      this.#store.applying(() => this.#take(claims));
-      throw new Undone(undefined);
+      this.#store.applying(() => this.#reserveClaims(claims));
+      throw new Rollback(undefined);
     });
   }
 
-  #unlessUndone(body: () => void): Refusal | undefined {
+  #catchRollback(body: () => void): Refusal | undefined {
     try {
       this.#store.transaction(body);
       return undefined;
     } catch (error) {
-      if (error instanceof Undone) return error.refusal;
+      if (error instanceof Rollback) return error.refusal;
       throw error;
     }
   }
 
-  #take(claims: readonly Claim[]): void {
+  #reserveClaims(claims: readonly Claim[]): void {
     for (const [i, claim] of claims.entries()) {
       const why =
         claim.kind === 'budget'
@@ -158,15 +158,15 @@ export class WriteRows {
           : claim.kind === 'window'
             ? this.#windows.take(claim)
             : this.#guards.take(claim);
-      if (why !== undefined) throw new Undone({ claim: i, why });
+      if (why !== undefined) throw new Rollback({ claim: i, why });
     }
   }
 
-  #one(write: Write): void {
+  #apply(write: Write): void {
     switch (write.kind) {
       case 'own-request':
         if (this.#requests.isOvertaken(write.subject, write.id, write.by))
-          throw new Failure('BUSY', 'another broker has gone on with the same request');
+          throw new Failure('BUSY', 'another broker has taken over the same request');
         return;
       case 'put-request':
         this.#requests.put(write.row);
@@ -187,10 +187,10 @@ export class WriteRows {
 }
 
 /** Thrown to roll back a transaction, with the refusal as its result. */
-class Undone extends Error {
+class Rollback extends Error {
   readonly refusal: Refusal | undefined;
   constructor(refusal: Refusal | undefined) {
-    super('nothing was taken');
+    super('nothing was reserved');
     this.refusal = refusal;
   }
 }
