@@ -28,7 +28,7 @@ describe('N11: an act that has only the digest of its content', () => {
     for (const proof of [undefined, '', content.sha256, another, contentProof(id, Buffer.from('other'))]) {
       expect(await failureOf(approve(proof))).toMatchObject({
         reason: 'REQUEST_INVALID',
-        message: expect.stringContaining('fetch the content and read it'),
+        message: expect.stringContaining('fetch and read the content'),
       });
     }
     expect(await approve(contentProof(id, bytes))).toMatchObject({ approvals: 1 });
@@ -105,7 +105,7 @@ describe('two of three', () => {
     const again = await failureOf(
       fixture.service.approve(id, 'alice', await more.sign(await fixture.document(id)), alice.voter),
     );
-    expect(again.message).toContain('another person');
+    expect(again.message).toContain('a different approver');
     const forged = await failureOf(
       fixture.service.approve(id, 'bob', await more.sign(await fixture.document(id)), bob.voter),
     );
@@ -141,7 +141,7 @@ describe('two of three', () => {
           fixture.service.approve(id, 'alice', await alice.sign(await fixture.document(id)), alice.voter),
         )
       ).message,
-    ).toContain('is who asks');
+    ).toContain('is the requester');
     await fixture.approve(id, 1);
     expect((await failureOf(fixture.service.take(petition()))).reason).toBe('APPROVAL_REQUIRED');
   });
@@ -185,7 +185,7 @@ describe('two of three', () => {
     const failure = await failureOf(
       fixture.service.approve(id, 'alice', await alice.sign(await fixture.document(id)), alice.voter),
     );
-    expect(failure.message).toContain('jws, which the rule does not take');
+    expect(failure.message).toContain('jws, which the rule does not allow');
   });
 
   it('do not sign for another broker, another act, or a document of their own', async () => {
@@ -255,8 +255,8 @@ describe('presence', () => {
   });
 
   it('is asked of FIDO keys: a touch, and of passkeys who it was as well', async () => {
-    expect((await failureOf(vote(0, 'sshsig', alone()))).message).toContain('without anybody present');
-    expect((await failureOf(vote(0, 'webauthn', alone()))).message).toContain('without anybody present');
+    expect((await failureOf(vote(0, 'sshsig', alone()))).message).toContain('without user presence');
+    expect((await failureOf(vote(0, 'webauthn', alone()))).message).toContain('without user presence');
     expect((await failureOf(vote(1, 'webauthn', alone()))).message).toContain('did not verify its user');
     await vote(1, 'sshsig', alone());
     await vote(5, 'webauthn', alone());

@@ -357,7 +357,7 @@ it.each(MOMENTS)('who votes twice at once has one vote on record: the other come
   const signature = await alice.sign(await fixture.document(id));
   const vote = () => fixture.service.approve(id, alice.id, signature, alice.voter);
   await reach(during('votes', isDone, vote));
-  expect((await failureOf(vote())).message).toContain('has approved this already');
+  expect((await failureOf(vote())).message).toContain('has already approved this request');
   expect((await fixture.seen(id)).votes).toHaveLength(1);
 });
 

@@ -115,7 +115,7 @@ it('sees a rejection after the snapshot that the row denies', async () => {
   await snapshot();
   fixture.db.sql("UPDATE approval SET state = 'approved', closed_at = 0").run();
   await fixture.restart();
-  expect(fixture.service.stopped).toContain('refused or withdrawn');
+  expect(fixture.service.stopped).toContain('a rejection or withdrawal');
 });
 
 it('does not tell again of a vote that was lost before the snapshot', async () => {

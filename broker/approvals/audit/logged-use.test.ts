@@ -120,7 +120,7 @@ describe('A8: an entry that used an approval', () => {
     [
       'time, eleven months late',
       ({ use }) => (use['time'] = '2027-02-01T12:00:00.000Z'),
-      'not from the time of the act',
+      'entry was written outside',
     ],
     [
       'time in both places',
@@ -138,21 +138,21 @@ describe('A8: an entry that used an approval', () => {
       },
       'otherwise: notBefore',
     ],
-    ['policy', ({ use }) => (use['policy'] = 'sha256:other'), 'another policy than it was decided by'],
+    ['policy', ({ use }) => (use['policy'] = 'sha256:other'), 'different policy from the one that decided'],
     [
       'emergency',
       ({ use }) => (approvalIn(use)['emergency'] = true),
-      'otherwise whether it is for emergencies',
+      'different emergency setting',
     ],
-    ['signatures', ({ use }) => (approvalIn(use)['signatures'] = sha256('x')), 'other signatures'],
-    ['vote that was refused', ({ votes }) => (votes[0]!['decision'] = 'deny'), 'is no approval'],
-    ['vote of another kind', ({ votes }) => (votes[0]!['kind'] = 'key-use'), 'is no approval'],
+    ['signatures', ({ use }) => (approvalIn(use)['signatures'] = sha256('x')), 'signatures of its votes differ'],
+    ['vote that was refused', ({ votes }) => (votes[0]!['decision'] = 'deny'), 'is not an approving vote'],
+    ['vote of another kind', ({ votes }) => (votes[0]!['kind'] = 'key-use'), 'is not an approving vote'],
     [
       'vote of another act',
       ({ votes }) => ((votes[0]!['detail'] as { act: { uses: number } }).act.uses = 2),
-      'is of another act',
+      'is for a different approval request',
     ],
-    ['vote without an act', ({ votes }) => ((votes[0]!['detail'] as { act: object }).act = {}), 'has no act'],
+    ['vote without an act', ({ votes }) => ((votes[0]!['detail'] as { act: object }).act = {}), 'has an invalid approval request'],
     [
       'vote by another key',
       ({ votes }) => ((votes[0]!['detail'] as { key: object }).key = fixture.people[2].key),
@@ -161,7 +161,7 @@ describe('A8: an entry that used an approval', () => {
     [
       'vote from afterwards',
       ({ votes }) => (votes[0]!['time'] = '2026-03-01T13:00:00.000Z'),
-      'before or after the time of the act',
+      'was given outside',
     ],
     [
       'vote by nobody',
@@ -171,12 +171,12 @@ describe('A8: an entry that used an approval', () => {
     [
       'request',
       ({ opened }) => (opened['operation'] = 'Approvals.Approve'),
-      'what it says was its request is none',
+      'the entry it cites as the request is not an approval request',
     ],
     [
       'request of another act',
       ({ opened }) => ((opened['detail'] as { act: { uses: number } }).act.uses = 2),
-      'asked for another act',
+      'cites as the request is for a different approval request',
     ],
   ];
   it.each(ALTERED)('is found out by its %s', async (_what, change, why) => {
@@ -217,9 +217,9 @@ describe('A8: an entry that used an approval', () => {
       '1 of 2',
     );
     expect((await check(leaf, { evidence: { votes: [] }, change: cite([]) })).join()).toContain(
-      'cites no approvals',
+      'cites no votes',
     );
-    expect((await check(leaf, { evidence: { votes: [first] } })).join()).toContain('cites other approvals');
+    expect((await check(leaf, { evidence: { votes: [first] } })).join()).toContain('votes it cites differ');
     const late = { ...second, leafIndex: leaf + 1 };
     expect((await check(leaf, { evidence: { votes: [first, late] } })).join()).toContain('after the use');
     expect((await check(leaf, { evidence: { opened: proven(votes[0]!) } })).join()).toContain('is none');
@@ -241,15 +241,15 @@ describe('A8: an entry that used an approval', () => {
     const rekeyed = new Map(fixture.approvers).set('alice', { ...alice.approver, keys: [carol.key] });
     expect((await check(leaf, of({ approvers: rekeyed }))).join()).toContain('key that is not enrolled');
     expect((await check(leaf, of({ groupMembers: () => new Set(['alice']) }))).join()).toContain(
-      'none of the groups',
+      "not in any of the rule's groups",
     );
-    expect((await check(leaf, of({ isOwnRequest: (id) => id === bob.id }))).join()).toContain('is who asks');
+    expect((await check(leaf, of({ isOwnRequest: (id) => id === bob.id }))).join()).toContain('is the requester');
     expect((await check(leaf, of({ hash: 'sha256:other' }))).join()).toContain('another policy');
     expect(
       (await check(leaf, { evidence: { policy: { policy, quorumOf: () => undefined } } })).join(),
-    ).toContain('asks nobody');
+    ).toContain('required no approval');
     quorum = { ...QUORUM, methods: ['sshsig'] };
-    expect((await check(leaf)).join()).toContain('which the rule does not take');
+    expect((await check(leaf)).join()).toContain('which the rule does not allow');
   });
 
   it('says that it cannot be checked whole without that policy, and still counts', async () => {
@@ -367,7 +367,7 @@ describe('A8: every kind of content', () => {
     const leaf = await used(asked, { input });
     expect(await check(leaf)).toEqual([]);
     quorum = QUORUM;
-    expect((await check(leaf)).join()).toContain('takes no content that is not shown');
+    expect((await check(leaf)).join()).toContain('did not allow blind approval');
   });
 
   it('of a standing grant is whatever the rule allowed, by its number', async () => {

@@ -112,7 +112,7 @@ describe('A8: a vote', () => {
     );
     expect(failure).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: expect.stringContaining('larger than an entry'),
+      message: expect.stringContaining('do not fit in an audit entry'),
     });
     expect((await fixture.seen(id)).votes).toEqual([]);
     await fixture.approve(id, 0);

@@ -82,7 +82,7 @@ describe('asking and voting', () => {
     );
     await rows.countVote({ approval: id, number: Number(number), leaf: 5 }, true);
     for (const { service } of [a, b, c])
-      expect((await failureOf(service.take(ASKED))).message).toContain('1 of 2 approvals are there');
+      expect((await failureOf(service.take(ASKED))).message).toContain('1 of 2 approvals received');
   });
 
   test('what a requester has open is bounded over all brokers', async () => {

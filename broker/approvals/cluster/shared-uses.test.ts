@@ -227,7 +227,7 @@ describe('the entry of a use', () => {
       detail: { ...(entry['detail'] as object), ...more },
     });
     const moved = await check(b, record, edited({ from: { origin: 'x', leaf: 0 } }));
-    expect(moved.problems).toEqual(['the act says otherwise: origin']);
+    expect(moved.problems).toEqual(['the approval request differs in: origin']);
     const forged = await check(b, record, edited({ signature: await all.fixture.people[0].sign('{}') }));
     expect(forged.votes.map(({ problem }) => problem)).toEqual(['does not verify', 'does not verify']);
   });
