@@ -1,10 +1,10 @@
 import { createPublicKey, verify } from 'node:crypto';
 import type { KeyPurpose, KeySpec } from '../hsm-adapters/algorithms.ts';
 
-/** What is measured. JOSE names. */
+/** The benchmarked algorithms, by their JOSE names. */
 export const BENCH_ALGORITHMS = ['ES256', 'Ed25519', 'RS256', 'A256GCM'] as const;
 export type BenchAlgorithm = (typeof BENCH_ALGORITHMS)[number];
-/** What is measured on the full path: of ES384 only what a digest costs against a message. */
+/** The full path adds ES384, only to compare signing a digest with signing a message. */
 export type FullPathAlgorithm = BenchAlgorithm | 'ES384';
 
 export const KEY_OF: Readonly<
@@ -16,13 +16,11 @@ export const KEY_OF: Readonly<
   A256GCM: { spec: { type: 'aes', bytes: 32 }, purpose: 'encrypt' },
 };
 
-/** What is signed. */
 export const MESSAGE_BYTES = 64;
-/** What is encrypted. */
 export const PLAINTEXT_BYTES = 1024;
 export const ASSOCIATED_DATA: Buffer = Buffer.from('bench associated');
 
-/** ECDSA as r‖s. */
+/** Verifies a signature. ECDSA signatures are r‖s. */
 export function isGoodSignature(
   algorithm: Exclude<BenchAlgorithm, 'A256GCM'>,
   spki: Uint8Array,

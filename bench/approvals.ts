@@ -9,9 +9,9 @@ import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
 /**
- * What approvals cost. A whole broker with one of the same key use under a standing grant and one without, in turns, so
- * that the machine is the same for both; the time from an approver's last signature to the caller's; and approvals with
- * ten thousand of them open, without the network.
+ * Measures the cost of approvals: signing throughput with and without a standing grant, the latency from the last vote
+ * to the caller's signature, and the approval service alone with 10,000 open approvals. The throughput samples
+ * alternate, so that machine load affects both equally.
  */
 
 const OPEN = 10_000;
@@ -71,7 +71,7 @@ function sign(client: LastmileClient, key: string, text: string, waitForApproval
   return client.sign({ key, algorithm: 'ES256', message: Buffer.from(text) }, { waitForApproval });
 }
 
-/** The approval that a refused request needs. */
+/** Returns the approval id from the call's APPROVAL_REQUIRED error. */
 async function approvalFor(call: Promise<unknown>): Promise<string> {
   const error = (await call.catch((reason: unknown) => reason)) as { metadata?: { approval?: string } };
   const id = error.metadata?.approval;
@@ -79,7 +79,7 @@ async function approvalFor(call: Promise<unknown>): Promise<string> {
   return id;
 }
 
-/** By two people; resolves to when the second signature was handed in. */
+/** Casts two votes, and returns the time at which the second was submitted. */
 async function approve(treasury: Treasury, id: string): Promise<number> {
   await using alice = await approver(treasury.instance, 'alice');
   await using bob = await approver(treasury.instance, 'bob');
@@ -104,7 +104,7 @@ async function releaseMs(treasury: Treasury, client: LastmileClient, signal: Abo
   return median(times);
 }
 
-/** Signatures a second. */
+/** Returns signatures per second. */
 async function slice(client: LastmileClient, key: string, signal: AbortSignal): Promise<number> {
   const began = performance.now();
   const end = began + SLICE_MS;
@@ -120,7 +120,7 @@ async function slice(client: LastmileClient, key: string, signal: AbortSignal): 
   return (done * 1000) / (performance.now() - began);
 }
 
-/** With ten thousand open: to open one more, to list, and to use one. */
+/** Times opening, listing and using approvals while 10,000 are open. */
 async function openRows(signal: AbortSignal): Promise<readonly Row[]> {
   const limits = {
     perRequesterAndRule: 2 * OPEN,

@@ -1,4 +1,4 @@
-/** What the publication gateway is held against: one document behind `node:https`, and nothing else. */
+/** The baseline for the publication gateway: a bare `node:https` server with one document. */
 
 import { createServer, type Server } from 'node:https';
 import type { AddressInfo } from 'node:net';
@@ -7,7 +7,7 @@ import { serveParent } from './child.ts';
 export interface BareServerRequest {
   readonly certificate: string;
   readonly key: string;
-  /** Names and values in turns. */
+  /** Alternating names and values. */
   readonly headers: readonly string[];
   readonly body: string;
 }

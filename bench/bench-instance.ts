@@ -6,7 +6,7 @@ import { loadPolicy } from '../policy/load/load.ts';
 import { type RunningInstance, startInstance } from '../test/fakes/instance.ts';
 import type { FullPathAlgorithm } from './algorithms.ts';
 
-/** A Lastmile as `lastmile init` makes it, with the keys that are measured and the policy of a large house. */
+/** Starts a `lastmile init` instance with the benchmark keys and the policy of a large organisation. */
 
 const BROKER_ID = 'spiffe://example.org/lastmile/broker';
 const WORKLOAD = 'spiffe://example.org/ns/payments/sa/api';
@@ -18,7 +18,7 @@ export interface FullPathKey {
   readonly verify: 'always' | 'never';
 }
 
-/** `never` is refused for RSA and Ed25519: one faulty signature can leak such a key. */
+/** RSA and Ed25519 do not allow `verify: never`, because one faulty signature can leak such a key. */
 export const FULL_PATH_KEYS = [
   { key: 'payments/bench/es256', algorithm: 'ES256', verify: 'always' },
   { key: 'payments/bench/es256-unverified', algorithm: 'ES256', verify: 'never' },
@@ -28,16 +28,16 @@ export const FULL_PATH_KEYS = [
   { key: 'payments/bench/es384', algorithm: 'ES384', verify: 'always' },
 ] as const satisfies readonly FullPathKey[];
 
-/** Exists, and is not for the workload that measures. */
+/** A key that exists but that the benchmark workload may not use. */
 export const FORBIDDEN_KEY = 'billing/invoices';
-/** Exists nowhere, and is as long. */
+/** A nonexistent key whose name has the same length as `FORBIDDEN_KEY`. */
 export const UNKNOWN_KEY = 'billing/invented';
-/** Exists nowhere, though the workload might use it if it did. */
+/** A nonexistent key that the workload's rule matches. */
 export const UNKNOWN_KEY_WITHIN_RULES = 'payments/bench/x';
 
 const CREATE_KEY_LIMIT_MS = 30_000;
 
-/** @param program the `lastmile` to run, such as a build's; by default the one of this tree */
+/** @param program the `lastmile` program to run, such as a build; defaults to this source tree */
 export async function startBenchInstance(
   program?: string,
   alsoPrepare?: (directory: string) => Promise<void>,
@@ -80,13 +80,16 @@ async function addRules(directory: string): Promise<void> {
   if (added !== OTHER_RULES + 1) throw new Error(`${added} rules were added, not ${OTHER_RULES + 1}`);
 }
 
-/** To stand at the end of `rules:`. */
+/** Returns YAML to append to `rules:`. */
 export function benchRules(): string {
   const own = rule('bench', WORKLOAD, ['payments/bench/*'], 'sign, verify, encrypt, decrypt');
   return [own, ...Array.from({ length: OTHER_RULES }, (_, number) => otherRule(number))].join('');
 }
 
-/** Four kinds in turn: another workload, a namespace, a pattern that begins with `*`, and the measured workload itself. */
+/**
+ * Cycles through four kinds of rule: another workload, a namespace, a wildcard namespace, and the benchmark workload
+ * itself.
+ */
 function otherRule(number: number): string {
   const id = `house-${number}`;
   const operations = 'sign, verify';

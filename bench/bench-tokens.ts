@@ -6,11 +6,11 @@ import { MODULE, makeDirectory, makeToken, type SoftToken } from '../test/integr
 import { BENCH_ALGORITHMS, type BenchAlgorithm, KEY_OF } from './algorithms.ts';
 
 /**
- * Two SoftHSM2 tokens with the same keys' shapes as the full path has, for whatever is measured below the broker.
- * Each has a directory and so a module configuration of its own, as an instance's tokens have.
+ * Creates two SoftHSM2 tokens with the same key types as the full path, for benchmarks below the broker. As in an
+ * instance, each token has its own directory and module configuration.
  */
 
-/** As `lastmile init` configures its tokens. */
+/** Matches the configuration from `lastmile init`. */
 export const TOKENS = 2;
 export const SESSIONS_PER_TOKEN = 4;
 
@@ -27,7 +27,7 @@ export interface BenchToken {
   readonly keys: readonly BenchKey[];
 }
 
-/** Makes the keys through a real worker, with the templates of the product. */
+/** Generates the keys through a real worker, with the product's templates. */
 export async function makeBenchTokens(): Promise<readonly BenchToken[]> {
   const made: BenchToken[] = [];
   for (let index = 0; index < TOKENS; index += 1) {
@@ -74,7 +74,7 @@ export function openAdapter(token: SoftToken): TokenAdapter {
   });
 }
 
-/** @throws Error when the token comes to a state from which it does not get ready by itself */
+/** @throws Error if the token becomes blocked */
 export function reachesReady(adapter: TokenAdapter): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = (): boolean => {

@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { fileURLToPath } from 'node:url';
 
 /**
- * The processes of the bench, load generators and echo servers. Each answers requests one after the other; a request
- * and its answer are structured clones. A child whose parent has gone ends itself.
+ * Runs the benchmark's child processes, such as load generators and echo servers. Each handles one request at a time
+ * over structured-clone IPC, and exits when its parent disconnects.
  */
 
 type Reply<T> =
@@ -36,7 +36,10 @@ export class BenchChild<Request extends object> {
     return this.#child.pid ?? 0;
   }
 
-  /** The caller knows what its program answers to this request. @throws Error with what the child said */
+  /**
+   * Sends a request. The response type `T` is not checked.
+   * @throws Error with the child's error message
+   */
   request<T>(request: Request): Promise<T> {
     const answer = this.#turn.then(() => this.#exchange<T>(request));
     this.#turn = answer.catch(() => undefined);
@@ -54,7 +57,7 @@ export class BenchChild<Request extends object> {
     return reply.value;
   }
 
-  /** The child ends when what it was asked last is done. */
+  /** Stops the child once its last request has finished. */
   async stop(): Promise<void> {
     await this.#turn;
     if (this.#child.connected) this.#child.disconnect();
@@ -62,7 +65,7 @@ export class BenchChild<Request extends object> {
   }
 }
 
-/** The child's side: never returns a second answer before the first has gone. */
+/** Serves requests in the child. The parent sends one at a time, so responses are in order. */
 export function serveParent<Request extends object>(
   answer: (request: Request) => Promise<unknown>,
   close: () => void | Promise<void>,

@@ -1,22 +1,22 @@
 /**
- * The one way in which everything here is measured: a fixed number of operations in flight, each followed by the
- * next as soon as it is done, for a fixed time. A ceiling and what is held against it differ in the operation only.
+ * The closed-loop load driver that all throughput benchmarks share. It keeps a fixed number of operations in flight for
+ * a fixed time, so a baseline and the measured path differ only in the operation.
  */
 
 export interface Sample {
-  /** Operations that ended before the clock stopped. Those in flight then are awaited, but not counted. */
+  /** Operations that finished in time. Those still in flight at the end are awaited but not counted. */
   readonly operations: number;
   readonly seconds: number;
-  /** One for each counted operation, in the order in which they ended. */
+  /** One latency per counted operation, in order of completion. */
   readonly latenciesMs: Float64Array;
-  /** Failures by reason, over everything that was begun. */
+  /** Failures by reason, including operations that finished late. */
   readonly failures: Readonly<Record<string, number>>;
 }
 
-/** Begins one operation and calls `done` once, not before it returns. `lane` is below the number in flight. */
+/** Starts one operation and calls `done` once, asynchronously. `lane` is the index of the concurrent slot. */
 export type Begin = (lane: number, done: (error?: unknown) => void) => void;
 
-/** A lane whose operation fails waits so long: a broker that is away is not asked in a tight loop. */
+/** Delay after a failure, so that an unavailable broker is not called in a tight loop. */
 const AFTER_FAILURE_MS = 5;
 
 export function runClosedLoop(
@@ -59,7 +59,7 @@ export function runClosedLoop(
   });
 }
 
-/** For operations that are promises. */
+/** Adapts an async function to `Begin`. */
 export function promised(operation: (lane: number) => Promise<unknown>): Begin {
   return (lane, done) => {
     operation(lane).then(
@@ -74,7 +74,7 @@ function reasonOf(error: unknown): string {
   return error instanceof Error ? error.message : String(error);
 }
 
-/** Grows by doubling: an array of boxed numbers would be garbage to collect in the middle of a measurement. */
+/** A growable typed array. Boxed numbers would cause garbage collection during the measurement. */
 class Latencies {
   #values = new Float64Array(1 << 14);
   #length = 0;

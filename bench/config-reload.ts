@@ -1,4 +1,4 @@
-/** What workloads notice of 100 changes of lastmile.yaml. The client repeats nothing, so that no failure is hidden. */
+/** Counts failed requests during 100 reloads of lastmile.yaml. The client does not retry, so no failure is hidden. */
 
 import { startInstance } from '../test/fakes/instance.ts';
 import { operator, workload } from '../test/fakes/instance-clients.ts';

@@ -1,4 +1,4 @@
-/** How much longer a broker takes to serve in its container than the same build without one, and how large the images are. */
+/** Compares startup time in a container with the same build outside one, and reports the image sizes. */
 
 import { appendFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -11,7 +11,7 @@ import type { Row } from './targets.ts';
 const ROUNDS = 5;
 const VARIABLES = Object.entries(HEAP_ENVIRONMENT).map(([name, value]) => `${name}=${value}`);
 
-/** Each prints the nanoseconds from its first command to the broker's line `serving`, and ends the broker. */
+/** Both scripts print the nanoseconds until the broker's `serving` line, then stop the broker. */
 const SERVING = `grep -q '^{"serving":'`;
 const CONTAINED = `began=$(date +%s%N)
   sh /etc/lastmile/run-container.sh >/dev/null
@@ -32,7 +32,7 @@ export async function containerRows(signal: AbortSignal): Promise<readonly Row[]
   const readme = readmeOn(engine);
   await readme.follow('Build');
   await configure(engine, readme);
-  // Both starts have one configuration, one token and one state.
+  // Both variants share one configuration, token and state.
   writeFileSync(
     join(engine.directory, 'state/softhsm2.conf'),
     'directories.tokendir = /var/lib/lastmile/tokens\n',
@@ -41,13 +41,13 @@ export async function containerRows(signal: AbortSignal): Promise<readonly Row[]
     join(engine.directory, 'config/lastmile.yaml'),
     '    environment: { SOFTHSM2_CONF: /var/lib/lastmile/softhsm2.conf }\n',
   );
-  // With this machine's add-on: the image's is linked against the libraries of another release of Debian.
+  // Use the host's add-on: the image's is linked against another Debian release.
   await engine.sh(`docker cp "$(docker create lastmile:broker):/opt/lastmile" /var/lib/build
     cp --parents node_modules/pkcs11js/build/Release/pkcs11.node /var/lib/build`);
 
   const seconds = async (commands: string): Promise<number> => Number(await engine.sh(commands)) / 1e9;
   const rounds: { contained: number; bare: number }[] = [];
-  // The first makes state and log, and is left out.
+  // The first round creates the state and the audit log, and is discarded.
   while (rounds.length <= ROUNDS) {
     signal.throwIfAborted();
     rounds.push({ contained: await seconds(CONTAINED), bare: await seconds(BARE) });

@@ -4,18 +4,18 @@ import { median, percentile } from './statistics.ts';
 import type { Row } from './targets.ts';
 
 /**
- * What a decision costs, and a policy of ten thousand rules to load. Limits are named by a decision and counted
- * elsewhere: their counters are not in these numbers.
+ * Measures policy decisions, and loading a policy with 10,000 rules. Decisions only name the limits, so the cost of the
+ * counters is excluded.
  */
 const RULE_COUNTS = [10, 1000, 10_000] as const;
 const DECISIONS = 20_000;
 const WARM_UP = 20_000;
-/** Callers and moments change from one decision to the next, as they do in a broker. */
+/** The caller and the time change between decisions, as in a real broker. */
 const CALLERS = 64;
 const NOW = Date.parse('2026-11-23T12:00:00Z');
 const LOADS = 3;
 
-/** `plain` is decided from the memo; `timed` has three limits and a window; `full` has a condition as well. */
+/** `plain` decisions are memoised. `timed` adds three limits and a window, and `full` also adds a condition. */
 type Kind = 'plain' | 'timed' | 'full';
 
 const PARTS: { readonly [kind in 'plain' | 'timed']: object } = {
@@ -49,7 +49,7 @@ export function policyOf(count: number, kind: Kind): Uint8Array {
   return new TextEncoder().encode(asYaml(rules));
 }
 
-// As people write it: a rule is a block, and what stands in it is on lines of its own.
+// Emit block-style YAML, as in a typical policy file.
 function asYaml(rules: readonly object[]): string {
   const blocks = rules.map((rule) =>
     Object.entries(rule)
@@ -80,7 +80,10 @@ export function questionsOf(count: number): readonly KeyUseQuestion[] {
   });
 }
 
-/** Microseconds of every single decision, ascending. @throws Error when one is not what it must be */
+/**
+ * Returns the microseconds of each decision, sorted ascending.
+ * @throws Error if a request is denied
+ */
 function decide(set: PolicySet, questions: readonly KeyUseQuestion[]): Float64Array {
   const times = new Float64Array(DECISIONS);
   for (let i = -WARM_UP; i < DECISIONS; i++) {
@@ -107,7 +110,7 @@ function loadSeconds(kind: Kind): number {
 }
 
 export function decisionRows(): readonly Row[] {
-  // First, while there is little else in memory: half of the time is spent collecting what parsing leaves.
+  // Measure loading first, while the heap is small: half of its time goes to collecting the parser's garbage.
   const [loadPlain, loadFull] = [loadSeconds('plain'), loadSeconds('full')];
   const rows: Row[] = [];
   const p50 = new Map<string, number>();

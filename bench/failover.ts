@@ -5,8 +5,8 @@ import { edit } from '../test/fault/broker/harness.ts';
 import type { Row } from './targets.ts';
 
 /**
- * The longest time without a success while one of two tokens dies: everything in between is the broker's to notice
- * and to route around. `crash` kills the worker; `hang` stops it, as a call that never returns would.
+ * Measures the longest gap between successes while the broker detects and routes around the failure of one of two
+ * tokens. `crash` kills the worker. `hang` suspends it, to simulate a call that never returns.
  */
 
 const LANES = 24;
@@ -36,7 +36,7 @@ async function longestGapMs(death: Death, signal: AbortSignal): Promise<number> 
       ),
   });
   try {
-    // One attempt: what the SDK would make good is not the broker's.
+    // Disable SDK retries, which would hide the broker's failures.
     await using client = await workload(instance, 'payments', { maxAttempts: 1 });
     await using asOperator = await operator(instance);
     const worker = (await status(asOperator)).processes.find(({ role }) => role === 'token worker a');
@@ -52,7 +52,7 @@ async function longestGapMs(death: Death, signal: AbortSignal): Promise<number> 
           () => false,
         );
         if (ended) successes.push(performance.now());
-        // A refusal may come at once.
+        // Failures can return immediately, so avoid a tight loop.
         else await new Promise((resolve) => setTimeout(resolve, 5));
       }
     });

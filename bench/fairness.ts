@@ -4,9 +4,9 @@ import { percentile } from './statistics.ts';
 import type { Row } from './targets.ts';
 
 /**
- * Two workloads at one token that does 800 operations a second (four sessions, 5 ms each): A asks for 2,000, B for 20.
- * What B gets of what it asked for, and its 99th percentile against the one it has alone. Key use, pool, worker and
- * SoftHSM2 behind a module that takes its time; no network.
+ * Measures fair queueing on a token that does 800 operations a second (four sessions, 5 ms each). Workload A sends
+ * 2,000 requests a second and B sends 20. Reports B's success ratio and its p99 relative to running alone. Covers key
+ * use, the pool, the worker and a delayed SoftHSM2, without the network.
  */
 
 const A = 'spiffe://example.org/ns/loud/sa/a';

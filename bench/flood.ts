@@ -8,14 +8,16 @@ import type { FloodAnswer, FloodRequest } from './flooder.ts';
 import type { Row } from './targets.ts';
 
 /**
- * What is left to a quiet workload, one signature after the other, while another without any rule floods the same
- * gateway: 70 connections with 250 refused calls in flight on each. Everything is on this machine, the one who floods too.
+ * Measures a sequential workload's throughput while an unauthorised workload floods the same gateway with 70
+ * connections of 250 denied calls each. All processes, including the flooder, run on one machine.
  */
 
 const CONNECTIONS = 70;
 const IN_FLIGHT = 250;
 const SECONDS = 4;
-/** The first wave is let pass: connections are made, and every lane is refused once. */
+/**
+ * Polling interval while the flood ramps up. Measurement starts after as many responses as there are calls in flight.
+ */
 const LOOK_AGAIN_MS = 200;
 
 export async function floodRows(signal: AbortSignal): Promise<readonly Row[]> {

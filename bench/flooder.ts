@@ -3,8 +3,8 @@ import { codec } from '../broker/proto/codec.ts';
 import { serveParent } from './child.ts';
 
 /**
- * A workload without any rule that asks as much as it can: many connections of stock gRPC, each with many calls in flight, each
- * followed by the next as soon as it is refused.
+ * Floods the benchmark's broker from a workload that no rule allows. It keeps many calls in flight on many plain gRPC
+ * connections, and replaces each denied call immediately.
  */
 export interface FloodRequest {
   readonly target: string;
@@ -16,7 +16,10 @@ export interface FloodRequest {
   readonly inFlight: number;
 }
 
-/** What became of the calls so far, by gRPC status code. The first request begins the flood, `undefined` in it ends it. */
+/**
+ * Call counts so far, by gRPC status code. A request with a target starts the flood, and an empty one only reads the
+ * counts.
+ */
 export type FloodAnswer = Readonly<Record<number, number>>;
 
 const asIs = (bytes: Buffer): Buffer => bytes;
@@ -50,7 +53,7 @@ function flood(request: FloodRequest): void {
       client.makeUnaryRequest('/lastmile.v1.KeyUse/Sign', asIs, asIs, bytes, { deadline }, (error) => {
         const code = error?.code ?? 0;
         codes[code] = (codes[code] ?? 0) + 1;
-        // A callback of grpc-js may come in the same turn: no recursion.
+        // grpc-js may call back synchronously, so avoid recursion.
         setImmediate(next);
       });
     };

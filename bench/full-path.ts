@@ -8,28 +8,28 @@ import { ModuleTime } from './probe/module-time.ts';
 import type { Content, Load } from './scenarios.ts';
 import { verifyMicros } from './verify-time.ts';
 
-/** By role; workers together. */
+/** Values by process role. All token workers are summed. */
 export type ByRole = Readonly<Record<string, number>>;
 
 export interface FullPathSample extends Sample {
-  /** Microseconds of processor time for each operation, by role; the load generator is `load`. */
+  /** CPU microseconds per operation, by role. The load generator's role is `load`. */
   readonly cpuUsPerOperation: ByRole;
-  /** The same by role and kind of thread, such as `broker files`. */
+  /** The same, by role and thread kind, such as `broker files`. */
   readonly threadUsPerOperation: ByRole;
-  /** Voluntary context switches, by role and kind of thread; without the load generator. */
+  /** Voluntary context switches by role and thread kind, excluding the load generator. */
   readonly switchesPerOperation: ByRole;
-  /** The part of the workers' time that is spent in `C_SignInit` and `C_Sign`. */
+  /** Worker CPU time inside `C_SignInit` and `C_Sign`. */
   readonly moduleUsPerOperation: number;
-  /** One verification of P-256, right after the run. */
+  /** The cost of one P-256 verification, measured right after the run. */
   readonly verifyUs: number;
 }
 
-/** All of it: SDK, TLS, gateway, broker with policy, verification and a durable log, worker, token. */
+/** Benchmarks the full path: SDK, TLS, gateway, policy, result verification, durable audit log, worker and token. */
 export class FullPath {
   readonly #instance: RunningInstance;
   readonly #load: BenchChild<LoadRequest>;
   readonly #module: ModuleTime;
-  /** Results that were given out and found good. */
+  /** The number of results verified so far. */
   #checked = 0;
 
   private constructor(instance: RunningInstance, load: BenchChild<LoadRequest>, module: ModuleTime) {
@@ -38,7 +38,10 @@ export class FullPath {
     this.#module = module;
   }
 
-  /** @param program as of `startBenchInstance` @param prepare edits the instance's files before it starts */
+  /**
+   * @param program see `startBenchInstance`
+   * @param prepare edits the instance's files before it starts
+   */
   static async open(program?: string, prepare?: (directory: string) => Promise<unknown>): Promise<FullPath> {
     using unopened = new DisposableStack();
     const module = unopened.use(new ModuleTime());
@@ -65,7 +68,10 @@ export class FullPath {
     return this.#checked;
   }
 
-  /** Runs, stops the clock, and checks every result. @throws Error when one is wrong */
+  /**
+   * Runs a timed load, then verifies every result.
+   * @throws Error if a result is wrong
+   */
   async run(
     { key, algorithm }: FullPathKey,
     { mode, inFlight }: Load,
@@ -105,12 +111,12 @@ export class FullPath {
     return { ...sample, ...measured };
   }
 
-  /** What the broker said last, for whoever looks into failures. */
+  /** Returns the last lines of the broker's output, for diagnosing failures. */
   lastWords(lines: number): string {
     return this.#instance.output().trimEnd().split('\n').slice(-lines).join('\n');
   }
 
-  /** Median milliseconds of a refusal, for each key. */
+  /** Returns the median denial latency in milliseconds for each key. */
   refusals(keys: readonly string[], calls: number): Promise<readonly number[]> {
     return this.#load.request({ kind: 'refusals', keys, calls });
   }
@@ -120,7 +126,7 @@ export class FullPath {
     return brokerProcesses(this.#instance.pid);
   }
 
-  /** MiB of PSS, without the load generator. */
+  /** Returns PSS in MiB, excluding the load generator. */
   memory(): ByRole {
     return sums(this.processes.map(({ pid, role }) => [role, proportionalMib(pid)]));
   }

@@ -26,7 +26,7 @@ export type EchoClientRequest =
       readonly seconds: number;
     };
 
-/** As the SDK has for every call. */
+/** Matches the SDK's default deadline. */
 const DEADLINE_MS = 5000;
 
 let connected: Client | undefined;

@@ -5,7 +5,7 @@ import type { SignStreamRequest } from '../broker/proto/gen/lastmile/v1/SignStre
 import type { SignStreamResponse__Output } from '../broker/proto/gen/lastmile/v1/SignStreamResponse.ts';
 import { MESSAGE_BYTES } from './algorithms.ts';
 
-/** The messages of an ES256 signature as a client of the broker sends and gets them. */
+/** Defines the request and response of an ES256 signature, for the echo baseline. */
 export const UNARY = '/lastmile.v1.KeyUse/Sign';
 export const STREAM = '/lastmile.v1.KeyUse/SignStream';
 

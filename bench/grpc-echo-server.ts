@@ -8,7 +8,7 @@ export type EchoServerRequest = { readonly kind: 'listen' } & EchoEnd;
 
 const asIs = (bytes: Buffer): Buffer => bytes;
 const answer = codec<typeof RESPONSE, never>('lastmile.v1.SignResponse').encode(RESPONSE);
-/** Field 2, length-delimited: `signed` of SignStreamResponse, ready to be put behind a request id. */
+/** The encoded `signed` field of SignStreamResponse (field 2, length-delimited), to append after the request id. */
 const signed = Buffer.concat([Buffer.from([0x12, answer.length]), answer]);
 
 const server = new Server({ 'grpc.enable_channelz': 0 });
@@ -23,7 +23,7 @@ server.register(
   STREAM,
   (call: ServerDuplexStream<Buffer, Buffer>) => {
     call.on('data', (request: Buffer) => {
-      // Field 1 of both messages is the request id, and encoders write fields in their order: it goes back as it came.
+      // The request id is field 1 of both messages and is encoded first, so copy its bytes unchanged.
       call.write(Buffer.concat([request.subarray(0, 2 + request[1]!), signed]));
     });
     call.on('end', () => call.end());

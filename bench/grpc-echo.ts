@@ -4,15 +4,15 @@ import type { Sample } from './closed-loop.ts';
 import type { EchoClientRequest } from './grpc-echo-client.ts';
 import type { EchoServerRequest } from './grpc-echo-server.ts';
 
-/** One end of an echo. */
+/** The TLS credentials of the echo client or server. */
 export interface EchoEnd {
   readonly svid: IssuedPem;
   readonly trustBundle: string;
 }
 
 /**
- * The ceiling of the network edge: grpc-js at both ends of one TLS 1.3 connection with client certificates, and a
- * server that answers at once, without looking, with a message of the right size.
+ * The network baseline: grpc-js at both ends of one mutual TLS 1.3 connection. The server returns a fixed response of
+ * realistic size without parsing the request.
  */
 export class GrpcEcho {
   readonly #client: BenchChild<EchoClientRequest>;

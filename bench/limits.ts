@@ -5,7 +5,7 @@ import { SqliteWriter } from '../broker/state/tables/writes.ts';
 import type { Limit } from '../policy/decision.ts';
 import { short, table } from './table.ts';
 
-/** Microseconds for one `consume`. */
+/** The latency of one `consume` call. */
 export interface LimitsCost {
   readonly name: string;
   readonly p50Micros: number;
@@ -34,9 +34,9 @@ const THREE: readonly Limit[] = [
 ];
 
 /**
- * What it costs to count: three limits with room, three of which one refuses, three of which one is a fixed window, and
- * a budget for life (with its write to a file that is synced). `workloads` take turns; time passes as fast as requests
- * at 20,000 a second.
+ * Measures the limit counters in four cases: three limits with spare capacity, three of which one denies, three of
+ * which one has a fixed window, and a lifetime budget with its synced write. Requests cycle through `workloads`, and
+ * simulated time advances at 20,000 requests a second.
  */
 export async function measureLimits(
   options: { readonly rounds?: number; readonly workloads?: number; readonly stateFile?: string } = {},

@@ -1,10 +1,10 @@
 import { readdirSync, readFileSync } from 'node:fs';
 
-/** What the kernel knows of the processes under measurement. Linux only: elsewhere there is no /proc. */
+/** Reads CPU and memory statistics of the measured processes from /proc, so it works only on Linux. */
 
 export interface MeasuredProcess {
   readonly pid: number;
-  /** `broker`, or the role that the broker gave its child: `gateway`, `control-gateway`, `token-worker`. */
+  /** `broker`, or a child's role, such as `gateway`, `control-gateway` or `token-worker`. */
   readonly role: string;
 }
 
@@ -20,20 +20,26 @@ export function brokerProcesses(brokerPid: number): readonly MeasuredProcess[] {
   ];
 }
 
-/** `helpers`: V8's, which collect garbage and compile. `files`: libuv's, which in a worker call the module. */
+/**
+ * `helpers` are V8's GC and compiler threads. `files` are libuv's pool threads, which call the PKCS#11 module in a
+ * worker.
+ */
 export const THREAD_KINDS = ['main', 'verification', 'files', 'helpers', 'other'] as const;
 export type ThreadKind = (typeof THREAD_KINDS)[number];
 
 export interface ThreadUse {
   readonly id: number;
   readonly kind: ThreadKind;
-  /** Processor time since the thread began. */
+  /** CPU time since the thread started. */
   readonly micros: number;
-  /** How often it has gone to sleep of its own accord. */
+  /** Voluntary context switches. */
   readonly switches: number;
 }
 
-/** Those that live now. @throws when the process has gone */
+/**
+ * Returns the live threads.
+ * @throws if the process has exited
+ */
 export function threadsOf(pid: number): readonly ThreadUse[] {
   return readdirSync(`/proc/${pid}/task`).flatMap((id) => {
     const [status, schedstat] = ['status', 'schedstat'].map((name) =>
@@ -43,7 +49,7 @@ export function threadsOf(pid: number): readonly ThreadUse[] {
   });
 }
 
-/** Of /proc/PID/task/ID/status and schedstat, whose first number is nanoseconds on a processor. */
+/** Parses /proc/PID/task/ID/status and schedstat, whose first field is CPU time in nanoseconds. */
 export function parseThread(status: string, schedstat: string): ThreadUse {
   const field = (name: string): string => new RegExp(`^${name}:\\s+(.*)$`, 'm').exec(status)?.[1] ?? '';
   return {
@@ -54,19 +60,19 @@ export function parseThread(status: string, schedstat: string): ThreadUse {
   };
 }
 
-/** The kernel keeps 15 characters. */
+/** The kernel truncates thread names to 15 characters. */
 const KINDS_BY_NAME: Readonly<Record<string, ThreadKind>> = {
   'signature-verif': 'verification',
   'libuv-worker': 'files',
   'node-V8Worker': 'helpers',
 };
 
-/** Processor time of all threads that live now. */
+/** Returns the CPU time of all live threads. */
 export function cpuMs(pid: number): number {
   return threadsOf(pid).reduce((sum, { micros }) => sum + micros, 0) / 1000;
 }
 
-/** Resident memory, a page that several processes share counted in equal parts (PSS). */
+/** Returns the proportional set size (PSS), which divides shared pages among their processes. */
 export function proportionalMib(pid: number): number {
   return mibOf(pid, 'smaps_rollup', 'Pss');
 }
@@ -87,19 +93,22 @@ function readIfThere(path: string): string | undefined {
   try {
     return readFileSync(path, 'latin1');
   } catch (error) {
-    // It ended between the listing and the reading.
+    // The process or thread exited after it was listed.
     if (error instanceof Error && 'code' in error && (error.code === 'ENOENT' || error.code === 'ESRCH'))
       return undefined;
     throw error;
   }
 }
 
-/** Of a line of /proc/PID/stat. The command's name stands in parentheses and may itself hold blanks and parentheses. */
+/**
+ * Returns the parent id from a /proc/PID/stat line. The parenthesised command name may itself contain spaces and
+ * parentheses.
+ */
 export function parentIn(line: string): number {
   return Number(line.slice(line.lastIndexOf(')') + 2).split(' ')[1]);
 }
 
-/** The broker's children carry their role as JSON in their last argument. */
+/** The broker passes each child's role as JSON in the last argument. */
 export function roleOf(cmdline: string): string {
   const last = cmdline.split('\0').findLast((argument) => argument !== '') ?? '';
   try {

@@ -9,8 +9,8 @@ import type { Content } from './scenarios.ts';
 import { median } from './statistics.ts';
 
 /**
- * A workload: one process, one connection, the SDK as everybody uses it. What comes back during a run is kept and
- * checked when the clock has stopped.
+ * Generates load from one process over one connection, through the ordinary SDK. Results are stored during a run and
+ * verified after the timing ends.
  */
 export type LoadRequest =
   | {
@@ -38,12 +38,12 @@ interface Kept {
 }
 
 let connected: LastmileClient | undefined;
-/** For what is not measured: it may try again. */
+/** A client with retries, for calls that are not measured. */
 let checker: LastmileClient | undefined;
 let run: Run | undefined;
 let kept: Kept[] = [];
 let nextNumber = 0;
-/** Where a key cannot be replicated each token has its own, and any of them may have signed. */
+/** If a key cannot be replicated, each token has its own key pair, and any of them may have signed. */
 const publicKeys = new Map<string, readonly KeyObject[]>();
 
 function theClient(): LastmileClient {
@@ -52,7 +52,7 @@ function theClient(): LastmileClient {
 }
 
 async function open({ options, signingKeys }: Extract<LoadRequest, { kind: 'connect' }>): Promise<void> {
-  // A failure in a run is counted, not smoothed over.
+  // Disable retries, so that every failure is counted.
   connected = await connect({ ...options, maxAttempts: 1 });
   checker = await connect(options);
   for (const key of signingKeys) {
@@ -64,7 +64,7 @@ async function open({ options, signingKeys }: Extract<LoadRequest, { kind: 'conn
   }
 }
 
-/** No two operations have the same input, so that a result which belongs to another request is found out. */
+/** Each operation has a unique input, so that a result delivered to the wrong request is detected. */
 function inputOf(number: number, bytes: number): Buffer {
   const input = Buffer.alloc(bytes, 'lastmile');
   input.writeUInt32BE(number, 0);
@@ -109,11 +109,11 @@ async function load(request: Run): Promise<Sample> {
   return sample;
 }
 
-/** Threads of the pool verify, and the broker decrypts: so many at a time. */
+/** Concurrency of the checks: signature verification on the thread pool, or decryption by the broker. */
 const CHECKS_AT_ONCE = 64;
 const verifyOnPool = promisify(verify);
 
-/** @throws Error at the first result that is not what was asked for */
+/** @throws Error at the first wrong result */
 async function check(): Promise<number> {
   const checked = kept;
   kept = [];
@@ -131,7 +131,7 @@ async function check(): Promise<number> {
   return checked.length;
 }
 
-/** By its node:crypto name; Ed25519 has none of its own. */
+/** Returns the node:crypto hash name. Not used for Ed25519. */
 const hashOf = (algorithm: FullPathAlgorithm): string => (algorithm === 'ES384' ? 'sha384' : 'sha256');
 
 async function verifies(
@@ -158,8 +158,9 @@ async function opens(key: string, { number, result }: Kept): Promise<boolean> {
 }
 
 /**
- * The median time of a refusal for each key, in milliseconds; one call at a time, and in each turn another order, so
- * that none follows the same one always. @throws Error when they can be told apart by what they say
+ * Returns the median denial latency in milliseconds for each key. Calls are sequential, and the order rotates to avoid
+ * bias.
+ * @throws Error if the denials differ in code, reason or message
  */
 async function refusals({ keys, calls }: Extract<LoadRequest, { kind: 'refusals' }>): Promise<number[]> {
   const times = keys.map((): number[] => []);

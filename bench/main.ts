@@ -61,13 +61,13 @@ const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds
 `;
 
 const MILLION = 1_000_000;
-/** By then heaps and caches have their size. */
+/** By this point heaps and caches have reached their steady size. */
 const SETTLED_OPERATIONS = 200_000;
 const REFUSED_CALLS = 10_000;
-/** Lines of the broker's log that are shown when requests failed. */
+/** Lines of the broker's log to print if requests failed. */
 const LAST_WORDS = 5;
 const WARM_UP_SECONDS = 0.4;
-/** Results of one slice are kept until they are checked. */
+/** Bounds the results that are held in memory until they are checked. */
 const SLICE_SECONDS = 3;
 
 const { values: flags } = parseArgs({
@@ -91,10 +91,10 @@ for (const signal of ['SIGINT', 'SIGTERM'] as const) {
   process.once(signal, () => interrupted.abort(new Error(`ended by ${signal}`)));
 }
 
-// Whoever reads the output may leave first (`| head`): what was started is ended all the same.
+// The reader may close the pipe early (`| head`). Child processes must still be stopped.
 process.stdout.on('error', (error) => interrupted.abort(error));
 
-/** Each starts what it needs. */
+/** Benchmarks that start their own fixtures. */
 const STANDALONE_PARTS: Readonly<
   Record<string, (signal: AbortSignal, sized: Sized, program: string | undefined) => Promise<readonly Row[]>>
 > = {
@@ -120,7 +120,7 @@ const STANDALONE_PARTS: Readonly<
   ...AUDIT_PARTS,
 };
 
-/** What is started only when something needs it. */
+/** Shared fixtures, started only if a selected scenario needs them. */
 interface Parts {
   readonly raw: RawPkcs11 | undefined;
   readonly workerPath: WorkerPath | undefined;
@@ -137,7 +137,7 @@ function progress(text: string): void {
 }
 
 function isWanted(name: string): boolean {
-  // One needs PostgreSQL; the other root and a container engine, and it builds for minutes.
+  // `cluster` needs PostgreSQL. `container` needs root and a container engine, and builds for minutes.
   if (flags.only === undefined) return name !== 'cluster' && name !== 'container';
   return flags.only.some((wanted) => name.includes(wanted));
 }
@@ -158,7 +158,7 @@ async function main(): Promise<void> {
   );
   if (scenarios.length + others.length === 0)
     throw new Error(`nothing is called ${flags.only?.join(' or ')}`);
-  // Token, instance and log all go where TMPDIR says.
+  // The tokens, the instance and the audit log all go under TMPDIR.
   const place = realFileSystem();
   process.env.TMPDIR = place;
   const fsync = fsyncMs(place);
@@ -188,7 +188,7 @@ async function main(): Promise<void> {
     try {
       more.push(...(await measure(interrupted.signal, sized, program)));
     } catch (error) {
-      // What the other parts have measured in half an hour is not lost with it.
+      // One failed benchmark must not discard the results of the others.
       if (interrupted.signal.aborted) throw error;
       broken.push(`${name} could not be measured: ${error instanceof Error ? error.stack : error}`);
     }
@@ -222,7 +222,7 @@ async function main(): Promise<void> {
   }
 }
 
-/** `--profile` and `--slowest`, which slow down what they look at. */
+/** Runs `--profile` and `--slowest`. Both slow down the broker, so no measures are reported. */
 async function lookInside(scenarios: readonly Scenario[], seconds: number): Promise<void> {
   const { profile, slowest } = flags;
   if (profile !== undefined && !PROFILED_ROLES.includes(profile))
@@ -285,7 +285,7 @@ async function takeRounds(
   const samples = new Map<string, Sample[]>();
   progress('warming up');
   await warmCompilers(parts.echo, parts.full, interrupted.signal);
-  // Round 0 warms up what is each scenario's own, and is thrown away.
+  // Round 0 warms up each scenario and is discarded.
   for (let round = 0; round <= rounds; round += 1) {
     for (const scenario of scenarios) {
       interrupted.signal.throwIfAborted();
@@ -321,7 +321,7 @@ function take(parts: Parts, scenario: Scenario, seconds: number): Promise<Sample
   }
 }
 
-/** Whoever is refused must not learn from the time it took whether there is such a key. */
+/** The latency of a denial must not reveal whether the key exists. */
 async function refusalRows(full: FullPath): Promise<readonly Row[]> {
   progress('refusals');
   const pair = await full.refusals([FORBIDDEN_KEY, UNKNOWN_KEY], REFUSED_CALLS);
@@ -346,7 +346,7 @@ async function memoryRows(full: FullPath): Promise<readonly Row[]> {
     }
     return { operations: full.checkedResults, memory: full.memory() };
   };
-  // Two looks, with work between them: what grows does so from one to the other.
+  // Take two samples with work between them, to measure growth.
   const first = await goOnTo(flags.long ? SETTLED_OPERATIONS : 0);
   const { operations, memory } = await goOnTo(Math.max(flags.long ? MILLION : 0, first.operations + 1));
   const mib = total(memory);

@@ -1,4 +1,7 @@
-/** The longest time without a success while the module of the only serving token is swapped. A failed request ends the run. */
+/**
+ * Measures the longest gap between successes while the only serving token's module is swapped. Any failed request
+ * aborts the run.
+ */
 
 import { installNextVersion, ownModule, runTokens } from '../test/fakes/changing-tokens.ts';
 import { startInstance } from '../test/fakes/instance.ts';
@@ -12,7 +15,7 @@ export async function moduleSwapRows(signal: AbortSignal): Promise<readonly Row[
   using module = ownModule();
   const instance = await startInstance({ prepare: async (directory) => module.configure(directory) });
   try {
-    // One attempt: what the SDK would make good is not the broker's.
+    // Disable SDK retries, which would hide the broker's failures.
     await using client = await workload(instance, 'payments', { maxAttempts: 1 });
     await runTokens(instance.directory, 'drain b --wait');
     let [last, longest, isOver] = [0, 0, false];

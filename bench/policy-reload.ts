@@ -1,4 +1,4 @@
-/** How long the broker's event loop stands still while a policy of ten thousand rules replaces another, under load. */
+/** Measures the longest event loop stall while the broker reloads a policy of 10,000 rules under load. */
 
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';

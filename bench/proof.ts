@@ -1,4 +1,4 @@
-/** The processor time that `proof: required` adds to a request in the broker, in P-256 verifications. */
+/** Measures the broker CPU time that `proof: required` adds to a request, in units of one P-256 verification. */
 
 import { createPrivateKey, generateKeyPairSync } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -50,12 +50,15 @@ export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
       : rawCall(raw, PATH, proven, undefined, { 'lastmile-proof': proof });
   const { nonce } = (await send(unaryProof({ ...own, now: Date.now() }, proven))).metadata;
   const newProof = (): string => unaryProof({ ...own, nonce, now: Date.now() }, proven);
-  /** Right in all but its signature, which is a stranger's. */
+  /** A proof that is valid except that another key signed it. */
   const forged = (): string => {
     const signed = newProof().replace(/\.[^.]*$/, '');
     return `${signed}.${signWithKey(stranger.privateKey, Buffer.from(signed)).toString('base64url')}`;
   };
-  /** Proofs are made beforehand: a slower client means smaller batches, which cost the broker more with or without proofs. */
+  /**
+   * Proofs are generated in advance. A slower client would cause smaller batches, which cost the broker more regardless
+   * of proofs.
+   */
   const brokerUs = async (proofs: readonly string[]): Promise<number> => {
     const before = cpuMs(instance.pid);
     let left = CALLS;

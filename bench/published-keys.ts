@@ -1,6 +1,6 @@
 /**
- * What the publication gateway answers with a key set, against a bare `node:https` server in one process with the same bytes
- * and TLS settings. Connections are kept; each has one request under way.
+ * Compares the publication gateway's JWKS throughput with a single-process `node:https` server that has the same
+ * response and TLS settings. Connections are kept alive, with one request in flight on each.
  */
 
 import { once } from 'node:events';
@@ -22,7 +22,7 @@ const DOCUMENT = {
   path: '/bench/jwks.json',
   type: 'application/jwk-set+json',
   maxAgeSeconds: 300,
-  // As long as ten EC keys.
+  // The size of ten EC keys.
   body: JSON.stringify({ keys: 'x'.repeat(2_100) }),
 };
 
@@ -78,7 +78,7 @@ export async function publishedKeysRows(signal: AbortSignal): Promise<readonly R
   ];
 }
 
-/** Clients that cost little: an answer has come when as many bytes have as the first one had. */
+/** Low-overhead HTTP clients. A response is complete when it has as many bytes as the first one. */
 class Clients {
   readonly #sockets: readonly TLSSocket[];
   readonly #request: string;
@@ -106,7 +106,7 @@ class Clients {
     return new Clients(sockets, request, answer);
   }
 
-  /** Those that the document came with: names and values in turns, without what Node adds by itself. */
+  /** The first response's headers as alternating names and values, without those that Node adds. */
   get headers(): readonly string[] {
     const [head = ''] = this.#answer.split('\r\n\r\n');
     return head

@@ -14,8 +14,8 @@ import { serveParent } from './child.ts';
 import { runClosedLoop, type Sample } from './closed-loop.ts';
 
 /**
- * pkcs11js as its own documentation has it: *Init, then the single-part call on the thread pool. No queue, no
- * frames, none of the product's code: what is measured here is what nobody on top of pkcs11js can exceed.
+ * Calls pkcs11js directly, as its documentation shows: `*Init`, then the single-part call on the thread pool. It uses
+ * no product code, so the result is an upper bound for any program built on pkcs11js.
  */
 export type RawRequest =
   | {
@@ -28,7 +28,7 @@ export type RawRequest =
   | {
       readonly kind: 'run';
       readonly algorithm: BenchAlgorithm;
-      /** At most as many as there are sessions. */
+      /** At most the number of sessions. */
       readonly inFlight: number;
       readonly seconds: number;
     };
@@ -40,7 +40,7 @@ interface BoundKey extends BenchKey {
   readonly handle: Buffer;
 }
 
-/** One of the module's sessions with buffers of its own: a pool thread reads and writes them. */
+/** A PKCS#11 session with its own buffers, which a pool thread reads and writes. */
 interface Lane {
   readonly session: Buffer;
   readonly input: Buffer;
@@ -113,7 +113,7 @@ type Settled = (error: Error | null, result: Buffer) => void;
 function start(native: pkcs11js.PKCS11, lane: Lane, key: BoundKey, settled: Settled): void {
   const { session, input, output } = lane;
   if (key.algorithm === 'A256GCM') {
-    // A counter: random bytes cost something, and are no part of this ceiling.
+    // Use a counter as the IV, to keep the cost of random bytes out of the baseline.
     lane.iv.writeUInt32LE((lane.iv.readUInt32LE(0) + 1) >>> 0, 0);
     native.C_EncryptInit(session, gcm(lane.iv), key.handle);
     native.C_Encrypt(session, input, output, settled);
@@ -129,7 +129,7 @@ const SIGNING = {
   RS256: pkcs11js.CKM_RSA_PKCS,
 } as const;
 
-/** The broker hashes before it asks a worker; so the bytes that the mechanism takes are simply there here. */
+/** Returns the prepared mechanism input. Hashing is excluded, because the broker does it before calling a worker. */
 function signed(algorithm: Exclude<BenchAlgorithm, 'A256GCM'>, input: Buffer): Buffer {
   const bytes = { ES256: 32, Ed25519: MESSAGE_BYTES, RS256: SHA256_DIGEST_INFO.length + 32 }[algorithm];
   return input.subarray(0, bytes);
@@ -140,7 +140,7 @@ function gcm(iv: Buffer): never {
   return { mechanism: pkcs11js.CKM_AES_GCM, parameter } as never;
 }
 
-/** The last result of each session is looked at: a ceiling of failures would be high. */
+/** Verifies a session's last result, because fast failures would inflate the baseline. */
 function check(native: pkcs11js.PKCS11, lane: Lane, { algorithm, handle, publicKey }: BoundKey): void {
   const { session, input, lastResult } = lane;
   if (algorithm === 'A256GCM') {

@@ -6,8 +6,8 @@ import type { Sample } from './closed-loop.ts';
 import type { RawRequest } from './raw-pkcs11-process.ts';
 
 /**
- * The ceiling of the token itself: pkcs11js and nothing of ours, with as many sessions and threads as the broker's
- * workers have together, once in one process and once in one process for each token.
+ * The token baseline: plain pkcs11js with as many sessions and threads as all the broker's workers. It runs either in
+ * one process or in one process per token.
  */
 export class RawPkcs11 {
   readonly #single: BenchChild<RawRequest>;
@@ -42,7 +42,7 @@ export class RawPkcs11 {
     };
   }
 
-  /** One operation at a time: what the token adds to a request that meets no other. */
+  /** Runs one operation at a time, to measure the token's latency without contention. */
   alone(algorithm: BenchAlgorithm, seconds: number): Promise<Sample> {
     return this.#single.request({ kind: 'run', algorithm, inFlight: 1, seconds });
   }
@@ -55,7 +55,7 @@ export class RawPkcs11 {
 async function openProcess({ token, keys }: BenchToken, sessions: number): Promise<BenchChild<RawRequest>> {
   const child = new BenchChild<RawRequest>(new URL('raw-pkcs11-process.ts', import.meta.url), {
     cwd: token.directory,
-    // One thread more than sessions, as a worker has.
+    // One more thread than sessions, as in a worker.
     env: { SOFTHSM2_CONF: 'softhsm2.conf', UV_THREADPOOL_SIZE: String(sessions + 1) },
   });
   await child.request({ kind: 'open', module: MODULE, token, keys, sessions });

@@ -3,10 +3,13 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { percentile } from './statistics.ts';
 
-/** statfs(2): file systems in memory, on which fsync costs nothing and means nothing. */
+/** The statfs(2) types of in-memory file systems, on which fsync is a no-op. */
 const IN_MEMORY: ReadonlySet<number> = new Set([0x01021994 /* tmpfs */, 0x858458f6 /* ramfs */]);
 
-/** The first of the usual places that is on a disk. @throws Error when none is */
+/**
+ * Returns the first usual temporary directory that is on a disk.
+ * @throws Error if all are in memory
+ */
 export function realFileSystem(): string {
   const places = [tmpdir(), '/var/tmp', process.cwd()];
   const found = places.find((place) => !IN_MEMORY.has(statfsSync(place).type));
@@ -17,7 +20,7 @@ export function realFileSystem(): string {
 
 const WRITES = 200;
 
-/** The median time of a small append and its fdatasync's stronger sister, in milliseconds: what one group commit waits for. */
+/** Returns the median milliseconds of a small append and fsync, which approximates one group commit (an fdatasync). */
 export function fsyncMs(place: string): number {
   const directory = mkdtempSync(join(place, 'lastmile-fsync-'));
   try {

@@ -8,10 +8,10 @@ import { median, rate, ratio, summarise } from './statistics.ts';
 import { short, table } from './table.ts';
 import { judge, type Row, TARGETS } from './targets.ts';
 
-/** Samples by the name of their scenario, one for each round. */
+/** Samples by scenario name, one per round. */
 export type Samples = ReadonlyMap<string, readonly Sample[]>;
 
-/** Everything that follows from the samples. */
+/** Derives all measures from the samples. */
 export function rowsOf(samples: Samples): readonly Row[] {
   return [
     ...SCENARIOS.flatMap((scenario) => scenarioRows(scenario, samples.get(scenario.name) ?? [])),
@@ -56,7 +56,7 @@ function cpuRows(name: string, samples: readonly FullPathSample[]): readonly Row
   ];
 }
 
-/** What Lastmile itself costs, in numbers that no machine's speed changes. */
+/** Reports Lastmile's own overhead in units that do not depend on machine speed. */
 function ownCostRows(samples: Samples): readonly Row[] {
   const row = (measure: string, scenario: string, unit: string, of: (sample: FullPathSample) => number) => {
     const taken = samples.get(scenario) as readonly FullPathSample[] | undefined;
@@ -107,7 +107,7 @@ function ceilingRows(samples: Samples): readonly Row[] {
   return rows;
 }
 
-/** The better of the two ways to use the same sessions: one process, or one for each token. */
+/** Returns the faster baseline: one process, or one process per token. */
 export function rawCeiling(samples: Samples, algorithm: FullPathAlgorithm): readonly Sample[] | undefined {
   const prefix = `raw_${algorithm.toLowerCase()}`;
   const [one, two] = [samples.get(`${prefix}_one_process`), samples.get(`${prefix}_two_processes`)];
@@ -115,7 +115,7 @@ export function rawCeiling(samples: Samples, algorithm: FullPathAlgorithm): read
   return median(one.map(rate)) > median(two.map(rate)) ? one : two;
 }
 
-/** What is ours of a single request: neither the network's nor the token's. */
+/** Reports the latency that Lastmile adds to a single request, excluding the network and the token. */
 function addedLatencyRows(samples: Samples): readonly Row[] {
   const [full, echo, raw] = ['es256_unary1', 'echo_unary1', 'raw_es256_alone'].map((name) =>
     samples.get(name),
@@ -128,7 +128,7 @@ function addedLatencyRows(samples: Samples): readonly Row[] {
   ];
 }
 
-/** Median, and what the rounds differed by: a wide range means that the machine was busy with something else. */
+/** Shows the median and the range across rounds. A wide range indicates other load on the machine. */
 export function scenarioTable(samples: Samples, rows: readonly Row[]): string {
   const value = (measure: string) => short(rows.find((row) => row.measure === measure)?.value);
   const lines = SCENARIOS.flatMap(({ name }) => {
@@ -155,7 +155,7 @@ export function scenarioTable(samples: Samples, rows: readonly Row[]): string {
 
 const CPU_ROLES = ['broker', 'gateway', 'token_worker', 'load'];
 
-/** By their names in measures, and in the table. */
+/** Maps thread names in measures to column headings. */
 const THREADS = {
   broker_main: 'broker',
   broker_verification: 'verifying',
@@ -168,7 +168,7 @@ const THREADS = {
   module: 'in C_Sign',
 };
 
-/** For each operation of the full path: microseconds of processor time and, in brackets, voluntary switches. */
+/** Shows CPU microseconds per full-path operation, with voluntary context switches in parentheses. */
 export function threadTable(rows: readonly Row[]): string {
   const values = new Map(rows.map(({ measure, value }) => [measure, value]));
   const lines = SCENARIOS.filter(({ name }) => values.has(`${name}_cpu_us_per_op_module`)).map(({ name }) => [

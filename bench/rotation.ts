@@ -7,8 +7,8 @@ import { countOf, median, percentile } from './statistics.ts';
 import type { Row } from './targets.ts';
 
 /**
- * What workloads notice of a rotation: one whole broker, the same load with and without keys that are replaced, in turns, so that
- * the machine is the same for both; and how soon a client that watches has the next version.
+ * Measures how key rotation affects workloads, by alternating the same load with and without rotations. Also measures
+ * how quickly a watching client learns of a new version.
  */
 
 const SIGNED = 'payments/jwt';
@@ -62,7 +62,7 @@ function slice(client: LastmileClient): Promise<Sample> {
   );
 }
 
-/** Resolves when the versions before make nothing more. */
+/** Rotates the keys and resolves when all rotations have finished. */
 async function replaceAll(admin: ControlClient): Promise<void> {
   const asked = { reason: REASON, overlapSeconds: 0, keepSeconds: 0 };
   await Promise.all(REPLACED.map((key) => admin.admin('RotateKey', { ...asked, key })));
@@ -74,7 +74,7 @@ function p999(samples: readonly Sample[]): number {
   return percentile(Float64Array.from(all).sort(), 0.999);
 }
 
-/** From the operator's answer to the client's knowing, in calls that ask for no key use. */
+/** Returns the delay from the admin response to the client's notification, in units of one `listKeys` round trip. */
 async function watchedRoundTrips(client: LastmileClient, admin: ControlClient): Promise<number> {
   const watched = client.watchKeys({ keys: [SIGNED] });
   await watched.next();

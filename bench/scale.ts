@@ -1,7 +1,7 @@
 /**
- * Writes the last section of docs/reference/performance.md, and its plot, from the figures in scale.json.
+ * Generates the last section of docs/reference/performance.md, and its plot, from the figures in scale.json.
  *
- *   node bench/scale.ts [FILE]   FILE, of `npm run bench -- --json`, replaces those figures first
+ *   node bench/scale.ts [FILE]   FILE, from `npm run bench -- --json`, first replaces those figures
  */
 
 import { readFileSync, writeFileSync } from 'node:fs';
@@ -12,7 +12,7 @@ const HEADING = '## Attestation at scale';
 const STARTS_PER_DAY = 12e9;
 const DAY_S = 86_400;
 const CORES = 2;
-/** The share of its processors that a broker is planned to use; the rest is for peaks and for brokers that are away. */
+/** Planned CPU utilisation. The rest is headroom for peaks and broker outages. */
 const LOAD = 0.5;
 /** The SDK renews after half of the default `credential_lifetime`. */
 const RENEWAL_MINUTES = 5;
@@ -28,7 +28,7 @@ function figure(rows: readonly Row[], name: string): number {
   return value;
 }
 
-/** For workloads that each live `minutes`. */
+/** Estimates the fleet for workloads that each live for `minutes`. */
 export function estimate(rows: readonly Row[], startsPerDay: number, minutes: number) {
   const starts = startsPerDay / DAY_S;
   const renewals = starts * (Math.ceil(minutes / RENEWAL_MINUTES) - 1);
@@ -135,7 +135,7 @@ function plot(rows: readonly Row[]): string {
   ].join('\n')}\n</svg>\n`;
 }
 
-/** Content by path relative to this folder, for the figures in `source`. */
+/** Returns the generated files for the figures in `source`, keyed by path relative to this folder. */
 export function scaleFiles(
   source: string | URL = new URL('scale.json', import.meta.url),
 ): Record<string, string> {

@@ -1,7 +1,7 @@
 import type { BenchAlgorithm } from './algorithms.ts';
 import { FULL_PATH_KEYS } from './bench-instance.ts';
 
-/** What is measured in every round, in the order of a round: what is compared stands close together. */
+/** One measurement in each round. Scenarios that are compared run next to each other. */
 export type Scenario = { readonly name: string } & (
   | {
       readonly part: 'raw';
@@ -15,7 +15,7 @@ export type Scenario = { readonly name: string } & (
 
 export type FullScenario = Extract<Scenario, { readonly part: 'full' }>;
 
-/** What a request to sign holds. */
+/** The kind of input in a sign request. */
 export type Content = 'message' | 'digest';
 
 export interface Load {
@@ -31,15 +31,15 @@ export const LOADS: readonly Load[] = [
   { mode: 'stream', inFlight: 256 },
 ];
 
-/** Where a digest is compared with a message. */
+/** The load under which digest signing is compared with message signing. */
 const DIGEST_LOAD: Load = LOADS[2]!;
 
-/** As in the names of measures: `unary64`. */
+/** Returns the load's part of a measure name, such as `unary64`. */
 export function loadName({ mode, inFlight }: Load): string {
   return `${mode}${inFlight}`;
 }
 
-/** `es256`, and `es256_verify_never` for the key whose signatures are not verified. */
+/** Returns a prefix such as `es256`, or `es256_verify_never` for the key with `verify: never`. */
 export function keyPrefix(keyIndex: number): string {
   const { algorithm, verify } = FULL_PATH_KEYS[keyIndex]!;
   return `${algorithm.toLowerCase()}${verify === 'never' ? '_verify_never' : ''}`;

@@ -7,12 +7,12 @@ import { policyOf, questionsOf } from './decisions.ts';
 import type { Row } from './targets.ts';
 
 /**
- * A million recorded decisions put to a policy of 1,000 rules, each with three limits, a window and a condition: from
- * the bytes of entry bundles, as `policy simulate` reads them. Reading files or asking a broker is not in it.
+ * Replays a million recorded decisions against a policy of 1,000 rules, each with three limits, a window and a
+ * condition. It starts from entry bundle bytes, as `policy simulate` does, and excludes file and network I/O.
  */
 const ENTRIES = 1_000_000;
 const RULES = 1000;
-/** Made beforehand and read again and again: making a million entries costs more than replaying them. */
+/** Bundles are generated once and reused, because generating a million entries costs more than replaying them. */
 const BUNDLES = 64;
 
 function bundles(): readonly Buffer[] {
@@ -22,7 +22,7 @@ function bundles(): readonly Buffer[] {
       Array.from({ length: TILE_WIDTH }, (_, i) => {
         const leaf = bundle * TILE_WIDTH + i;
         const { circumstances, ...question } = questions[leaf % questions.length]!;
-        // One request of a hundred was refused, for another key: it stays refused.
+        // 1 in 100 requests names another key. It was denied and is denied again.
         const isRefused = leaf % 100 === 0;
         const now = circumstances!.now + leaf * 50;
         const entry = Buffer.from(
@@ -61,7 +61,7 @@ function bundles(): readonly Buffer[] {
   );
 }
 
-/** @throws Error when not every entry was replayed */
+/** @throws Error if an entry was not replayed */
 export async function simulationRows(entries: number = ENTRIES): Promise<readonly Row[]> {
   const generated = bundles();
   let reads = 0;

@@ -3,10 +3,10 @@ import { FaultyTokens } from '../test/fault/tokens/harness.ts';
 import type { Row } from './targets.ts';
 
 /**
- * A token as a network HSM is: 2 ms an operation, sixteen at once whoever else asks, and no processor time of ours. How
- * much of that capacity was used, by the module's own clock, with more work at hand than it can do. Pool, supervisor,
- * pipe and worker; MACs, so that the processors are not what is measured. Sessions as docs/guides/size-pools.md has it;
- * `slow_token_session_use` is with no more of them than the token works on at once.
+ * Measures how fully the broker uses a simulated network HSM (2 ms per operation, 16 at once, no local CPU) under
+ * overload, by the module's own clock. It covers the pool, supervisor, pipe and worker, and uses MACs so that CPU is
+ * not the bottleneck. The session count follows docs/guides/size-pools.md, except that `slow_token_session_use` has no
+ * spare sessions.
  */
 
 const CAPACITY = 16;
@@ -50,7 +50,7 @@ async function measured(
   }
 }
 
-/** `look` is called while everything is still busy. */
+/** Calls `look` at the end of the period, while the load is still running. */
 async function keepBusy(
   all: FaultyTokens,
   seconds: number,

@@ -25,7 +25,7 @@ const clone = [node, join(import.meta.dirname, '../deploy/launcher/lastmile.cjs'
 const installed = [node, installedPath];
 const baseline = [process.execPath, join(baselinePath, 'broker/main.ts')];
 
-/** Seconds of user and system time, child processes included. */
+/** Returns user and system CPU seconds, including child processes. */
 function cpuSeconds(command: Command): number {
   const script = 'TIMEFORMAT="%3U %3S"; time "$@" >/dev/null';
   const { status, stderr } = spawnSync('bash', ['-c', script, 'bash', ...command], { encoding: 'utf8' });
@@ -34,7 +34,7 @@ function cpuSeconds(command: Command): number {
   return user! + system!;
 }
 
-/** The same for a running process and all its descendants, living or ended. */
+/** Returns the CPU seconds of a running process and all its descendants, including those that have exited. */
 function treeSeconds(pid: string): number {
   const ticks = readFileSync(`/proc/${pid}/stat`, 'utf8').split(') ')[1]!.split(' ').slice(11, 15);
   const children = readFileSync(`/proc/${pid}/task/${pid}/children`, 'utf8').match(/\d+/g) ?? [];

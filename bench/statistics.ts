@@ -1,10 +1,10 @@
 import type { Sample } from './closed-loop.ts';
 
-/** What several samples of the same thing, taken in different rounds, come to. */
+/** A summary of one scenario's samples across rounds. */
 export interface Summary {
   /** The median of the rounds. */
   readonly operationsPerSecond: number;
-  /** Over the operations of all rounds together. */
+  /** Percentiles over the operations of all rounds. */
   readonly p50Ms: number;
   readonly p99Ms: number;
   readonly p999Ms: number;
@@ -36,8 +36,8 @@ export function rate(sample: Sample): number {
 }
 
 /**
- * How much of the ceiling the path reaches: the median over the rounds of what they reached side by side. A minute
- * in which the machine was slow slows both, and so does not count.
+ * Returns the median of the per-round ratios of `path` to its baseline. Pairing by round cancels out periods in which
+ * the machine was slow.
  */
 export function ratio(path: readonly Sample[], ceiling: readonly Sample[]): number {
   const rounds = Math.min(path.length, ceiling.length);
@@ -48,7 +48,7 @@ export function countOf(failures: Readonly<Record<string, number>>): number {
   return Object.values(failures).reduce((sum, count) => sum + count, 0);
 }
 
-/** NaN of nothing. Of an even number: the mean of the two in the middle. */
+/** Returns NaN for an empty list, and the mean of the middle two for an even count. */
 export function median(values: readonly number[]): number {
   const sorted = [...values].sort((a, b) => a - b);
   const middle = sorted.length / 2;
@@ -56,7 +56,7 @@ export function median(values: readonly number[]): number {
   return sorted.length === 0 ? Number.NaN : (sorted[middle - 1]! + sorted[middle]!) / 2;
 }
 
-/** Nearest rank. `sorted` is ascending; NaN of nothing. */
+/** Returns the nearest-rank percentile of an ascending array, or NaN if it is empty. */
 export function percentile(sorted: Float64Array, share: number): number {
   if (sorted.length === 0) return Number.NaN;
   return sorted[Math.max(0, Math.ceil(share * sorted.length) - 1)]!;

@@ -1,4 +1,4 @@
-/** A table for a terminal: the first column to the left, all others to the right. */
+/** Formats a text table with the first column left-aligned and the others right-aligned. */
 export function table(header: readonly string[], lines: readonly (readonly string[])[]): string {
   const all = [header, ...lines];
   const widths = header.map((_, column) => Math.max(...all.map((line) => line[column]?.length ?? 0)));
@@ -15,7 +15,7 @@ export function table(header: readonly string[], lines: readonly (readonly strin
     .join('\n');
 }
 
-/** Three significant digits, or whole numbers above a hundred; `-` for what was not measured. */
+/** Formats a number with no decimals from 100, one from 10, and three below that. A missing value is `-`. */
 export function short(value: number | undefined): string {
   if (value === undefined || !Number.isFinite(value)) return '-';
   if (Math.abs(value) >= 100) return value.toFixed(0);

@@ -1,4 +1,4 @@
-/** One number of a run. Whoever adds a measurement adds rows; names are stable, because runs are compared by them. */
+/** One measured value. Measure names must stay stable, because runs are compared by name. */
 export interface Row {
   readonly measure: string;
   readonly value: number;
@@ -11,7 +11,7 @@ export interface Target {
   readonly bound: number;
 }
 
-/** Ratios where there is something to compare with, so that they hold on a slow machine and on a fast one. */
+/** Targets are ratios wherever a baseline exists, so that they apply on slow and fast machines alike. */
 export const TARGETS: readonly Target[] = [
   { measure: 'own_per_verify_stream256', relation: 'at most', bound: 1.2 },
   { measure: 'own_per_verify_unary64', relation: 'at most', bound: 2.2 },

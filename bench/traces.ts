@@ -1,4 +1,4 @@
-/** What tracing costs: the processor time of a signature in all of Lastmile's processes, with and without. */
+/** Measures the cost of tracing as the CPU time per signature across all of Lastmile's processes. */
 
 import * as openTelemetry from '@opentelemetry/api';
 import { NodeSDK } from '@opentelemetry/sdk-node';
@@ -11,13 +11,13 @@ import { KeptSpans } from './probe/kept-spans.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
-/** `none`: no collector, and so no courier. `off`: a collector for metrics, and no traces. `on`: every request is traced. */
+/** `none` has no collector and so no egress process, `off` exports only metrics, and `on` traces every request. */
 const STATES = ['none', 'off', 'on'] as const;
 type State = (typeof STATES)[number];
 
 const ROUNDS = Number(process.env['TRACE_ROUNDS'] ?? 12);
 const CALLS = 4000;
-/** After a reload: for the processes that it has started, and for code that was compiled for the other state. */
+/** Warm-up after a reload, for new processes and for code that the JIT optimised for the previous state. */
 const WARM_UP_CALLS = 1500;
 const IN_FLIGHT = 64;
 const REQUEST = { key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') };
@@ -30,7 +30,7 @@ async function sign(signer: Pick<LastmileClient, 'sign'>, calls: number): Promis
   await Promise.all(Array.from({ length: IN_FLIGHT }, lane));
 }
 
-/** In every state the caller is the same, and asks for each request to be traced. Its own time is not counted. */
+/** The caller requests tracing for every call in every state. Its own CPU time is not counted. */
 function startApplicationSdk(): NodeSDK {
   const nothing = async (): Promise<void> => undefined;
   const sdk = new NodeSDK({
@@ -71,7 +71,7 @@ export async function traceRows(
     const used = (): number => processes.reduce((sum, { pid }) => sum + 1000 * cpuMs(pid), 0);
     const before = used();
     await sign(client, CALLS);
-    // What is done for the last spans is counted.
+    // Include the cost of exporting the last spans.
     const spans = await kept.take();
     const us = (used() - before) / CALLS;
     const traced = spans().filter(({ name }) => name === 'C_Sign');
@@ -84,14 +84,14 @@ export async function traceRows(
   const rounds: Record<State, number>[] = [];
   for (let round = 0; round < ROUNDS; round++) {
     const us = { none: 0, off: 0, on: 0 };
-    // Back and forth: what drifts over a run weighs on each state alike.
+    // Alternate the order, so that drift affects each state equally.
     for (const state of round % 2 === 0 ? STATES : STATES.toReversed()) us[state] = await usOfOne(state);
     rounds.push(us);
   }
   const ratioRows = (measure: string, state: State): Row[] => {
     const ratios = rounds.map((us) => us[state] / us.none);
     const value = median(ratios);
-    // Of a median, from the median absolute deviation: 1.4826 × 1.2533 × MAD ÷ √n.
+    // The standard error of a median, from the median absolute deviation: 1.4826 × 1.2533 × MAD ÷ √n.
     const error = (1.858 * median(ratios.map((ratio) => Math.abs(ratio - value)))) / Math.sqrt(ROUNDS);
     return [
       { measure, value, unit: 'ratio' },

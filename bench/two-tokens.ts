@@ -3,13 +3,13 @@ import { FaultyTokens } from '../test/fault/tokens/harness.ts';
 import type { Row } from './targets.ts';
 
 /**
- * What a second token adds: two on two workers, against one on one, with the same work at hand. Each is as a network
- * HSM is: 2 ms an operation, four at once, and no processor time of ours, so that the processors are not what is
- * measured. Pool, supervisors, pipes and workers; MACs.
+ * Compares the throughput of two tokens with one under the same load. Each simulates a network HSM (2 ms per operation,
+ * four at once, no local CPU). It covers the pool, supervisors, pipes and workers, and uses MACs so that CPU is not the
+ * bottleneck.
  */
 
 const SERVICE_MS = 2;
-/** More than two tokens can have in hand. */
+/** Enough to saturate two tokens. */
 const IN_FLIGHT = 64;
 const WARM_UP_SECONDS = 0.5;
 const SECONDS = 2;
@@ -34,7 +34,7 @@ async function perSecond(tokens: readonly string[], signal: AbortSignal): Promis
   }
 }
 
-/** Those that end after the time is up are awaited, and not counted. */
+/** Counts the operations that finish in time. Late ones are awaited but not counted. */
 async function operations(all: FaultyTokens, seconds: number, signal: AbortSignal): Promise<number> {
   const version = all.version('app/mac');
   const data = Buffer.alloc(64, 'lastmile');

@@ -4,7 +4,7 @@ import { workload } from '../test/fakes/instance-clients.ts';
 import { median } from './statistics.ts';
 import type { Row } from './targets.ts';
 
-/** The longest time without a signature while a whole broker is replaced: the median of several upgrades. */
+/** Measures the longest gap between signatures during an in-place upgrade, as the median of several upgrades. */
 
 const IN_FLIGHT = 16;
 const UPGRADES = 5;

@@ -1,11 +1,11 @@
-/** The unit in which the broker's own costs are told, so that they mean the same on any machine. */
+/** Measures one P-256 verification, the unit that makes the broker's costs comparable across machines. */
 
 import { generateKeyPairSync, randomBytes, sign, verify } from 'node:crypto';
 
 const CALLS = 1000;
 const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
-/** Microseconds of processor time of one warm `crypto.verify` of P-256 on this thread, now. */
+/** Returns the current CPU microseconds of one warm P-256 `crypto.verify` on this thread. */
 export function verifyMicros(message: Uint8Array = randomBytes(64)): number {
   const signature = sign('sha256', message, privateKey);
   const before = process.threadCpuUsage();

@@ -1,4 +1,4 @@
-/** Brings the JavaScript of echo and full path to the speed that it has in a service: before that, V8's compilers are measured. */
+/** Warms up the echo and full paths, so that the results reflect steady state instead of V8's compilers. */
 
 import { FULL_PATH_KEYS } from './bench-instance.ts';
 import type { Sample } from './closed-loop.ts';
@@ -10,10 +10,10 @@ export const BUSY_LOADS: readonly Load[] = [
   { mode: 'stream', inFlight: 256 },
   { mode: 'unary', inFlight: 64 },
 ];
-/** Under each of them. */
+/** Operations per load. */
 const OPERATIONS = 10_000;
 
-/** @throws Error when no request succeeds */
+/** @throws Error if no request succeeds */
 export async function warmCompilers(
   echo: GrpcEcho | undefined,
   full: FullPath | undefined,

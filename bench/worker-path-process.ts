@@ -5,7 +5,7 @@ import { type BenchToken, openAdapter, reachesReady, SESSIONS_PER_TOKEN, TOKENS 
 import { serveParent } from './child.ts';
 import { promised, runClosedLoop, type Sample } from './closed-loop.ts';
 
-/** Stands where the broker stands: two adapters in one process, each with its worker. */
+/** Takes the broker's place in the worker path benchmark: one process with two token adapters, each with its worker. */
 export type WorkerPathRequest =
   | { readonly kind: 'open'; readonly tokens: readonly BenchToken[] }
   | {
@@ -14,7 +14,7 @@ export type WorkerPathRequest =
       readonly seconds: number;
     };
 
-/** What the supervisor admits by default for each session of a token. */
+/** The supervisor's default number of in-flight requests per session. */
 const PIPELINING = 4;
 const IN_FLIGHT = TOKENS * SESSIONS_PER_TOKEN * PIPELINING;
 const DEADLINE_MS = 10_000;

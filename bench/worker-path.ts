@@ -4,7 +4,7 @@ import { BenchChild } from './child.ts';
 import type { Sample } from './closed-loop.ts';
 import type { WorkerPathRequest } from './worker-path-process.ts';
 
-/** From the supervisor's `sign` to its answer: frames, the pipe, the worker's pool, the token. No broker around it. */
+/** Benchmarks the supervisor's `sign` without a broker: framing, the pipe, the worker's thread pool and the token. */
 export class WorkerPath {
   readonly #child: BenchChild<WorkerPathRequest>;
 

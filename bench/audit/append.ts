@@ -1,7 +1,7 @@
 /**
- * The log's writing beside a plain file that gets the same bytes in the same groups, with one fdatasync a group. The plain
- * side has its bytes ready. `audit_append` is the whole log: it also makes and hashes the entries, publishes, indexes and
- * signs. `audit_segment` is its write-ahead file alone.
+ * Compares audit log appends with writing the same prepared bytes to a plain file, with one fdatasync per group.
+ * `audit_append` covers the whole log, including encoding, hashing, publishing, indexing and signing. `audit_segment`
+ * covers only its write-ahead file.
  */
 
 import { mkdtempDisposable, open } from 'node:fs/promises';
@@ -17,7 +17,7 @@ import { useNumber } from './traffic.ts';
 
 const ORIGIN = 'log.example.org/append';
 const ROUNDS = 3;
-/** The target is for the row without a suffix. */
+/** The target applies to the row without a suffix. */
 const SHAPES = [
   { suffix: '_group1', entries: 1, groups: 3000 },
   { suffix: '', entries: 16, groups: 1000 },
@@ -53,7 +53,7 @@ export async function appendRows(signal: AbortSignal): Promise<readonly Row[]> {
   return rows;
 }
 
-/** Seconds of each way. */
+/** Returns the seconds that each method took. */
 async function round(
   entries: number,
   groups: number,

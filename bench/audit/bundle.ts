@@ -20,7 +20,7 @@ const ORIGIN = 'log.example.org/bundle';
 const SUBJECT = workloadName(0);
 const POLICY = Buffer.from('version: 1\n');
 const GROUP = 1000;
-/** A verifier that kept the entries would not get through with this heap. */
+/** A verifier that kept all entries in memory would exceed this heap. */
 const SMALL_HEAP = '--max-old-space-size=96';
 
 export async function bundleRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
@@ -53,7 +53,7 @@ export async function bundleRows(signal: AbortSignal, sized: Sized): Promise<rea
   ];
 }
 
-/** Every other entry is of another workload, so that no two of the bundle share a parent in the tree. */
+/** Interleaves another workload's entries, so that no two entries of the bundle are siblings in the Merkle tree. */
 async function appendUses(log: Sequencer, uses: number, signal: AbortSignal): Promise<void> {
   const { leafIndex: generation } = await log.append(GENERATION);
   const policy = policyHash(POLICY);

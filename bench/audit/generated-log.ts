@@ -1,4 +1,4 @@
-/** A real log of generated traffic over six weeks, written by the log's own code, made once a run for all audit benches. */
+/** Generates a real audit log with six weeks of synthetic traffic, once per run, for all audit benchmarks. */
 
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -16,24 +16,24 @@ const PERIOD_MS = 42 * 86_400_000;
 const GROUP = 2000;
 
 export interface GeneratedLog {
-  /** The log's directory, closed in order. Benches share it: they may append, and must not remove. */
+  /** The directory of the cleanly closed log. Benchmarks share it: they may append but must not delete. */
   readonly directory: string;
-  /** Its index, up to date. */
+  /** The log's up-to-date index. */
   readonly indexPath: string;
   readonly origin: string;
   readonly signer: CheckpointSigner;
-  /** Entries: the uses and the few that the log wrote itself. */
+  /** The number of entries, including the few that the log wrote itself. */
   readonly size: number;
-  /** When the uses begin and end, in milliseconds of the Unix epoch. */
+  /** The period of the uses, in Unix milliseconds. */
   readonly from: number;
   readonly to: number;
-  /** Opens it as a broker does; the caller closes it. */
+  /** Opens the log as a broker does. The caller must close it. */
   open(more?: Partial<AuditLogOptions>): Promise<Sequencer>;
 }
 
 const made = new Map<number, Promise<GeneratedLog>>();
 
-/** The log of `useNumber(0)` to `useNumber(uses - 1)`, about 1 kB each; removed when the process ends. */
+/** Returns a log of `useNumber(0)` to `useNumber(uses - 1)`, about 1 kB each. It is deleted when the process exits. */
 export function generatedLog(uses: number, signal?: AbortSignal): Promise<GeneratedLog> {
   const log = made.get(uses) ?? generate(uses, signal);
   made.set(uses, log);
@@ -63,7 +63,10 @@ async function generate(uses: number, signal: AbortSignal | undefined): Promise<
   return { ...options, directory, size: log.size, from, to, open };
 }
 
-/** Appends so many uses, as fast as the log takes them. @param before called with the number of each */
+/**
+ * Appends `uses` entries as fast as the log accepts them.
+ * @param before called with each use's number before it is appended
+ */
 export async function appendTraffic(
   log: Sequencer,
   uses: number,

@@ -1,4 +1,7 @@
-/** `node growing-process.ts INSTANCE USES` appends to an instance's log, and prints its own resident MiB at each hundredth. */
+/**
+ * `node growing-process.ts INSTANCE USES` appends to an instance's audit log and prints its own RSS in MiB, sampled at
+ * each 1%.
+ */
 
 import { openLogOf } from '../../test/fakes/instance-log.ts';
 import { appendTraffic } from './generated-log.ts';

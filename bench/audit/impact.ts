@@ -1,4 +1,4 @@
-/** `impact_s_10m`: the slowest of four whole impact reports over six weeks, with the index at hand as a broker has it. */
+/** Measures `impact_s_10m`: the slowest of four complete impact reports over six weeks, using the broker's index. */
 
 import { claimDimension } from '../../broker/audit/query/dimensions.ts';
 import { countAll } from '../../broker/audit/query/questions.ts';

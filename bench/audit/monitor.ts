@@ -1,4 +1,4 @@
-/** What a monitor costs: its first run over a log, against reading and parsing the same entries and no more. */
+/** Compares a monitor's first run over a log with only reading and parsing the same entries. */
 
 import { parseEntry } from '../../broker/audit/entry/entry-format.ts';
 import { LogMonitor } from '../../broker/audit/tlog/monitor/log-monitor.ts';

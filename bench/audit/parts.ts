@@ -1,4 +1,4 @@
-/** The benches of the audit log, by the names that `--only` takes. */
+/** Lists the audit log benchmarks by their `--only` names. */
 
 import type { Row } from '../targets.ts';
 import { appendRows } from './append.ts';
@@ -23,7 +23,7 @@ export const AUDIT_PARTS: Readonly<
   'audit-start': startRows,
 };
 
-/** Runs first, and so is the one that makes the log. */
+/** Runs first, so it is the benchmark that generates the shared log. */
 async function generationRows(signal: AbortSignal, sized: Sized): Promise<readonly Row[]> {
   const begun = performance.now();
   const { size } = await generatedLog(sized(LARGEST), signal);

@@ -1,4 +1,4 @@
-/** What the index of questions costs to build and to keep up, and how long its answers take. */
+/** Measures the cost of building and maintaining the audit query index, and the latency of queries. */
 
 import { mkdtempDisposableSync, statSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -43,7 +43,7 @@ export async function indexRows(signal: AbortSignal, sized: Sized): Promise<read
     const storage = new FileStorage(directory);
     const read = (name: string) => readIfPresent(storage, name);
     using copy = await openCopy({ read, list: (name) => storage.list(name) }, entries, path, fail);
-    // Block by block, and each goes first in turn: the one that does reads from the disk, the other from its cache.
+    // Alternate the order for each block: the first reader goes to disk, and the second hits the page cache.
     for (let first = 0; first < entries; first += BLOCK_ROWS) {
       signal.throwIfAborted();
       const parse = async () => {
@@ -70,7 +70,7 @@ export async function indexRows(signal: AbortSignal, sized: Sized): Promise<read
   ];
 }
 
-/** All that the broker's event loop spends on its index, for drafts as the writer hands them over. */
+/** Returns the event loop time that the broker spends indexing each new entry. */
 async function servingUsPerEntry(path: string, entries: number): Promise<number> {
   const index = new LogIndex(path, fail);
   const batch = BLOCK_ROWS / 2;
@@ -131,7 +131,9 @@ export async function queryRows(signal: AbortSignal, sized: Sized): Promise<read
   ];
 }
 
-/** Everything; a busy and a quiet workload; a key's refusals; the log's first two weeks; one credential of long ago. */
+/**
+ * Filters for all entries, a busy and a quiet workload, one key's denials, the first two weeks, and an old credential.
+ */
 function typicalFilters(from: number): readonly Filter[] {
   return [
     {},
@@ -148,7 +150,7 @@ async function firstPage(log: Questions, filter: Filter): Promise<void> {
   if (entries.length === 0) fail(`nothing was found for ${JSON.stringify(filter)}: the log is too small`);
 }
 
-/** The first round, which compiles and reads from the disk, is the slowest and so does not count. */
+/** The median excludes the slow first round, which includes JIT compilation and disk reads. */
 async function medianMs(work: () => Promise<void>): Promise<number> {
   const times: number[] = [];
   for (let round = 0; round < ROUNDS; round++) times.push(await elapsedMs(work));

@@ -1,4 +1,4 @@
-/** A whole broker on a large log: the writer's memory while the log grows, and the time from `serve` to serving. */
+/** Measures the audit writer's memory as the log grows, and the broker's startup time on a large log. */
 
 import { execFile } from 'node:child_process';
 import { dirname, join } from 'node:path';
@@ -11,7 +11,7 @@ import { median } from '../statistics.ts';
 import type { Row } from '../targets.ts';
 import { LARGEST, type Sized, sizeName } from './size.ts';
 
-/** Most of a write-ahead segment, which a start after a crash reads whole. */
+/** Enough to fill most of a write-ahead segment, which startup reads in full after a crash. */
 const SIGNATURES_BEFORE_KILL = 12_000;
 const PATIENCE_MS = 1_800_000;
 

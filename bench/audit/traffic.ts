@@ -1,11 +1,13 @@
-/** Entries as a busy broker writes them. The n-th is the same in every run, so a bench knows what it has to find. */
+/**
+ * Generates the audit entries of a busy broker. Entry n is deterministic, so benchmarks know which results to expect.
+ */
 
 import { hash } from 'node:crypto';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 
 export const WORKLOADS = 500;
 const KEYS = 50;
-/** Uses, of all workloads together, after which each has another credential. */
+/** Every workload renews its credential after this many uses in total. */
 const USES_PER_RENEWAL = 10_000;
 export const TOKEN_SERIALS = ['3f1c2a7be0d94c11', '7a90b1c44d2e8f03'] as const;
 
@@ -13,12 +15,15 @@ const hex = (text: string): string => hash('sha256', text);
 const POLICY = `sha256:${hex('policy')}`;
 const CHAINS = [0, 1].map((ca) => [hex(`issuing CA ${ca}`), hex('root CA')]);
 
-/** Workload 0 makes an eighth of all uses, the last one a 1,500th. Every tenth, from 1, attests with the issuer `github`. */
+/**
+ * Workload 0 makes 1/8 of all uses, and the last one 1/1,500. Workloads 1, 11, 21 and so on attest with the issuer
+ * `github`.
+ */
 export const workloadName = (workload: number): string =>
   `spiffe://example.org/ns/team-${workload % KEYS}/sa/service-${workload}`;
 export const keyOfWorkload = (workload: number): string => `team-${workload % KEYS}/key`;
 
-/** The `software-generation` entry that the uses refer to. */
+/** The runtime manifest (`software-generation` entry) that the uses cite. */
 export const GENERATION: EntryDraft = {
   kind: 'software-generation',
   subject: 'lastmile',
@@ -64,7 +69,10 @@ function makeCaller(workload: number, renewal: number) {
   };
 }
 
-/** The n-th use: mostly signatures, also data keys and decryptions; one in 100 is refused, one in 10,000 ends `unknown`. */
+/**
+ * Returns use number n: usually a signature, otherwise a data key or a decryption. 1 in 100 is denied, and 1 in 10,000
+ * ends `unknown`.
+ */
 export function useNumber(n: number, generation: number): EntryDraft {
   const random = hash('sha512', String(n), 'buffer');
   const workload = Math.floor((random.readUInt32BE(0) / 2 ** 32) ** 3 * WORKLOADS);

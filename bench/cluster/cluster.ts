@@ -1,4 +1,4 @@
-/** What several brokers cost: three against one on a real PostgreSQL, which syncs its commits and has no standby. */
+/** Compares a three-broker cluster with one broker, on a real PostgreSQL with fsync on and no standby. */
 
 import { appendFile, readFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ import { pgbenchMs } from './pgbench.ts';
 
 const ROUNDS = 5;
 const SLICE_MS = 2000;
-/** At each broker. */
+/** Per broker. */
 const IN_FLIGHT = 32;
 const FREEZES = 10;
 const LIMIT = { max: 200, perMs: 1000, forMs: 8000, inFlight: 8 };
@@ -29,7 +29,7 @@ type Rule = keyof typeof TERMS;
 
 interface Measured {
   readonly cluster: RunningCluster;
-  /** One for each broker. */
+  /** One client per broker. */
   readonly clients: readonly LastmileClient[];
 }
 
@@ -70,7 +70,7 @@ async function open(brokers: number, opened: AsyncDisposableStack): Promise<Meas
     await admin.admin('CreateKey', { key: keyOf(rule), purpose: 'sign', algorithms: ['ES256'] });
   const clients: LastmileClient[] = [];
   for (const broker of cluster.brokers) {
-    // With retries: the keys are proven on the tokens of each broker first.
+    // Use a client with retries first: each broker must self-test the new keys on its tokens.
     await using first = await broker.workload();
     for (const rule of Object.keys(TERMS)) await mint(first, rule as Rule);
     clients.push(opened.use(await broker.workload('payments', { maxAttempts: 1 })));
@@ -78,7 +78,7 @@ async function open(brokers: number, opened: AsyncDisposableStack): Promise<Meas
   return { cluster, clients };
 }
 
-/** Runs `turn` over and over, so many at a time at each broker. */
+/** Runs `turn` in a loop, with `inFlight` concurrent calls per broker. */
 async function lanes(
   { clients }: Measured,
   { inFlight, forMs, signal }: { inFlight: number; forMs: number; signal: AbortSignal },
@@ -92,7 +92,7 @@ async function lanes(
   signal.throwIfAborted();
 }
 
-/** Microseconds of brokers, their children and the database for one signature. */
+/** Returns the CPU microseconds per signature across the brokers, their children and the database. */
 async function cpuPerOperation(measured: Measured, rule: Rule, signal: AbortSignal): Promise<number> {
   const { brokers, postgres } = measured.cluster;
   const postmaster = Number.parseInt(
@@ -113,7 +113,7 @@ async function cpuRows(one: Measured, three: Measured, signal: AbortSignal): Pro
   const rows: Row[] = [];
   const ratios: number[] = [];
   for (const rule of ['plain', 'guard'] as const) {
-    // Each broker's compiler has seen as many requests before anything counts.
+    // Warm up, so that every broker's JIT has seen a similar number of requests.
     for (const warming of [one, three, three, three, one, three, three, three])
       await cpuPerOperation(warming, rule, signal);
     const rounds: (readonly [number, number])[] = [];
@@ -128,7 +128,7 @@ async function cpuRows(one: Measured, three: Measured, signal: AbortSignal): Pro
   return [...rows, { measure: 'cpu_per_op_3_vs_1', value: Math.max(...ratios), unit: 'ratio' }];
 }
 
-/** False: it was refused for this reason. */
+/** Returns false if the call is denied with `reason`, and rethrows other errors. */
 async function isSigned(call: Promise<unknown>, reason: string): Promise<boolean> {
   try {
     await call;
@@ -168,7 +168,7 @@ async function limitRows(measured: Measured, signal: AbortSignal): Promise<reado
     const asked = performance.now();
     if (await isSigned(mint(client, 'limit'), 'RATE_LIMITED'))
       uses.push({ asked, answered: performance.now() });
-    // Whoever is refused more than a hundred times a second is shut out for probing.
+    // Slow down: a caller with over 100 denials a second is blocked for probing.
     else await pause(100);
   });
   const fullest = fullestWindow(uses, LIMIT.perMs) / LIMIT.max;
@@ -182,7 +182,7 @@ async function limitRows(measured: Measured, signal: AbortSignal): Promise<reado
   ];
 }
 
-/** The median of a signature under a guard, less that of one without, in turns and one at a time. */
+/** Returns the median latency that a guard adds, from alternating sequential calls. */
 async function addedByGuard(client: LastmileClient, signal: AbortSignal): Promise<number> {
   const times = { plain: [] as number[], guard: [] as number[] };
   for (let i = 0; i < ONE_BY_ONE; i++)

@@ -1,4 +1,7 @@
-/** What the database alone takes for a record: `pgbench` calls the function that brokers call, over the same kind of connection. */
+/**
+ * Measures the database's own cost per journal record: `pgbench` calls the brokers' append function over the same kind
+ * of connection.
+ */
 
 import { execFile } from 'node:child_process';
 import { readdir, readFile, writeFile } from 'node:fs/promises';
@@ -9,7 +12,10 @@ import { median } from '../statistics.ts';
 
 const TRANSACTIONS = 1000;
 
-/** The median, milliseconds. It appends what no broker has signed, as long as the last record: the journal is of no use afterwards. */
+/**
+ * Returns the median latency in milliseconds. It appends unsigned records of a realistic size, which leaves the journal
+ * unusable.
+ */
 export async function pgbenchMs({ directory, primary }: Postgres): Promise<number> {
   const [last] = await primary.query<{ body: string }>(
     "SELECT encode(body, 'hex') AS body FROM lastmile.record WHERE position('unique' IN body) > 0 ORDER BY version DESC LIMIT 1",
@@ -27,6 +33,6 @@ export async function pgbenchMs({ directory, primary }: Postgres): Promise<numbe
   });
   const log = (await readdir(directory)).find((name) => name.startsWith('times.'))!;
   const lines = (await readFile(join(directory, log), 'utf8')).trim().split('\n');
-  // Client, transaction, microseconds.
+  // The columns are client, transaction and microseconds.
   return median(lines.map((line) => Number(line.split(' ')[2]) / 1000));
 }

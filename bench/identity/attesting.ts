@@ -1,4 +1,4 @@
-/** A broker that accepts an issuer, and clients of it that cost little: gRPC written straight onto `node:http2`. */
+/** Starts a broker that trusts a test issuer, and provides low-overhead gRPC clients built directly on `node:http2`. */
 
 import { createPrivateKey, type KeyObject } from 'node:crypto';
 import { once } from 'node:events';
@@ -38,14 +38,14 @@ export function startAccepting(issuer: FakeIssuer): Promise<RunningInstance> {
   });
 }
 
-/** A new key with a self-signed certificate, as the SDK makes it. */
+/** Generates a key with a self-signed certificate, as the SDK does. */
 export async function newHolder({ directory }: RunningInstance): Promise<Holder> {
   const origin = await selfSignedOrigin({ trustBundleFile: join(directory, 'pki/ca.crt') }, Date.now);
   const { certificate: cert, key, trustBundle: ca } = await origin.read();
   return { secureContext: createSecureContext({ cert, key, ca }), key: createPrivateKey(key) };
 }
 
-/** The server's chain is verified; its name is not looked at. */
+/** Verifies the server's chain but not its name. */
 export const tlsOptions = (secureContext: SecureContext) => ({
   secureContext,
   checkServerIdentity: () => undefined,
@@ -55,14 +55,14 @@ export class Connection implements Disposable {
   readonly #session: ClientHttp2Session;
 
   constructor(port: number, secureContext: SecureContext) {
-    // The calls that are open fail with the same error.
+    // Ignore session errors: pending calls fail with the same error.
     this.#session = connect(`https://127.0.0.1:${port}`, tlsOptions(secureContext)).on(
       'error',
       () => undefined,
     );
   }
 
-  /** @throws Error when the call is not answered with a message */
+  /** @throws Error if the response has no message */
   async call(path: string, message: Uint8Array = Buffer.alloc(0), metadata: object = {}): Promise<Buffer> {
     const frame = Buffer.concat([Buffer.alloc(5), message]);
     frame.writeUInt32BE(message.length, 1);
@@ -99,7 +99,7 @@ export class Connection implements Disposable {
   }
 }
 
-/** Runs `count` operations, `LANES` at a time. One that fails ends the run. */
+/** Runs `count` operations, `LANES` at a time, and returns the rate. Rejects at the first failure. */
 export async function perSecond(
   count: number,
   operation: (number: number, lane: number) => Promise<unknown>,

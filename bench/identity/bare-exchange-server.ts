@@ -1,4 +1,7 @@
-/** The cryptography of an exchange and nothing else: mTLS, a challenge, the key's signature, `jwtVerify`, a MAC. No gRPC, no disk. */
+/**
+ * The baseline for a credential exchange. It does only the cryptography (mTLS, a challenge, the key's signature,
+ * `jwtVerify` and a MAC), without gRPC or disk writes.
+ */
 
 import { createHmac, randomBytes } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
@@ -16,7 +19,10 @@ export interface BareExchange {
 
 const secret = randomBytes(32);
 
-/** A client sends one byte for a challenge, then 64 bytes of signature and the JWT. Each message is one TLS record. */
+/**
+ * The client sends one byte to request a challenge, then a 64-byte signature and the JWT. Each message is one TLS
+ * record.
+ */
 function listen({ certificate: cert, key, jwk, audience }: BareExchange): Promise<number> {
   const server = createServer(
     { cert, key, minVersion: 'TLSv1.3', requestCert: true, rejectUnauthorized: false, noDelay: true },

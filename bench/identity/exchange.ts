@@ -1,4 +1,7 @@
-/** What it costs to exchange a JWT of GitHub Actions for a credential: on a new connection (a start), and on an open one (a renewal). */
+/**
+ * Measures exchanging a GitHub Actions JWT for a credential, on a new connection (workload start) and on an open one
+ * (renewal).
+ */
 
 import type { KeyObject } from 'node:crypto';
 import { once } from 'node:events';
@@ -91,7 +94,7 @@ export async function exchangeRows(signal: AbortSignal): Promise<readonly Row[]>
       (jwt, _, lane) => exchangeBare(kept[lane]!.bare, kept[lane]!.key, jwt),
     );
   }
-  // The log is at rest only now.
+  // Stop the broker before measuring the audit log's size.
   await instance.end();
   return [
     ...[...Map.groupBy(rows, ({ measure }) => measure).values()].map((same) => ({

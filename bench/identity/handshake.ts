@@ -1,4 +1,7 @@
-/** New connections up to their first answer: the broker, which verifies each X.509-SVID twice, against a stock gRPC server with mTLS. */
+/**
+ * Measures new connections up to their first response. Compares the broker, which verifies each X.509-SVID twice, with
+ * a plain mTLS gRPC server.
+ */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -29,7 +32,7 @@ export async function handshakeRows(signal: AbortSignal): Promise<readonly Row[]
   const rounds: { ours: number; plain: number }[] = [];
   for (let round = -WARM_UP_ROUNDS; round < ROUNDS; round++) {
     signal.throwIfAborted();
-    // No certificate is shown twice: a cache of leaves would flatter.
+    // Use each certificate once, so that a leaf cache cannot improve the result.
     const contexts = await several(CONNECTIONS, async (number) => {
       const leaf = await issueX509Svid(ca, { spiffeId: `spiffe://example.org/job/${number}` }, Date.now());
       return createSecureContext({ cert: leaf.certificatePem, key: leaf.keyPem, ca: ca.certificatePem });

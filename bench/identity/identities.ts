@@ -1,4 +1,4 @@
-/** Memory while 50,000 SPIFFE IDs each get a credential of one hour and show it once. */
+/** Measures memory while 50,000 SPIFFE IDs each obtain a one-hour credential and present it once. */
 
 import { FakeIssuer } from '../../test/fakes/issuers.ts';
 import { brokerProcesses, residentMib } from '../linux-processes.ts';
@@ -39,7 +39,7 @@ export async function identitiesRows(signal: AbortSignal): Promise<readonly Row[
       first ??= credential;
       await show(lanes[lane]!, credential);
     });
-    // Memory is not bounded by forgetting whose credential still counts.
+    // Check that the broker does not save memory by forgetting credentials that are still valid.
     await show(lanes[0]!, first!);
     ofBroker.push(residentMib(instance.pid));
     mib.push(brokerProcesses(instance.pid).reduce((sum, { pid }) => sum + residentMib(pid), 0));

@@ -1,22 +1,22 @@
-/** Which functions a V8 profile has spent its time in. */
+/** Sums the self time of each function in V8 CPU profiles. */
 
 import type { Profiler } from 'node:inspector';
 
 export interface FunctionTime {
-  /** With its file and line. */
+  /** The function's name, file and line. */
   readonly name: string;
-  /** In the function itself, and not in those that it calls. */
+  /** Self time, excluding callees. */
   readonly micros: number;
 }
 
-/** Heaviest first, over all profiles and all callers; without the time in which nothing ran. */
+/** Returns the functions by descending self time, across all profiles and callers. Excludes idle time. */
 export function heaviestFunctions(profiles: readonly Profiler.Profile[]): readonly FunctionTime[] {
   const sums = new Map<string, number>();
   for (const { nodes, samples = [], timeDeltas = [] } of profiles) {
     const frames = new Map(nodes.map(({ id, callFrame }) => [id, callFrame]));
     for (const [index, id] of samples.entries()) {
       const { functionName, url, lineNumber } = frames.get(id)!;
-      // The first sample has all the time that it took to begin the profile.
+      // Also skip the inspector: the first sample includes the time to start the profiler.
       if (functionName === '(idle)' || url === 'node:inspector') continue;
       const place = url === '' ? '' : ` ${url.split('/').slice(-2).join('/')}:${lineNumber + 1}`;
       const name = `${functionName || '(anonymous)'}${place}`;

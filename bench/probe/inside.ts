@@ -1,7 +1,7 @@
 /**
- * Runs inside a process under measurement, and does nothing until it is signalled: SIGUSR2 begins to watch the event loop and
- * the collector, SIGURG begins a profile as well, and the next of either ends it. Each is answered by a line in the file that
- * has the process id as its name.
+ * Runs inside a measured process and stays idle until signalled. SIGUSR2 starts monitoring the event loop and GC,
+ * SIGURG also starts a CPU profile, and the next signal stops both. Each signal is acknowledged with a line in a file
+ * named after the process id.
  */
 
 import { openSync, writeSync } from 'node:fs';
@@ -11,14 +11,14 @@ import { GCProfiler, type GCProfilerResult, getHeapStatistics } from 'node:v8';
 import { isMainThread } from 'node:worker_threads';
 
 export interface Observation {
-  /** The longest time in which the event loop did not turn, by the wall clock. */
+  /** The longest event loop stall, in wall-clock time. */
   readonly longestStopMs: number;
-  /** How long the main thread stood still for each collection. */
+  /** The main thread's pause for each garbage collection. */
   readonly collectionsMs: readonly number[];
-  /** By how much the old generation has grown, beside what full collections took out of it. */
+  /** Growth of the old generation, ignoring memory that full collections freed. */
   readonly promotedBytes: number;
   readonly fullCollections: number;
-  /** What V8 has taken for objects, and what buffers hold outside of that. */
+  /** V8's heap size, and the external memory of buffers. */
   readonly heapMib: number;
   readonly buffersMib: number;
   readonly profile: Profiler.Profile | undefined;
@@ -26,7 +26,7 @@ export interface Observation {
 
 type Collection = GCProfilerResult['statistics'][number];
 
-/** Also between collections: V8 makes some objects in the old generation right away. */
+/** Includes growth between collections, because V8 allocates some objects directly in the old generation. */
 function promotedIn(collections: readonly Collection[]): number {
   const old = ({ heapSpaceStatistics }: Collection['afterGC']): number =>
     heapSpaceStatistics
@@ -64,7 +64,7 @@ async function begin(isProfiled: boolean): Promise<() => Promise<Observation>> {
 }
 
 if (isMainThread) {
-  // Now: a child gives up its user id and its grants once it has loaded.
+  // Open the file now: a child drops its user id and permissions after loading.
   const answers = openSync(`${new URL(import.meta.url).searchParams.get('directory')}/${process.pid}`, 'a');
   let end: Awaited<ReturnType<typeof begin>> | undefined;
   for (const signal of ['SIGUSR2', 'SIGURG'] as const) {

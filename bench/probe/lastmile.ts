@@ -1,6 +1,6 @@
 /**
- * `lastmile` with inside.ts in the broker and in each of its children. The product has no door for this: the children get
- * their flags from here, where they are started.
+ * Runs `lastmile` with inside.ts loaded in the broker and its children. The product has no hook for this, so this
+ * wrapper patches `spawn` to add the flags.
  */
 
 import childProcess from 'node:child_process';

@@ -1,4 +1,4 @@
-/** The processor time that workers spend inside SoftHSM2 to sign: timing-cryptoki.c says how. */
+/** Measures the CPU time that workers spend signing inside SoftHSM2, using the shim in timing-cryptoki.c. */
 
 import { execFileSync } from 'node:child_process';
 import { chmodSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -13,13 +13,16 @@ export class ModuleTime implements Disposable {
   readonly #module = join(this.#directory, 'timing.so');
   readonly #sum = join(this.#directory, 'sum');
 
-  /** Puts it in front of both tokens of an instance. @throws when there is no C compiler */
+  /**
+   * Compiles the shim and configures both of an instance's tokens to use it.
+   * @throws if there is no C compiler
+   */
   async install(directory: string): Promise<void> {
     const source = fileURLToPath(new URL('timing-cryptoki.c', import.meta.url));
     const paths = [`-DTARGET="${MODULE}"`, `-DSUM="${this.#sum}"`];
     execFileSync('gcc', ['-shared', '-fPIC', '-O2', ...paths, '-o', this.#module, source, '-ldl']);
     writeFileSync(this.#sum, new BigUint64Array(1));
-    // Workers drop to users of their own.
+    // Workers run as separate users.
     for (const path of [this.#directory, this.#module]) chmodSync(path, 0o755);
     chmodSync(this.#sum, 0o666);
     await editYaml({ directory }, (yaml) => {
@@ -27,7 +30,7 @@ export class ModuleTime implements Disposable {
     });
   }
 
-  /** Of all workers, since their start. */
+  /** The total across all workers since they started. */
   get micros(): number {
     return Number(readFileSync(this.#sum).readBigUInt64LE()) / 1000;
   }

@@ -1,4 +1,4 @@
-/** Looks into the processes of a broker: their event loops, their collectors, and where their time goes. */
+/** Collects event loop, GC and CPU profile data from a broker's processes. */
 
 import { once } from 'node:events';
 import { mkdtempSync, readFileSync, rmSync, truncateSync, watch } from 'node:fs';
@@ -10,19 +10,19 @@ import type { Observation } from './inside.ts';
 
 const ANSWER_LIMIT_MS = 30_000;
 
-/** One at a time: the instance learns of it from this process's environment. */
+/** Only one probe can be active at a time, because it is configured through this process's environment. */
 export class Probe implements Disposable {
-  /** The `lastmile` to start the instance with. */
+  /** The program with which to start the instance. */
   readonly program = fileURLToPath(new URL('lastmile.ts', import.meta.url));
   readonly #directory = mkdtempSync(join(tmpdir(), 'lastmile-probe-'));
 
-  /** @param measured such as a build's main.js */
+  /** @param measured the program to measure, such as a build's main.js */
   constructor(measured: string = MAIN) {
     process.env['BENCH_PROBE_DIRECTORY'] = this.#directory;
     process.env['BENCH_PROBE_PROGRAM'] = measured;
   }
 
-  /** What each of the processes saw while `work` ran, in their order. */
+  /** Runs `work` and returns one observation per process, in the order of `pids`. */
   async during(
     pids: readonly number[],
     work: () => Promise<unknown>,

@@ -1,4 +1,4 @@
-/** `--profile ROLE`: where the main thread of a role spends its time in one scenario. */
+/** Implements `--profile ROLE`, which shows where that role's main thread spends its time. */
 
 import { FULL_PATH_KEYS } from '../bench-instance.ts';
 import { FullPath } from '../full-path.ts';
@@ -11,7 +11,7 @@ export const PROFILED_ROLES: readonly string[] = ['broker', 'gateway', 'token-wo
 const SHOWN = 20;
 const WARM_UP_SECONDS = 3;
 
-/** A table for each scenario. Times are by the wall clock: a busy machine makes all of them longer. */
+/** Yields one table per scenario. Times are wall-clock, so a busy machine inflates them. */
 export async function* profiles(
   role: string,
   scenarios: readonly FullScenario[],

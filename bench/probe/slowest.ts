@@ -1,4 +1,4 @@
-/** `--slowest`: in which steps the slowest hundredth of the requests spends its time, by the broker's own traces. */
+/** Implements `--slowest`, which uses the broker's traces to show where the slowest 1% of requests spend their time. */
 
 import { editYaml } from '../../test/fakes/instance-config.ts';
 import type { Span } from '../../test/integration/traces/collector.ts';
@@ -14,12 +14,12 @@ type Timed = Pick<Span, 'traceId' | 'spanId' | 'parentSpanId' | 'name' | 'start'
 
 interface StepTimes {
   readonly step: string;
-  /** Means in microseconds, without the steps inside it. */
+  /** Mean self time in microseconds, excluding nested steps. */
   readonly ofAll: number;
   readonly ofSlowest: number;
 }
 
-/** The step that adds most to the slowest requests first. The steps of a request add up to its whole time. */
+/** Sorts the steps by how much they add to the slowest requests. A request's steps sum to its total time. */
 export function stepTimes(spans: readonly Timed[]): readonly StepTimes[] {
   const micros = ({ start, end }: Timed) => Number(end - start) / 1000;
   const sum = (values: readonly number[]) => values.reduce((all, value) => all + value, 0);
@@ -41,7 +41,7 @@ export function stepTimes(spans: readonly Timed[]): readonly StepTimes[] {
     .sort((a, b) => b.ofSlowest - b.ofAll - (a.ofSlowest - a.ofAll));
 }
 
-/** A table for each scenario. */
+/** Yields one table per scenario. */
 export async function* slowestSteps(
   scenarios: readonly FullScenario[],
   seconds: number,
