@@ -133,7 +133,7 @@ async function openRows(signal: AbortSignal): Promise<readonly Row[]> {
     const take = async (text: string): Promise<string> => {
       const error = await fixture.service.take(petition(text)).catch((reason: unknown) => reason);
       if (error instanceof Failure) return error.metadata['approval'] ?? '';
-      throw new Error('nobody had approved it');
+      throw new Error('expected APPROVAL_REQUIRED');
     };
     for (let i = 0; i < OPEN; i++) {
       if (i % 1000 === 0) signal.throwIfAborted();

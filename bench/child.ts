@@ -48,7 +48,7 @@ export class BenchChild<Request extends object> {
 
   async #exchange<T>(request: Request): Promise<T> {
     const gone = this.#exited.then(() => {
-      throw new Error(`${this.#name} is gone`);
+      throw new Error(`${this.#name} exited`);
     });
     const answered = once(this.#child, 'message') as Promise<[Reply<T>]>;
     this.#child.send(request);

@@ -64,7 +64,7 @@ export function promised(operation: (lane: number) => Promise<unknown>): Begin {
   return (lane, done) => {
     operation(lane).then(
       () => done(),
-      (error: unknown) => done(error ?? new Error('rejected with nothing')),
+      (error: unknown) => done(error ?? new Error('rejected without an error')),
     );
   };
 }

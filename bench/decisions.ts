@@ -88,7 +88,7 @@ function decide(set: PolicySet, questions: readonly KeyUseQuestion[]): Float64Ar
   const times = new Float64Array(DECISIONS);
   for (let i = -WARM_UP; i < DECISIONS; i++) {
     const question = questions[(i + WARM_UP) % questions.length];
-    if (question === undefined) throw new Error('nothing to ask');
+    if (question === undefined) throw new Error('no requests to decide');
     const begun = performance.now();
     const { effect } = set.decide(question);
     const micros = (performance.now() - begun) * 1000;

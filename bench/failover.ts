@@ -14,7 +14,7 @@ const HANG_LIMIT_MS = 2000;
 const BEFORE_MS = 1000;
 const AFTER_MS = 2000;
 
-type Death = 'crash' | 'hang';
+type FailureMode = 'crash' | 'hang';
 
 export async function failoverRows(signal: AbortSignal): Promise<readonly Row[]> {
   const crash = await longestGapMs('crash', signal);
@@ -26,7 +26,7 @@ export async function failoverRows(signal: AbortSignal): Promise<readonly Row[]>
   ];
 }
 
-async function longestGapMs(death: Death, signal: AbortSignal): Promise<number> {
+async function longestGapMs(death: FailureMode, signal: AbortSignal): Promise<number> {
   const instance = await startInstance({
     prepare: async (directory) =>
       edit(

@@ -18,7 +18,7 @@ const SECONDS = 4;
 /**
  * Polling interval while the flood ramps up. Measurement starts after as many responses as there are calls in flight.
  */
-const LOOK_AGAIN_MS = 200;
+const POLL_MS = 200;
 
 export async function floodRows(signal: AbortSignal): Promise<readonly Row[]> {
   const instance = await startInstance();
@@ -41,7 +41,7 @@ export async function floodRows(signal: AbortSignal): Promise<readonly Row[]> {
     let before: FloodAnswer = {};
     while (total(before) < CONNECTIONS * IN_FLIGHT) {
       signal.throwIfAborted();
-      await new Promise((resolve) => setTimeout(resolve, LOOK_AGAIN_MS));
+      await new Promise((resolve) => setTimeout(resolve, POLL_MS));
       before = await flooder.request<FloodAnswer>({});
     }
     const beside = await rate();

@@ -48,7 +48,7 @@ async function connect({ port, svid, trustBundle }: Extract<EchoClientRequest, {
 }
 
 function expectAnswer(response: SignResponse__Output | null | undefined): void {
-  if (response?.log?.leafIndex !== RESPONSE.log.leafIndex) throw new Error('a wrong answer');
+  if (response?.log?.leafIndex !== RESPONSE.log.leafIndex) throw new Error('unexpected response');
 }
 
 function unary(client: Client): Begin {

@@ -123,7 +123,7 @@ async function check(): Promise<number> {
   const lane = async (): Promise<void> => {
     for (let at = next++; at < checked.length; at = next++) {
       const one = checked[at]!;
-      const isGood = algorithm === 'A256GCM' ? await opens(key, one) : await verifies(key, algorithm, one);
+      const isGood = algorithm === 'A256GCM' ? await decrypts(key, one) : await verifies(key, algorithm, one);
       if (!isGood) throw new Error(`a wrong result of ${algorithm}, ${key}: operation ${one.number}`);
     }
   };
@@ -148,7 +148,7 @@ async function verifies(
   return false;
 }
 
-async function opens(key: string, { number, result }: Kept): Promise<boolean> {
+async function decrypts(key: string, { number, result }: Kept): Promise<boolean> {
   const { plaintext } = await checker!.decrypt({
     key,
     ciphertext: result,

@@ -51,13 +51,13 @@ const USAGE = `usage: npm run bench -- [--json FILE] [--only NAME]... [--seconds
   --json FILE   save the numbers as an array of {measure, value, unit}
   --only NAME   only scenarios whose name contains NAME, and the parts \`refusals\`, \`memory\`, \`decisions\`, \`simulate\`, \`failover\`, \`module-swap\`, \`fairness\`, \`slow-token\`, \`two-tokens\`, \`approvals\`, \`proof\`, \`upgrade\`, \`traces\`, \`handshake\`, \`exchange\`, \`identities\`, \`published-keys\`, \`config-reload\`, \`policy-reload\`, \`rotation\` and ${Object.keys(AUDIT_PARTS).join(', ')}; may be repeated
                 \`cluster\` and \`container\` (as root) run only when they are named, after \`bash deploy/bootstrap.sh --all\`
-  --seconds N   of each sample, default 1
-  --rounds N    samples of each scenario, default 3
-  --long        go on to a million operations before memory is looked at, and give audit logs their full size
-  --entries N   of the largest audit log: 100,000 by default, 10 million with --long
-  --program FILE  the lastmile to measure, such as dist/broker/main.js; by default this tree's
-  --profile ROLE  instead of the numbers, the twenty heaviest functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
-  --slowest     instead of the numbers, the time of each step in the slowest hundredth of each scenario of the full path
+  --seconds N   duration of each sample, default 1
+  --rounds N    samples per scenario, default 3
+  --long        run a million operations before measuring memory, and use full-size audit logs
+  --entries N   size of the largest audit log: 100,000 by default, 10 million with --long
+  --program FILE  the program to measure, such as dist/broker/main.js; default: this source tree
+  --profile ROLE  instead of measures, show the 20 most expensive functions of ${PROFILED_ROLES.join(', ')} in each scenario of the full path
+  --slowest     instead of measures, show the time per step in the slowest 1% of requests of each full-path scenario
 `;
 
 const MILLION = 1_000_000;
@@ -65,7 +65,7 @@ const MILLION = 1_000_000;
 const SETTLED_OPERATIONS = 200_000;
 const REFUSED_CALLS = 10_000;
 /** Lines of the broker's log to print if requests failed. */
-const LAST_WORDS = 5;
+const FAILURE_LOG_LINES = 5;
 const WARM_UP_SECONDS = 0.4;
 /** Bounds the results that are held in memory until they are checked. */
 const SLICE_SECONDS = 3;
@@ -144,7 +144,7 @@ function isWanted(name: string): boolean {
 
 function positive(text: string, flag: string): number {
   const value = Number(text);
-  if (!(value > 0)) throw new Error(`--${flag} wants a number above 0, not ${text}`);
+  if (!(value > 0)) throw new Error(`--${flag} must be a number above 0, not ${text}`);
   return value;
 }
 
@@ -157,14 +157,14 @@ async function main(): Promise<void> {
     isWanted,
   );
   if (scenarios.length + others.length === 0)
-    throw new Error(`nothing is called ${flags.only?.join(' or ')}`);
+    throw new Error(`no benchmark matches ${flags.only?.join(' or ')}`);
   // The tokens, the instance and the audit log all go under TMPDIR.
   const place = realFileSystem();
   process.env.TMPDIR = place;
   const fsync = fsyncMs(place);
   say(`${machineLine()}; fsync ${fsync.toFixed(2)} ms`);
 
-  if (flags.profile !== undefined || flags.slowest) return await lookInside(scenarios, seconds * rounds);
+  if (flags.profile !== undefined || flags.slowest) return await runDiagnostics(scenarios, seconds * rounds);
 
   await using resources = new AsyncDisposableStack();
   const parts = await openParts(scenarios, others, resources);
@@ -198,7 +198,7 @@ async function main(): Promise<void> {
   say(`\n${rounds} rounds of ${seconds} s each`);
   if (parts.full !== undefined) {
     say(
-      `full path: ${OTHER_RULES} rules of others in force; all ${parts.full.checkedResults} results were checked and good`,
+      `full path: ${OTHER_RULES} other rules in the policy; all ${parts.full.checkedResults} results were verified`,
     );
   }
   say('');
@@ -216,17 +216,17 @@ async function main(): Promise<void> {
   const failures = failuresOf(samples);
   if (failures !== '') {
     say(
-      `\nrequests failed:\n${failures}\nthe broker's last words:\n${parts.full?.lastWords(LAST_WORDS) ?? ''}`,
+      `\nrequests failed:\n${failures}\nthe broker's last log lines:\n${parts.full?.lastWords(FAILURE_LOG_LINES) ?? ''}`,
     );
     process.exitCode = 1;
   }
 }
 
 /** Runs `--profile` and `--slowest`. Both slow down the broker, so no measures are reported. */
-async function lookInside(scenarios: readonly Scenario[], seconds: number): Promise<void> {
+async function runDiagnostics(scenarios: readonly Scenario[], seconds: number): Promise<void> {
   const { profile, slowest } = flags;
   if (profile !== undefined && !PROFILED_ROLES.includes(profile))
-    throw new Error(`--profile wants one of ${PROFILED_ROLES.join(', ')}`);
+    throw new Error(`--profile must be one of ${PROFILED_ROLES.join(', ')}`);
   const whole = scenarios.filter((scenario) => scenario.part === 'full');
   if (whole.length === 0) throw new Error('--only names no scenario of the full path, such as es256_unary64');
   for (const tables of [

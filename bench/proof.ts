@@ -25,7 +25,7 @@ const RULES = `
 `;
 const { encode } = codec<object, object>('lastmile.v1.SignRequest');
 const message = Buffer.from('a message');
-const stranger = generateKeyPairSync('ec', { namedCurve: 'P-256' });
+const wrongKey = generateKeyPairSync('ec', { namedCurve: 'P-256' });
 
 export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
   await using stack = new AsyncDisposableStack();
@@ -53,7 +53,7 @@ export async function proofRows(signal: AbortSignal): Promise<readonly Row[]> {
   /** A proof that is valid except that another key signed it. */
   const forged = (): string => {
     const signed = newProof().replace(/\.[^.]*$/, '');
-    return `${signed}.${signWithKey(stranger.privateKey, Buffer.from(signed)).toString('base64url')}`;
+    return `${signed}.${signWithKey(wrongKey.privateKey, Buffer.from(signed)).toString('base64url')}`;
   };
   /**
    * Proofs are generated in advance. A slower client would cause smaller batches, which cost the broker more regardless

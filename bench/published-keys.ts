@@ -126,7 +126,7 @@ class Clients {
           missing -= data.length;
           if (missing > 0) return;
           socket?.off('data', take);
-          done(missing === 0 ? undefined : new Error('an answer of another length'));
+          done(missing === 0 ? undefined : new Error('unexpected response length'));
         };
         socket?.on('data', take);
         socket?.write(this.#request);

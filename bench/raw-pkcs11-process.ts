@@ -146,7 +146,7 @@ function check(native: pkcs11js.PKCS11, lane: Lane, { algorithm, handle, publicK
   if (algorithm === 'A256GCM') {
     native.C_DecryptInit(session, gcm(lane.iv), handle);
     const plaintext = native.C_Decrypt(session, lastResult, Buffer.alloc(PLAINTEXT_BYTES + 16));
-    if (!plaintext.equals(input)) throw new Error('a ciphertext does not open');
+    if (!plaintext.equals(input)) throw new Error('a ciphertext did not decrypt to its plaintext');
   } else if (!isGoodSignature(algorithm, publicKey, MESSAGE, lastResult)) {
     throw new Error(`a wrong ${algorithm} signature`);
   }

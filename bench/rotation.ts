@@ -12,7 +12,7 @@ import type { Row } from './targets.ts';
  */
 
 const SIGNED = 'payments/jwt';
-const REPLACED = [SIGNED, 'payments/data', 'payments/webhook'];
+const ROTATED = [SIGNED, 'payments/data', 'payments/webhook'];
 const IN_FLIGHT = 16;
 const SLICE_SECONDS = 2;
 const ROUNDS = 5;
@@ -35,7 +35,7 @@ export async function rotationRows(signal: AbortSignal): Promise<readonly Row[]>
       const ended = sample.finally(() => {
         isOver = true;
       });
-      while (!isOver) await replaceAll(admin);
+      while (!isOver) await rotateAll(admin);
       rotating.push(await ended);
     }
     return [
@@ -63,9 +63,9 @@ function slice(client: LastmileClient): Promise<Sample> {
 }
 
 /** Rotates the keys and resolves when all rotations have finished. */
-async function replaceAll(admin: ControlClient): Promise<void> {
+async function rotateAll(admin: ControlClient): Promise<void> {
   const asked = { reason: REASON, overlapSeconds: 0, keepSeconds: 0 };
-  await Promise.all(REPLACED.map((key) => admin.admin('RotateKey', { ...asked, key })));
+  await Promise.all(ROTATED.map((key) => admin.admin('RotateKey', { ...asked, key })));
   while ((await admin.admin('ListRotations', {})).rotations.length > 0);
 }
 

@@ -53,7 +53,7 @@ async function whileServing<T>(
   try {
     for await (const line of createInterface({ input: broker.stdout }))
       if (line.startsWith('{"serving":')) return await use(String(broker.pid));
-    throw new Error('the broker ended before it served');
+    throw new Error('the broker exited before it started serving');
   } finally {
     broker.kill();
     await closed;

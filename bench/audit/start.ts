@@ -13,7 +13,7 @@ import { LARGEST, type Sized, sizeName } from './size.ts';
 
 /** Enough to fill most of a write-ahead segment, which startup reads in full after a crash. */
 const SIGNATURES_BEFORE_KILL = 12_000;
-const PATIENCE_MS = 1_800_000;
+const TIMEOUT_MS = 1_800_000;
 
 export async function startRows(
   signal: AbortSignal,
@@ -32,7 +32,7 @@ export async function startRows(
       parent: dirname(directory),
       directory,
       program,
-      startLimitMs: PATIENCE_MS,
+      startLimitMs: TIMEOUT_MS,
     });
     return { seconds: (performance.now() - begun) / 1000, mib: residentMib(instance.pid) };
   };
@@ -65,7 +65,7 @@ async function killUnderLoad(instance: RunningInstance): Promise<void> {
   const client = await workload(instance, 'payments');
   const load = new Load(client, 'before the kill', 64);
   try {
-    await load.more(SIGNATURES_BEFORE_KILL, PATIENCE_MS);
+    await load.more(SIGNATURES_BEFORE_KILL, TIMEOUT_MS);
   } finally {
     await instance.end('SIGKILL');
     await load.stop();

@@ -79,7 +79,7 @@ async function open(brokers: number, opened: AsyncDisposableStack): Promise<Meas
 }
 
 /** Runs `turn` in a loop, with `inFlight` concurrent calls per broker. */
-async function lanes(
+async function runConcurrently(
   { clients }: Measured,
   { inFlight, forMs, signal }: { inFlight: number; forMs: number; signal: AbortSignal },
   turn: (client: LastmileClient) => Promise<unknown>,
@@ -103,7 +103,7 @@ async function cpuPerOperation(measured: Measured, rule: Rule, signal: AbortSign
   const used = () => new Map(parents.flatMap(brokerProcesses).map(({ pid }) => [pid, cpuMs(pid)]));
   const before = used();
   let done = 0;
-  await lanes(measured, { inFlight: IN_FLIGHT, forMs: SLICE_MS, signal }, (client) =>
+  await runConcurrently(measured, { inFlight: IN_FLIGHT, forMs: SLICE_MS, signal }, (client) =>
     mint(client, rule).then(() => done++),
   );
   return ([...used()].reduce((sum, [pid, ms]) => sum + ms - (before.get(pid) ?? 0), 0) * 1000) / done;
@@ -164,7 +164,7 @@ async function freezeRows({ cluster, clients }: Measured, signal: AbortSignal): 
 
 async function limitRows(measured: Measured, signal: AbortSignal): Promise<readonly Row[]> {
   const uses: { asked: number; answered: number }[] = [];
-  await lanes(measured, { ...LIMIT, signal }, async (client) => {
+  await runConcurrently(measured, { ...LIMIT, signal }, async (client) => {
     const asked = performance.now();
     if (await isSigned(mint(client, 'limit'), 'RATE_LIMITED'))
       uses.push({ asked, answered: performance.now() });

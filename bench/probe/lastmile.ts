@@ -8,7 +8,8 @@ import { syncBuiltinESMExports } from 'node:module';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 
 const { BENCH_PROBE_DIRECTORY: directory, BENCH_PROBE_PROGRAM: program } = process.env;
-if (directory === undefined || program === undefined) throw new Error('this is started by probe.ts');
+if (directory === undefined || program === undefined)
+  throw new Error('this program must be started by probe.ts');
 
 if (process.argv[2] === 'serve') {
   const inside = new URL(`inside.ts?${new URLSearchParams({ directory })}`, import.meta.url);
