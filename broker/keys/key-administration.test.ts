@@ -282,7 +282,7 @@ describe('F10: an object that may do too much', () => {
 
   it.each([
     ['is a key already', 'app/mine', 'that object already belongs to app/mine#1'],
-    ['is for something else', 'app/bound', 'does not sign'],
+    ['is for something else', 'app/bound', 'cannot sign'],
   ])('that %s is not narrowed for another purpose', async (_which, owner, why) => {
     place({ type: 'rsa', modulusBits: 2048 }, 'encrypt', { ...WIDE, usages: ['encrypt', 'decrypt', 'wrap'] });
     if (owner === 'app/mine') {
