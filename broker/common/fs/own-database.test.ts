@@ -45,7 +45,7 @@ describe.each(OPENED)('C1: %s', (_what, open, error) => {
     const before = make(sql);
     chmodSync(file, 0o644);
     expect(() => open()).toThrow(error);
-    expect(() => open()).toThrow('something else has made');
+    expect(() => open()).toThrow("is another application's database");
     expect(readFileSync(file).equals(before)).toBe(true);
     expect(statSync(file).mode & 0o777).toBe(0o644);
     expect(readdirSync(directory)).toEqual(['some.db']);

@@ -190,7 +190,7 @@ describe('F3: what is in a watched file is seen', () => {
       throw Object.assign(new Error('no more watches'), { code: 'ENOSPC' });
     };
     const seen = await watching(['a'], { intervalMs: 5_000, watchDirectory: refusing });
-    expect(seen.troubles).toContain(' cannot be watched, so that changes are seen later');
+    expect(seen.troubles).toContain(' cannot be watched, so changes are detected by polling only');
     const told = seen.troubles.length;
     await writeFile(at('a'), 'two');
     await vi.advanceTimersByTimeAsync(5_000);
@@ -217,7 +217,7 @@ describe('F3: what is in a watched file is seen', () => {
         taken.push(file?.bytes?.toString() ?? '');
       },
     });
-    expect(seen.troubles).toEqual(['what a watched file says was not taken up']);
+    expect(seen.troubles).toEqual(['a change to a watched file was not applied']);
     isWilling = true;
     await watched?.look();
     expect(taken).toEqual(['one']);
@@ -262,7 +262,7 @@ describe('a watched path that is no readable file', () => {
         '/directory is not a file',
         '/pipe is not a file',
         '/large is larger than 64 bytes',
-        '/circle is a circle of symbolic links',
+        '/circle is a loop of symbolic links',
         'there is no file /file/below',
       ],
     ]);

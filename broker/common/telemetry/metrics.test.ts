@@ -157,7 +157,7 @@ describe('the metrics in a file', () => {
       const options = { file, intervalMs: HOUR_MS, metrics: new Metrics(sources), onFailure };
       await (await startMetricsFile(options)).close();
       expect(readFileSync(file, 'utf8')).toBe(theirs);
-      expect(String(failures.at(-1))).toContain('it is left as it is');
+      expect(String(failures.at(-1))).toContain('was left unchanged');
 
       failures.length = 0;
       writeFileSync(file, '');

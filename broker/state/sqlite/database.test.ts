@@ -100,7 +100,9 @@ describe('state store', () => {
     const newer = new DatabaseSync(file);
     newer.exec('PRAGMA user_version = 1000');
     newer.close();
-    expect(() => new StateStore(file)).toThrow(/newer version of Lastmile.*: run that version, or put back/);
+    expect(() => new StateStore(file)).toThrow(
+      /newer version of Lastmile.*: run that version, or restore the copy/,
+    );
   });
 
   it('keeps the first finding about a token until it is cleared, and the newest tree that was signed', () => {

@@ -134,14 +134,14 @@ describe('a broker does not start', () => {
     await using other = new MemoryCluster();
     await other.start('a');
     const journal = other.database.connect();
-    await expect(all.start('c', { store: c.store, journal })).rejects.toThrow('that of another cluster');
+    await expect(all.start('c', { store: c.store, journal })).rejects.toThrow('belongs to another cluster');
   });
 
   test('from a snapshot that is not what was signed', async () => {
     await all.stop(c);
     const { snapshot } = all.database.content;
     all.database.content.snapshot = { ...snapshot!, content: snapshot!.content.subarray(1) };
-    await expect(all.start('c')).rejects.toThrow('is not what a has signed');
+    await expect(all.start('c')).rejects.toThrow('was not signed by a');
   });
 });
 
@@ -226,7 +226,7 @@ describe('when the database has lost records', () => {
     all.database.restore(backup, how === 'same timeline' ? how : 'new timeline');
     b.line.isCut = false;
     c.line.isCut = false;
-    await refusing(b, /and a has not said yet/);
+    await refusing(b, /and a has not reported its records yet/);
   }
 
   test.each(['new timeline', 'same timeline', 'all is lost'] as const)(
@@ -250,9 +250,9 @@ describe('when the database has lost records', () => {
     await inTouch(c);
     expect(await spend(c)).toBe(false);
     a.line.isCut = false;
-    await refusing(a, /another history/);
+    await refusing(a, /history has diverged/);
     await b.cluster.catchUp();
-    await expect(b.cluster.goOnWithout(['a'], [])).rejects.toThrow('nothing is in doubt');
+    await expect(b.cluster.goOnWithout(['a'], [])).rejects.toThrow('no database rollback is suspected');
   });
 
   test('a broker whose log has seen more than its state and the database has no view', async () => {
@@ -281,7 +281,7 @@ describe('whoever writes to the database', () => {
   beforeEach(() => freezes(a).put(row('k')));
 
   test.each([
-    ['under a key of their own', () => lifting('a'), /is not what a has signed/],
+    ['under a key of their own', () => lifting('a'), /was not signed by a/],
     ['as an origin that is not listed', () => lifting('d'), /not among cluster.members/],
     [
       'with a record that is cut short',
@@ -289,7 +289,7 @@ describe('whoever writes to the database', () => {
         const whole = lifting('a', all.privateKeys.get('a'));
         return { ...whole, body: whole.body.subarray(0, -9) };
       },
-      /is not what a has signed/,
+      /was not signed by a/,
     ],
     ['with a heartbeat for a record', () => all.database.content.heartbeats.get('a')!, /is no record/],
   ])('lifts no freeze %s, and an operator puts the journal right', async (_, forged, why) => {
@@ -313,7 +313,7 @@ describe('whoever writes to the database', () => {
 
   test.each([
     ['leaves a gap', false, /is missing/],
-    ['closes the gap', true, /after another history/],
+    ['closes the gap', true, /based on a different history/],
   ])('hides no record from a broker that was away, if it %s', async (_, isClosed, why) => {
     await b.cluster.catchUp();
     b.line.isCut = true;

@@ -74,7 +74,7 @@ describe('when the database has lost what one broker alone has seen', () => {
   test('a broker that has no sign of its own waits with the one that has', async () => {
     await lose('same timeline');
     b.line.isCut = false;
-    await refusing(b, /has not said yet/);
+    await refusing(b, /has not reported its records yet/);
     await beat(b);
     c = await all.start('c', { store: c.store });
     await waitsForA();
@@ -88,7 +88,7 @@ describe('when the database has lost what one broker alone has seen', () => {
     await b.cluster.goOnWithout(['a'], []);
     await inTouch(c);
     a.line.isCut = false;
-    await refusing(a, /another history/);
+    await refusing(a, /history has diverged/);
     for (const one of [a, b]) await beat(one);
     await all.stop(c);
     c = await all.start('c', { store: c.store });
@@ -160,7 +160,7 @@ describe('whoever writes to the database', () => {
       return append({ ...appending, records });
     };
     await expect(spend(a)).rejects.toMatchObject(UNAVAILABLE);
-    await refusing(b, /is not what a has signed/);
+    await refusing(b, /was not signed by a/);
     await b.cluster.rewriteJournal();
     await inTouch(b);
     expect(await spend(b)).toBe(true);
