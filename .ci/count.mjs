@@ -1,10 +1,10 @@
-// Reads vitest's JSON report. Prints "passed failed skipped", then a line for each part that has a budget of its own
-// ("part SECONDS NAME"), each file ("file SECONDS NAME") and each failure ("failed NAME").
-// Arguments: the report, vitest's exit code.
+// Summarises vitest's JSON report for .ci/run. Prints "passed failed skipped", then one line per test area with its own
+// time budget ("part SECONDS NAME"), per file ("file SECONDS NAME") and per failure ("failed NAME").
+// Arguments: the report's path and vitest's exit code.
 import { readFileSync } from 'node:fs';
 import { relative } from 'node:path';
 
-/** Whose tests have a budget of their own in .ci/run, by where they are. */
+/** The test areas that have their own time budget in .ci/run, matched by path. */
 const PARTS = {
   rotation: /^test\/.*\brotation\b/,
   identity: /^test\/.*\bidentity\b/,
@@ -25,7 +25,7 @@ try {
 const failures = report.testResults.flatMap(({ name, status, assertionResults }) => {
   const file = relative(process.cwd(), name);
   const failed = assertionResults.filter((test) => test.status === 'failed');
-  // A file that could not be loaded, or whose hooks failed, is one failure although none of its tests failed.
+  // A file that failed to load, or whose hooks failed, counts as one failure.
   if (status === 'failed' && failed.length === 0) return [file];
   return failed.map((test) => `${file} > ${[...test.ancestorTitles, test.title].join(' > ')}`);
 });

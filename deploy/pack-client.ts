@@ -1,5 +1,6 @@
-// `npm run pack:client`: makes lastmile-client-VERSION.tgz in the root of this clone, or in the directory that is given.
-// What it holds is JavaScript for Node 20 and later, types, and the .proto files: no add-on, nothing that runs at install.
+// `npm run pack:client` writes lastmile-client-VERSION.tgz to the given directory, by default the root of this clone.
+// The package has JavaScript for Node 20 and later, types and the .proto files. It has no native add-on or install
+// script.
 import { execFileSync } from 'node:child_process';
 import {
   cpSync,
@@ -23,7 +24,7 @@ const stage = mkdtempSync(join(tmpdir(), 'lastmile-client-'));
 try {
   const compiler = join(ROOT, 'node_modules/typescript/bin/tsc');
   const project = ['-p', join(ROOT, 'tsconfig.client.json'), '--outDir', stage];
-  // Editors show the comments of the types. In the JavaScript they would only make the package larger.
+  // Keep comments in the declarations, where editors show them, and strip them from the JavaScript.
   for (const options of [
     ['--emitDeclarationOnly'],
     ['--declaration', 'false', '--removeComments', '--noCheck'],
@@ -39,7 +40,7 @@ try {
     cpSync(join(ROOT, 'broker/client', file), join(stage, file));
   cpSync(join(ROOT, 'LICENSE'), join(stage, 'LICENSE'));
   const manifest = JSON.parse(readFileSync(join(stage, 'package.json'), 'utf8')) as Record<string, unknown>;
-  // The clone's manifest names the source, which Node does not run inside node_modules.
+  // The source manifest exports TypeScript, which Node does not run inside node_modules.
   manifest['exports'] = { '.': { types: `./${ENTRY.types}`, default: `./${ENTRY.code}` } };
   writeFileSync(join(stage, 'package.json'), `${JSON.stringify(manifest, null, 2)}\n`);
   mkdirSync(destination, { recursive: true });
@@ -53,7 +54,9 @@ try {
   rmSync(stage, { recursive: true });
 }
 
-/** The emitted files that these lead to: of the generated message types, most are of other services. */
+/**
+ * Returns the emitted files that `entries` import, transitively. Most generated message types belong to other services.
+ */
 function reachable(entries: readonly string[]): ReadonlySet<string> {
   const found = new Set<string>();
   const visit = (file: string): void => {
@@ -62,7 +65,7 @@ function reachable(entries: readonly string[]): ReadonlySet<string> {
     const text = readFileSync(join(stage, file), 'utf8');
     for (const [, specifier = ''] of text.matchAll(/(?:from|import)\s*\(?\s*['"](\.[^'"]+)['"]/g)) {
       const path = join(dirname(file), specifier);
-      // Declarations name the source, as it was written.
+      // Declarations keep the source's import specifiers.
       visit(file.endsWith('.d.ts') ? path.replace(/\.(ts|js)$/, '.d.ts') : path);
     }
   };

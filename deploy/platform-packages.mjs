@@ -1,13 +1,13 @@
-// Fetches those packages of the lockfile for this machine (its system, processor and C library) that `npm ci` has left out,
-// and names them. npm skips an optional package without a word when it could not be downloaded, and also when npm's own Node,
-// which runs nothing here, is too old for it. Plain JavaScript: whatever Node the machine has runs this.
+// Fetches and reports the lockfile's packages for this platform (OS, CPU and libc) that `npm ci` skipped. npm silently
+// skips an optional package if its download fails, or if npm's own Node is too old for it. This file is plain
+// JavaScript, because the system's Node runs it.
 import { execFileSync } from 'node:child_process';
 import { createHash } from 'node:crypto';
 import { existsSync, mkdirSync, mkdtempSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 
-/** As npm reads `os`, `cpu` and `libc` of a package: one or a list, and `!x` for all but x. */
+/** Matches a package's `os`, `cpu` or `libc` field as npm does: a name or a list, where `!x` excludes x. */
 const fits = (wanted, here) => {
   const names = wanted === undefined ? [] : [wanted].flat();
   if (names.includes(`!${here}`)) return false;
@@ -20,7 +20,7 @@ const isGlibc = process.report?.getReport().header.glibcVersionRuntime !== undef
 const { packages } = JSON.parse(readFileSync('package-lock.json', 'utf8'));
 const leftOut = Object.entries(packages).filter(
   ([path, { os, cpu, libc }]) =>
-    // What is optional and for every machine belongs to one of the others, and comes and goes with it.
+    // An optional package without platform fields is only a dependency of a platform package.
     (os !== undefined || cpu !== undefined) &&
     fits(os, process.platform) &&
     fits(cpu, process.arch) &&

@@ -4,7 +4,10 @@ import { dirname, join, relative } from 'node:path';
 import { build, type OutputOptions, type Plugin } from 'rolldown';
 import { NATIVE_PACKAGE, ROLES } from '../../hsm-adapters/processes/role-code.ts';
 
-/** Where the `lastmile` command goes. It is split into chunks, so that each command loads only its own code. */
+/**
+ * The output directory of the `lastmile` command. It is split into chunks, so that each command loads only its own
+ * code.
+ */
 export const COMMAND_DIRECTORY = 'broker/bundle';
 
 /** Child processes, threads and browser scripts. Each becomes one file at its source's path, so that a read grant can name exactly it. */
@@ -26,7 +29,7 @@ export async function bundle(source: string, out: string): Promise<readonly stri
       platform: 'node',
       // pg loads the other two only on request, or in a Cloudflare worker.
       external: [NATIVE_PACKAGE, 'pg-native', 'pg-cloudflare'],
-      // As Node resolves packages: their `module` field is not what the tests of the sources run.
+      // Resolve packages as Node does. Their `module` builds are not the code that the tests run.
       resolve: { mainFields: ['main'] },
       plugins: [sourceUrls(source, directory)],
       logLevel: 'warn',
@@ -48,7 +51,7 @@ export async function bundle(source: string, out: string): Promise<readonly stri
   return modules.flat();
 }
 
-/** Keeps `import.meta.url` pointing at each module's own place in the tree, from where it finds data files and programs. */
+/** Keeps `import.meta.url` pointing at each module's source path, from which it locates data files and programs. */
 function sourceUrls(source: string, directory: string): Plugin {
   return {
     name: 'source-urls',

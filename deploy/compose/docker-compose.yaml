@@ -1,4 +1,5 @@
-# One broker, and a Prometheus that scrapes it and evaluates its alert rules. See "Compose" in ../container/README.md.
+# One broker, and a Prometheus that scrapes it and evaluates its alert rules. See "Compose" in
+# docs/guides/install-container.md.
 version: "2.4"
 
 x-confined: &confined
@@ -14,12 +15,12 @@ services:
     cap_add: [CHOWN, DAC_OVERRIDE, KILL, SETGID, SETUID]
     tmpfs: [/tmp]
     ulimits: { core: 0 }
-    # The broker ends itself 30 s after its longest `hang_limit`, which is 10 min at most.
+    # The broker forces its own exit 30 s after its longest `hang_limit`, which is at most 10 min.
     stop_grace_period: 11m
     volumes:
       - "${LASTMILE_CONFIG:-/etc/lastmile}:/etc/lastmile:ro"
       - "${LASTMILE_DATA:-/var/lib/lastmile}:/var/lib/lastmile"
-    # Workloads only: metrics stay in the network of these services, and operators use `docker-compose exec`.
+    # Publish only the workload port. Metrics stay on the Compose network, and operators use `docker-compose exec`.
     ports: ["7443:7443"]
 
   prometheus:
@@ -29,7 +30,7 @@ services:
       - ./prometheus.yaml:/etc/prometheus/prometheus.yml:ro
       - ../prometheus/alerts.yaml:/etc/prometheus/alerts.yaml:ro
       - prometheus:/prometheus
-    # It has no authentication.
+    # Loopback only, because Prometheus has no authentication.
     ports: ["127.0.0.1:9090:9090"]
 
 volumes:

@@ -1,4 +1,5 @@
-# Prometheus of docker-compose.yaml. Add `alerting:` with your Alertmanager, or alerts only show on its pages.
+# The Prometheus configuration for docker-compose.yaml. Add `alerting:` with your Alertmanager; otherwise alerts appear
+# only in the Prometheus UI.
 global:
   scrape_interval: 5s
   evaluation_interval: 15s

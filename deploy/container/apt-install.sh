@@ -1,6 +1,6 @@
 #!/bin/sh
-# Installs Debian's packages in a build, and leaves no lists behind. The secrets apt.conf and sources.list, where a step has
-# them, say how a mirror is reached.
+# Installs Debian packages during an image build and removes the package lists. The optional build secrets apt.conf and
+# sources.list configure a mirror.
 set -eu
 if [ -s /run/secrets/apt.conf ]; then export APT_CONFIG=/run/secrets/apt.conf; fi
 sources=

@@ -1,8 +1,9 @@
 #!/bin/bash
-# The image's health check: asks /readyz, prints its reasons, and ends with 0 when keys can be used, otherwise with 1. It needs
-# no identity and reads no configuration, so that a mistake in an edited file does not condemn a broker that serves.
+# The image's health check. Queries /readyz, prints the response, and exits with 0 if keys are usable and 1 otherwise.
+# It needs no identity and reads no configuration, so a bad edit to a file cannot mark a serving broker as unhealthy.
 #
-# Usage: lastmile-health [--wait]     --wait: asks until the answer is yes; under `docker exec` it ends with the container
+# Usage: lastmile-health [--wait]
+#   --wait  poll until the broker is ready; under `docker exec` it exits when the container stops
 set -u
 if [ "$*" = --wait ]; then
   until "$0" >/dev/null; do sleep 0.2; done

@@ -1,9 +1,11 @@
 /**
- * The test container's program: makes a development instance, serves it, and opens one port for the tests of others.
+ * The test container's entry point: creates a development instance, runs it, and exposes it on one port for application
+ * tests.
  *
- * On that port TLS goes on to the workloads' listener, which as a development instance's is on the loopback; plain HTTP
- * answers `GET /clients/NAME` with an identity, **private key included**, and `GET /readyz`. One port, so that one URL says
- * everything, however a CI system maps it. The port opens when all is ready. No part of the images `broker` and `softhsm`.
+ * TLS connections to that port are forwarded to the workload listener on loopback. Plain HTTP serves `GET /readyz` and
+ * `GET /clients/NAME`, which returns an identity **including its private key**. With a single port, one URL is enough
+ * however a CI system maps it. The port opens only when setup is complete. The `broker` and `softhsm` images do not
+ * include this file.
  */
 
 import { type ChildProcess, spawn } from 'node:child_process';
@@ -17,12 +19,12 @@ import { pipeline } from 'node:stream';
 
 const PORT = 7440;
 const WORKLOADS = { host: '127.0.0.1', port: 7443 };
-/** As LASTMILE_INSTANCE of the image. Not read from there: this directory is removed at each start. */
+/** Matches the image's LASTMILE_INSTANCE. It is hard-coded because the directory is deleted at each start. */
 const INSTANCE = '/tmp/lastmile';
 const MOUNTED = '/etc/lastmile';
 const POLICY = join(MOUNTED, 'policy.yaml');
 const SETUP = join(MOUNTED, 'setup.sh');
-/** The content type of a TLS record that begins a handshake (RFC 8446, 5.1). No HTTP request begins so. */
+/** The content type of a TLS handshake record (RFC 8446, 5.1). No HTTP request starts with this byte. */
 const TLS_HANDSHAKE = 22;
 
 function say(text: string): void {
@@ -43,7 +45,7 @@ async function run(failure: string, program: string, ...args: readonly string[])
   if (code !== 0) giveUp(failure);
 }
 
-/** A mount that is overlooked would leave the tests with another policy than their author thinks. */
+/** Fails on unrecognised mounted files. Ignoring one would silently run the tests under the wrong policy. */
 function refuseUnused(): void {
   let names: readonly string[];
   try {
@@ -53,7 +55,7 @@ function refuseUnused(): void {
       `user id ${process.getuid?.()} cannot read ${MOUNTED} (${error}): run \`chmod -R a+rX\` on what is mounted there`,
     );
   }
-  // A ConfigMap has entries of its own, which begin with a dot.
+  // A mounted ConfigMap adds its own entries, which start with a dot.
   const unused = names.filter(
     (name) => !name.startsWith('.') && ![POLICY, SETUP].includes(join(MOUNTED, name)),
   );
@@ -61,7 +63,7 @@ function refuseUnused(): void {
     giveUp(`${MOUNTED} has ${unused.join(', ')}, which would not be used: only policy.yaml and setup.sh are`);
 }
 
-/** What `GET /clients/NAME` answers; undefined where there is no such client. */
+/** Returns the body of `GET /clients/NAME`, or undefined if there is no such client. */
 function clientOf(name: string, target: string): object | undefined {
   const file = join(INSTANCE, 'client', `${name}.json`);
   if (!existsSync(file)) return undefined;
@@ -86,7 +88,7 @@ function answerTo({
   const [, name] = /^\/clients\/(\w[\w.-]*)$/.exec(url) ?? [];
   if (method !== 'GET' || name === undefined || host === undefined)
     return [404, 'there are GET /clients/NAME and GET /readyz'];
-  // The broker is where this request was sent. HTTP leaves out its own port, and gRPC would take 443 for it.
+  // The broker shares this request's address. The Host header omits port 80, and gRPC would default to 443.
   const client = clientOf(name, /:\d+$/.test(host) ? host : `${host}:80`);
   if (client !== undefined) return [200, JSON.stringify(client)];
   return [
@@ -116,7 +118,7 @@ function admit(socket: Socket): void {
 
 let broker: ChildProcess | undefined;
 for (const signal of ['SIGTERM', 'SIGINT'] as const) {
-  // A broker ends in order, and this process with it. Before there is one, nothing is worth waiting for.
+  // Let the broker shut down cleanly; this process exits with it. If it has not started, exit immediately.
   process.on(signal, () => broker?.kill('SIGTERM') ?? process.exit(0));
 }
 

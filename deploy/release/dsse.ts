@@ -1,4 +1,4 @@
-/** DSSE v1 envelopes, signed with a key in a file and verified as `lastmile sign-dsse` makes them. */
+/** Signs DSSE v1 envelopes with a key file, and verifies them, including those from `lastmile sign-dsse`. */
 
 import { constants, type KeyObject, sign, verify } from 'node:crypto';
 import { z } from 'zod';
@@ -16,13 +16,19 @@ const HASH_OF_CURVE: Readonly<Record<string, string>> = {
   secp521r1: 'sha512',
 };
 
-/** The envelope as JSON. @throws ReleaseError (`KEY_UNUSABLE`) */
+/**
+ * Returns the signed envelope as JSON.
+ * @throws ReleaseError (`KEY_UNUSABLE`)
+ */
 export function signedEnvelope(payloadType: string, payload: Buffer, key: KeyObject): string {
   const signatures = [{ sig: sign(hashFor(key), encoded(payloadType, payload), key).toString('base64') }];
   return `${JSON.stringify({ payloadType, payload: payload.toString('base64'), signatures })}\n`;
 }
 
-/** The payload, if it is of that type and one of the keys has signed it. @throws ReleaseError */
+/**
+ * Returns the payload if one of `keys` signed it and it has the expected type.
+ * @throws ReleaseError
+ */
 export function verifiedPayload(
   envelope: Uint8Array,
   payloadType: string,
@@ -33,7 +39,7 @@ export function verifiedPayload(
   const message = encoded(found.payloadType, payload);
   const isSignedBy = (key: KeyObject): boolean => {
     const hash = hashFor(key);
-    // An envelope does not name its algorithm, and an RSA key has two.
+    // An envelope does not name its algorithm, so try both RSA paddings.
     const forms =
       key.asymmetricKeyType === 'rsa' ? [key, { key, padding: constants.RSA_PKCS1_PSS_PADDING }] : [key];
     return found.signatures.some(({ sig }) =>
@@ -63,7 +69,7 @@ export function parsed<T>(schema: z.ZodType<T>, json: Uint8Array, what: string):
   }
 }
 
-/** The pre-authentication encoding: what is signed. */
+/** Returns DSSE's pre-authentication encoding: the bytes that are signed. */
 function encoded(payloadType: string, payload: Buffer): Buffer {
   const head = `DSSEv1 ${Buffer.byteLength(payloadType)} ${payloadType} ${payload.length} `;
   return Buffer.concat([Buffer.from(head), payload]);

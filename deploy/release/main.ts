@@ -1,4 +1,4 @@
-/** `npm run package`, `package:sign` and `package:verify`: their arguments, and what they print. See deploy/release.md. */
+/** The command line of `npm run package`, `package:sign` and `package:verify`. See docs/guides/verify-a-release.md. */
 
 import { createPrivateKey, createPublicKey, type KeyObject } from 'node:crypto';
 import { readFileSync } from 'node:fs';
@@ -8,7 +8,7 @@ import { makeRelease } from './package.ts';
 import { ENVELOPE_FILE, signRelease, verifyRelease } from './provenance.ts';
 import { ReleaseError } from './release-error.ts';
 
-/** npm runs a script in the clone's root; paths are meant from where it was called. */
+/** Resolves a path from the caller's directory, because npm runs scripts in the root of the clone. */
 const at = (path: string): string => resolve(process.env['INIT_CWD'] ?? '.', path);
 const say = (lines: readonly string[]): void => void process.stdout.write(`${lines.join('\n')}\n`);
 

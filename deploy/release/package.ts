@@ -1,6 +1,6 @@
 /**
- * Makes the package of a commit, its SBOM and its provenance. No byte of them depends on the directory, the user, the
- * umask or the clock: only on the commit, on Node and on the tools that the provenance names.
+ * Builds a commit's package, SBOM and provenance reproducibly. The output depends only on the commit, Node and the
+ * tools that the provenance names, and not on the directory, user, umask or clock.
  */
 
 import { spawnSync } from 'node:child_process';
@@ -25,12 +25,15 @@ import { sbomOf } from './sbom.ts';
 const ROOT = fileURLToPath(new URL('../../', import.meta.url));
 const NATIVE = `node_modules/${NATIVE_PACKAGE}`;
 
-/** What would change what compiler, linker, tar or gzip write, and would not be in the provenance. */
+/**
+ * Environment variables that would change the output of the compiler, linker, tar or gzip without appearing in the
+ * provenance.
+ */
 const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZIP|POSIXLY_CORRECT)$/;
 
 /**
- * @param directory absolute; it is made, whole or not at all
- * @returns the names of its files
+ * @param directory an absolute path, created atomically
+ * @returns the names of the release's files
  * @throws ReleaseError
  */
 export async function makeRelease(directory: string): Promise<readonly string[]> {
@@ -85,7 +88,7 @@ export async function makeRelease(directory: string): Promise<readonly string[]>
   }
 }
 
-/** The provenance names a commit: anything else in the clone would go into the package under its name. */
+/** Requires a clean clone, because the provenance would attribute any other content to the commit. */
 function committedSource(): { readonly commit: string; readonly seconds: number } {
   if (!existsSync(join(ROOT, '.git')))
     throw new ReleaseError(
@@ -93,7 +96,7 @@ function committedSource(): { readonly commit: string; readonly seconds: number 
       `${ROOT} is no clone: a package is made of a commit, after \`git clone\``,
     );
   const changes = run('git', ['status', '--porcelain', '--untracked-files=normal']);
-  // Files that git ignores are built and copied like any others.
+  // The build would also include files that git ignores.
   const ignored = run('git', [
     ...['ls-files', '--others', '--ignored', '--exclude-standard', '--directory', '--'],
     ...['broker', 'policy', 'hsm-adapters', 'deploy'],

@@ -1,4 +1,4 @@
-/** How a release was built: SLSA provenance v1 in an in-toto Statement v1, and whether a directory is what a signed one says. */
+/** Creates, signs and verifies a release's SLSA v1 provenance, as an in-toto Statement v1. */
 
 import { createHash, type KeyObject } from 'node:crypto';
 import { existsSync, readdirSync, readFileSync, writeFileSync } from 'node:fs';
@@ -13,12 +13,12 @@ export const ENVELOPE_FILE = 'provenance.dsse.json';
 const PAYLOAD_TYPE = 'application/vnd.in-toto+json';
 const STATEMENT_TYPE = 'https://in-toto.io/Statement/v1';
 const PREDICATE_TYPE = 'https://slsa.dev/provenance/v1';
-/** `npm run package` in a clone, as deploy/release.md has it. */
+/** Identifies a build by `npm run package` in a clone. See docs/guides/verify-a-release.md. */
 const BUILD_TYPE = 'urn:lastmile:build:package:v1';
 
 const statementSchema = z.object({
   _type: z.literal(STATEMENT_TYPE),
-  // Names without a directory: a statement does not lead out of the release.
+  // Only plain file names, so that a statement cannot refer outside the release directory.
   subject: z
     .array(
       z.object({ name: z.string().regex(/^\w[\w.+-]*$/), digest: z.object({ sha256: z.hash('sha256') }) }),
@@ -36,9 +36,9 @@ const statementSchema = z.object({
 interface Build {
   readonly commit: string;
   readonly platform: string;
-  /** Files that went into it, by the name that they get. */
+  /** Paths of the input files, by their names in the statement. */
   readonly inputs: Readonly<Record<string, string>>;
-  /** What each says of its version. */
+  /** Each tool's version line. */
   readonly tools: Readonly<Record<string, string>>;
 }
 
@@ -52,7 +52,9 @@ export function digestOf(file: string): string {
   return createHash('sha256').update(readFileSync(file)).digest('hex');
 }
 
-/** It has no time and no machine: whoever builds the commit again gets the same statement. The key that signs it says who built. */
+/**
+ * The statement has no time or host, so rebuilding the commit reproduces it. The signing key identifies the builder.
+ */
 export function statementOf(directory: string, names: readonly string[], build: Build): object {
   const { commit, platform, inputs, tools } = build;
   const described = (name: string, file: string) => ({ name, digest: { sha256: digestOf(file) } });
@@ -76,7 +78,7 @@ export function statementOf(directory: string, names: readonly string[], build: 
 }
 
 /**
- * Writes the envelope beside the statement, if the files are still what that says.
+ * Writes the signed envelope next to the statement, after checking the files against it.
  *
  * @throws ReleaseError
  */
@@ -87,9 +89,9 @@ export function signRelease(directory: string, key: KeyObject): void {
 }
 
 /**
- * The release, if one of the keys has signed its provenance and the directory holds exactly what that says.
+ * Returns the release if one of `keys` signed its provenance and the directory holds exactly the listed files.
  *
- * @param commit in full; undefined: any
+ * @param commit the full commit id to require, or undefined to accept any
  * @throws ReleaseError
  */
 export function verifyRelease(
@@ -121,7 +123,7 @@ function releaseAs(statement: Uint8Array, directory: string): Release {
         `${name} has SHA-256 ${found}, and was built with ${sha256}: do not install it`,
       );
   }
-  // Whoever installs `lastmile-*.tar.gz` would take a second one too.
+  // Reject extra files: an install command with `lastmile-*.tar.gz` would pick up an unsigned archive.
   const known = [STATEMENT_FILE, ENVELOPE_FILE, ...files.map(({ name }) => name)];
   const others = readdirSync(directory).filter((name) => !known.includes(name));
   if (others.length > 0)

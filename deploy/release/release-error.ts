@@ -1,4 +1,6 @@
-/** Why a release was not made, signed or believed. The message is for the person at the terminal, and says what to do. */
+/**
+ * The reasons why building, signing or verifying a release can fail. Each error's message tells the user what to do.
+ */
 
 type ReleaseReason =
   | 'SOURCE_UNUSABLE'

@@ -1,4 +1,4 @@
-/** The software bill of materials of a package, in CycloneDX 1.6: the packages whose code is in it. */
+/** Generates a package's CycloneDX 1.6 SBOM, which lists the npm packages whose code it contains. */
 
 import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -20,8 +20,8 @@ interface Lockfile {
 /**
  * @param tree the source that was built, with its lockfile and node_modules
  * @param included the directories of the packages that are bundled or copied into the build, relative to `tree`
- * @param archive the package's digest (hex), and the time of its commit in seconds since 1970
- * @throws ReleaseError (`BUILD_FAILED`) where the lockfile has no SHA-512 of a package
+ * @param archive the package's hex digest, and its commit time in Unix seconds
+ * @throws ReleaseError (`BUILD_FAILED`) if the lockfile has no SHA-512 for a package
  */
 export function sbomOf(
   tree: string,
@@ -30,7 +30,7 @@ export function sbomOf(
 ): object {
   const read = <T>(...path: string[]): T => JSON.parse(readFileSync(join(tree, ...path), 'utf8')) as T;
   const { packages } = read<Lockfile>('package-lock.json');
-  // By path, as one version can be installed in several places.
+  // Identify components by path, because one version can be installed in several places.
   const paths = included.toSorted();
   const own = read<Manifest>('package.json');
   const refOf = (path: string): string => path || own.name;
@@ -63,7 +63,7 @@ export function sbomOf(
         'bom-ref': path,
         ...described(manifest),
         purl: `pkg:npm/${manifest.name.replace('@', '%40')}@${encodeURIComponent(manifest.version)}`,
-        // Of npm's archive of that package.
+        // The digest of the package's npm tarball.
         hashes: [{ alg: 'SHA-512', content: Buffer.from(digest, 'base64').toString('hex') }],
       };
     }),
@@ -86,14 +86,14 @@ function described({ name, version, license }: Manifest): object {
   return { name, version, ...(typeof license === 'string' ? { licenses: [{ expression: license }] } : {}) };
 }
 
-/** Where Node finds `name` from the package at `from`: the nearest node_modules that has it. Empty for one that is left out. */
+/** Resolves `name` from the package at `from` as Node does. Returns an empty list if it is not in the build. */
 function resolved(name: string, from: string, paths: readonly string[]): readonly string[] {
   const here = join(from, 'node_modules', name);
   if (paths.includes(here)) return [here];
   return from === '' ? [] : resolved(name, from.slice(0, from.lastIndexOf('node_modules/')), paths);
 }
 
-/** A UUID of version 8 (RFC 9562, 5.8) from a digest: a random one would make two builds differ. */
+/** Derives a version 8 UUID (RFC 9562, 5.8) from a digest, because a random one would break reproducibility. */
 function uuidOf(hex: string): string {
   return hex.replace(/^(.{8})(.{4}).(.{3}).(.{3})(.{12}).*/, '$1-$2-8$3-8$4-$5');
 }

@@ -1,4 +1,4 @@
-# The shop's policy, in place of the test container's own.
+# The shop's policy, which replaces the test container's default policy.
 version: 1
 rules:
   - id: checkout-signs-receipts
