@@ -208,7 +208,7 @@ describe('a budget', () => {
     await fixture.approve(id, 0, 1);
     fixture.db.sql('UPDATE approval SET used = 10, taken = 10').run();
     // Whoever comes first is told; nobody goes on waiting for it.
-    expect((await failureOf(fixture.service.take(grant))).message).toContain('used up');
+    expect((await failureOf(fixture.service.take(grant))).message).toContain('no uses left');
     const waiting = fixture.service.approved(id, new AbortController().signal);
     expect((await failureOf(waiting)).message).toContain('used');
     expect((await fixture.seen(id)).state).toBe('used');

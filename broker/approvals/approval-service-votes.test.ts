@@ -295,7 +295,7 @@ describe('no', () => {
           fixture.service.approve(id, 'alice', await alice.sign(await fixture.document(id)), alice.voter),
         )
       ).message,
-    ).toContain('rejected already');
+    ).toContain('already rejected');
     await fixture.restart();
     expect(await failureOf(fixture.service.take(petition()))).toMatchObject(toldWhy);
     fixture.now += 30_000;

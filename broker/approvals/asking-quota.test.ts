@@ -44,5 +44,5 @@ test('N16: the reason of an approver comes to who asked without what a terminal 
   expect(howEnded('rejected', reason)).toBe(`rejected: ${shown}`);
   const row = { state: 'rejected', reason } as ApprovalRow;
   expect(requiredOfEnded('id', row).message).toBe(`the approval is rejected: ${shown}`);
-  expect(closedAlready(row).message).toBe(`the approval is rejected already: ${shown}`);
+  expect(closedAlready(row).message).toBe(`the approval is already rejected: ${shown}`);
 });

@@ -169,7 +169,7 @@ describe('a use whose answer got lost', () => {
     const taken = await lostUse(WRITTEN);
     const again = await fixture.service.takenBefore(petition(), taken);
     again.keep();
-    expect((await failureOf(reject(taken.id))).message).toContain('used already');
+    expect((await failureOf(reject(taken.id))).message).toContain('already used');
     expect((await fixture.seen(taken.id)).state).toBe('used');
   });
 
@@ -182,7 +182,7 @@ describe('a use whose answer got lost', () => {
 
   it('is used where nothing says who has it', async () => {
     const { id } = await lostUse([]);
-    expect((await failureOf(reject(id))).message).toContain('used already');
+    expect((await failureOf(reject(id))).message).toContain('already used');
   });
 });
 
@@ -197,7 +197,7 @@ describe('a vote and the end of the time at once', () => {
     await reach(during('addVote', isDone, end));
     const vote = fixture.approve(id, 1);
     if (isDone) await vote;
-    else expect((await failureOf(vote)).message).toContain('expired already');
+    else expect((await failureOf(vote)).message).toContain('already expired');
     expect(await fixture.seen(id)).toMatchObject({ state: 'expired', used: 0 });
     expect(await fixture.service.isApproved(petition())).toBe(false);
     expect(await fixture.ask()).not.toBe(id);

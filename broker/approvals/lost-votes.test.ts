@@ -51,9 +51,7 @@ it('every approval says once which vote it lost, keeps the others, and is comple
     },
     { id: half, approvals: 0 },
   ]);
-  expect((await failureOf(fixture.service.take(petition()))).message).toContain(
-    '1 more was given and counts no longer',
-  );
+  expect((await failureOf(fixture.service.take(petition()))).message).toContain('1 more no longer counts');
   const desk = () =>
     approvalDesk({
       service: fixture.service,

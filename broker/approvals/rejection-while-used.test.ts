@@ -86,7 +86,7 @@ describe('A15: a rejection while the only use is out', () => {
   it('is a rejection as before once the use ran: too late, and said so', async () => {
     const { id, out } = await allOut(petition(), 1);
     out[0]!.keep();
-    expect((await failureOf(reject(id))).message).toContain('used already');
+    expect((await failureOf(reject(id))).message).toContain('already used');
     expect(await fixture.seen(id)).toMatchObject({ state: 'used', used: 1 });
   });
 

@@ -125,7 +125,7 @@ it('notices a state that was deleted, and a log that is shorter than the state k
   expect(fixture.service.stopped).toBeUndefined();
   fixture.log.entries.length = 0;
   await fixture.restart();
-  expect(fixture.service.stopped).toContain('more entries');
+  expect(fixture.service.stopped).toContain('ahead of the audit log');
 });
 
 it('gives nothing for rows that somebody else wrote', async () => {

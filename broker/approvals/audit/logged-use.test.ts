@@ -103,20 +103,20 @@ describe('A8: an entry that used an approval', () => {
   });
 
   const ALTERED: readonly (readonly [string, Change, string])[] = [
-    ['requester', ({ use }) => (use['subject'] = `${SETTLE}2`), 'otherwise: requester'],
-    ['key', ({ use }) => (use['key'] = 'treasury/other'), 'otherwise: key'],
-    ['operation', ({ use }) => (use['operation'] = 'sign-jwt'), 'otherwise: operation'],
-    ['algorithm', ({ use }) => (use['algorithm'] = 'ES384'), 'otherwise: algorithm'],
-    ['rule', ({ use }) => (use['rule'] = 'other'), 'otherwise: rule'],
-    ['content', ({ use }) => (use['input'] = inputOf('pay 101')), 'otherwise: content'],
-    ['shown content', ({ use }) => (approvalIn(use)['content'] = sha256('pay 101')), 'otherwise: content'],
+    ['requester', ({ use }) => (use['subject'] = `${SETTLE}2`), 'differs in: requester'],
+    ['key', ({ use }) => (use['key'] = 'treasury/other'), 'differs in: key'],
+    ['operation', ({ use }) => (use['operation'] = 'sign-jwt'), 'differs in: operation'],
+    ['algorithm', ({ use }) => (use['algorithm'] = 'ES384'), 'differs in: algorithm'],
+    ['rule', ({ use }) => (use['rule'] = 'other'), 'differs in: rule'],
+    ['content', ({ use }) => (use['input'] = inputOf('pay 101')), 'differs in: content'],
+    ['shown content', ({ use }) => (approvalIn(use)['content'] = sha256('pay 101')), 'differs in: content'],
     [
       'pinned version',
       ({ use }) => ((use['inputs'] as Record<string, unknown>)['pinned'] = 2),
-      'otherwise: version',
+      'differs in: version',
     ],
-    ['authority', ({ use }) => (approvalIn(use)['authority'] = sha256('x')), 'otherwise: authority'],
-    ['number', ({ use }) => (approvalIn(use)['use'] = 7), 'otherwise: uses'],
+    ['authority', ({ use }) => (approvalIn(use)['authority'] = sha256('x')), 'differs in: authority'],
+    ['number', ({ use }) => (approvalIn(use)['use'] = 7), 'differs in: uses'],
     [
       'time, eleven months late',
       ({ use }) => (use['time'] = '2027-02-01T12:00:00.000Z'),
@@ -128,7 +128,7 @@ describe('A8: an entry that used an approval', () => {
         use['time'] = '2027-02-01T12:00:00.000Z';
         approvalIn(use)['at'] = Date.parse('2027-02-01T12:00:00Z');
       },
-      'otherwise: notAfter',
+      'differs in: notAfter',
     ],
     [
       'time, before the act',
@@ -136,15 +136,15 @@ describe('A8: an entry that used an approval', () => {
         use['time'] = '2026-02-01T12:00:00.000Z';
         approvalIn(use)['at'] = Date.parse('2026-02-01T12:00:00Z');
       },
-      'otherwise: notBefore',
+      'differs in: notBefore',
     ],
     ['policy', ({ use }) => (use['policy'] = 'sha256:other'), 'different policy from the one that decided'],
+    ['emergency', ({ use }) => (approvalIn(use)['emergency'] = true), 'different emergency setting'],
     [
-      'emergency',
-      ({ use }) => (approvalIn(use)['emergency'] = true),
-      'different emergency setting',
+      'signatures',
+      ({ use }) => (approvalIn(use)['signatures'] = sha256('x')),
+      'signatures of its votes differ',
     ],
-    ['signatures', ({ use }) => (approvalIn(use)['signatures'] = sha256('x')), 'signatures of its votes differ'],
     ['vote that was refused', ({ votes }) => (votes[0]!['decision'] = 'deny'), 'is not an approving vote'],
     ['vote of another kind', ({ votes }) => (votes[0]!['kind'] = 'key-use'), 'is not an approving vote'],
     [
@@ -152,7 +152,11 @@ describe('A8: an entry that used an approval', () => {
       ({ votes }) => ((votes[0]!['detail'] as { act: { uses: number } }).act.uses = 2),
       'is for a different approval request',
     ],
-    ['vote without an act', ({ votes }) => ((votes[0]!['detail'] as { act: object }).act = {}), 'has an invalid approval request'],
+    [
+      'vote without an act',
+      ({ votes }) => ((votes[0]!['detail'] as { act: object }).act = {}),
+      'has an invalid approval request',
+    ],
     [
       'vote by another key',
       ({ votes }) => ((votes[0]!['detail'] as { key: object }).key = fixture.people[2].key),
@@ -166,7 +170,7 @@ describe('A8: an entry that used an approval', () => {
     [
       'vote by nobody',
       ({ votes }) => ((votes[0]!['detail'] as { approver: string }).approver = 'mallory'),
-      '`mallory` is no approver',
+      '`mallory` is not an enrolled approver',
     ],
     [
       'request',
@@ -222,7 +226,9 @@ describe('A8: an entry that used an approval', () => {
     expect((await check(leaf, { evidence: { votes: [first] } })).join()).toContain('votes it cites differ');
     const late = { ...second, leafIndex: leaf + 1 };
     expect((await check(leaf, { evidence: { votes: [first, late] } })).join()).toContain('after the use');
-    expect((await check(leaf, { evidence: { opened: proven(votes[0]!) } })).join()).toContain('is none');
+    expect((await check(leaf, { evidence: { opened: proven(votes[0]!) } })).join()).toContain(
+      'is not an approval request',
+    );
     expect(opened).toBe(0);
     quorum = { ...QUORUM, approvals: 3 };
     expect((await check(leaf)).join()).toContain('2 of 3');
@@ -237,14 +243,18 @@ describe('A8: an entry that used an approval', () => {
     });
     const without = new Map(fixture.approvers);
     without.delete('bob');
-    expect((await check(leaf, of({ approvers: without }))).join()).toContain('`bob` is no approver');
+    expect((await check(leaf, of({ approvers: without }))).join()).toContain(
+      '`bob` is not an enrolled approver',
+    );
     const rekeyed = new Map(fixture.approvers).set('alice', { ...alice.approver, keys: [carol.key] });
     expect((await check(leaf, of({ approvers: rekeyed }))).join()).toContain('key that is not enrolled');
     expect((await check(leaf, of({ groupMembers: () => new Set(['alice']) }))).join()).toContain(
       "not in any of the rule's groups",
     );
-    expect((await check(leaf, of({ isOwnRequest: (id) => id === bob.id }))).join()).toContain('is the requester');
-    expect((await check(leaf, of({ hash: 'sha256:other' }))).join()).toContain('another policy');
+    expect((await check(leaf, of({ isOwnRequest: (id) => id === bob.id }))).join()).toContain(
+      'is the requester',
+    );
+    expect((await check(leaf, of({ hash: 'sha256:other' }))).join()).toContain('different policy');
     expect(
       (await check(leaf, { evidence: { policy: { policy, quorumOf: () => undefined } } })).join(),
     ).toContain('required no approval');
@@ -286,7 +296,7 @@ describe('A8: an entry that used an approval', () => {
       },
       evidence: { opened: undefined, policy: undefined },
     });
-    expect(moved.join()).toContain('otherwise: algorithm');
+    expect(moved.join()).toContain('differs in: algorithm');
   });
 
   it('is of another log when the log is another', async () => {
@@ -315,7 +325,7 @@ describe('A8: every kind of content', () => {
     const leaf = await used(asked, { input: inputOf('DSSEv1 …') });
     expect(await check(leaf)).toEqual([]);
     const found = await check(leaf, { change: ({ use }) => (approvalIn(use)['content'] = sha256('other')) });
-    expect(found.join()).toContain('otherwise: content');
+    expect(found.join()).toContain('differs in: content');
   });
 
   it('a message above 16 KiB is by what was signed as well', async () => {
@@ -345,14 +355,14 @@ describe('A8: every kind of content', () => {
         Object.assign(use['inputs'] as object, { typed: facts(sha), content: 'typed' });
       };
     expect(await check(leaf, { change: told('aa') })).toEqual([]);
-    expect((await check(leaf, { change: told('bb') })).join()).toContain('otherwise: content');
+    expect((await check(leaf, { change: told('bb') })).join()).toContain('differs in: content');
   });
 
   it('of a pinned version is that version', async () => {
     const leaf = await used(petition('pay 7', { version: 3 }), { input: inputOf('pay 7'), version: 3 });
     expect(await check(leaf)).toEqual([]);
     const unpinned: Change = ({ use }) => delete (use['inputs'] as Record<string, unknown>)['pinned'];
-    expect((await check(leaf, { change: unpinned })).join()).toContain('otherwise: version');
+    expect((await check(leaf, { change: unpinned })).join()).toContain('differs in: version');
   });
 
   it('of a bare digest is that digest, where the rule takes one', async () => {
@@ -402,7 +412,7 @@ describe('A8: every kind of content', () => {
     expect(await check(leafIndex)).toEqual([]);
     for (const more of [{ after: 'sha256:cc' }, { by: `${SETTLE}2` }]) {
       const change: Change = ({ use }) => (use['detail'] = { ...detail, ...more });
-      expect((await check(leafIndex, { change })).join()).toContain('otherwise');
+      expect((await check(leafIndex, { change })).join()).toContain('differs in');
     }
   });
 
@@ -431,7 +441,7 @@ describe('A8: every kind of content', () => {
     });
     expect(await check(leafIndex)).toEqual([]);
     const change: Change = ({ use }) => (use['detail'] = { ...detail, algorithms: ['ES384'] });
-    expect((await check(leafIndex, { change })).join()).toContain('otherwise: content');
+    expect((await check(leafIndex, { change })).join()).toContain('differs in: content');
     expect(
       (await check(leafIndex, { change: ({ use }) => (use['key'] = 'treasury/other') })).join(),
     ).toContain('key');

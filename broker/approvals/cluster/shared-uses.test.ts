@@ -169,7 +169,7 @@ describe('a rejection or withdrawal at one broker', () => {
     async (how, end) => {
       const id = await approved();
       const out = await b.service.take(ONCE);
-      expect((await failureOf(end(id))).message).toContain(`used already: it was ${how} after its last use`);
+      expect((await failureOf(end(id))).message).toContain(`already used: it was ${how} after its last use`);
       await b.member.cluster.catchUp();
       expect(out.objection()?.reason).toBe('APPROVAL_REQUIRED');
       await out.giveBack();

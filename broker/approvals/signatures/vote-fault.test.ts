@@ -58,7 +58,7 @@ describe('F13: an approver whose signature does not count is told why', () => {
       'key',
       /SHA256:\S+, which is not enrolled; .*SHA256:/,
     ],
-    ['an altered document', (act) => carol.sign(`${act}\n`), 'document', /byte for byte/],
+    ['an altered document', (act) => carol.sign(`${act}\n`), 'document', /not over the exact bytes/],
     ['another method', () => ({ method: 'jws', signature: 'a.b.c' }), 'method', /jws.*enrolled: sshsig/],
   ];
   test.each(faults)('%s', async (_name, sign, kind, text) => {
