@@ -1,20 +1,20 @@
 #!/usr/bin/env bash
-# Makes this clone ready to run: npm packages, SoftHSM2, and the few tools that the demonstration shows itself with.
-# Idempotent and silent when nothing is missing. Changes the machine in two places only: node_modules/ here, and
-# packages of Debian or Ubuntu through apt-get; where it may not do that, it prints the commands and stops.
+# Prepares this clone to run: installs npm packages, SoftHSM2 and the tools that the demo needs.
+# It is idempotent, and silent if nothing is missing. It changes only node_modules/ and, through apt-get, Debian or
+# Ubuntu packages. Without the rights to install those, it prints the commands and stops.
 #
 # Usage: bash deploy/bootstrap.sh [--all] [--opensc] [--pyjwt] [--postgresql] [--fresh] [--build] [-- COMMAND ...]
-#   --all     what `npm run test:all` needs besides: OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose, PostgreSQL; rsyslog, syslog-ng, Prometheus and Docker (only unpacked),
-#             and the other PKCS#11 modules of the conformance suite: openCryptoki, NSS, p11-kit, tpm2-pkcs11 on a TPM in software
-#   --opensc  what `npm run test:integration` needs besides: pkcs11-tool
-#   --pyjwt   what `npm run rotate-all` needs besides: Python's JWT library
-#   --postgresql  what `npm run demo:cluster` needs besides: PostgreSQL
-#   --fresh   what `npm run test:fresh` needs, and nothing else: debootstrap
-#   --build   what the build needs, and nothing else: npm packages and libatomic1, without the add-on
-#   COMMAND   becomes this process when all is there, so that whoever signals it signals the command; the Node 26 of
-#             our packages is then first on its PATH
+#   --all         for `npm run test:all`, add OpenSC, Python with gRPC, protoc, Chromium, kubectl, systemd, Compose,
+#                 PostgreSQL and more PKCS#11 modules (openCryptoki, NSS, p11-kit, tpm2-pkcs11 with a software TPM);
+#                 unpack rsyslog, syslog-ng, Prometheus and Docker without installing them
+#   --opensc      for `npm run test:integration`, add pkcs11-tool
+#   --pyjwt       for `npm run rotate-all`, add Python's JWT library
+#   --postgresql  for `npm run demo:cluster`, add PostgreSQL
+#   --fresh       for `npm run test:fresh`, install only debootstrap
+#   --build       for the build, install only npm packages and libatomic1, without the add-on
+#   COMMAND       exec this command afterwards, so that signals reach it, with the bundled Node 26 first on the PATH
 #
-# Only npm needs a Node of the machine, of any version: Lastmile itself runs with the Node 26 among its packages.
+# Only npm needs a system Node, of any version. Lastmile itself runs on the Node 26 from its npm packages.
 set -euo pipefail
 cd "$(dirname "${BASH_SOURCE[0]}")/.."
 
@@ -44,26 +44,26 @@ say() { echo "bootstrap: $*" >&2; }
 
 # On a signal, finish the current step before exiting, because an interrupted apt install is worse than a late exit.
 # Steps that are safe to interrupt run through `interruptible`, and are terminated first.
-attended_step=
-told_to_end() {
+interruptible_pid=
+on_signal() {
   trap '' TERM INT HUP
-  if [ -n "$attended_step" ]; then
-    kill -TERM "$attended_step" 2>/dev/null || true
-    wait "$attended_step" || true
+  if [ -n "$interruptible_pid" ]; then
+    kill -TERM "$interruptible_pid" 2>/dev/null || true
+    wait "$interruptible_pid" || true
   fi
-  say 'told to end before all was installed; the same command goes on from here'
+  say 'interrupted before the installation finished; run the same command again to resume'
   exit "$1"
 }
-trap 'told_to_end 143' TERM
-trap 'told_to_end 130' INT
-trap 'told_to_end 129' HUP
+trap 'on_signal 143' TERM
+trap 'on_signal 130' INT
+trap 'on_signal 129' HUP
 
-attended() {
+interruptible() {
   "$@" </dev/null >&2 &
-  attended_step=$!
+  interruptible_pid=$!
   local code=0
-  wait "$attended_step" || code=$?
-  attended_step=
+  wait "$interruptible_pid" || code=$?
+  interruptible_pid=
   return "$code"
 }
 
@@ -236,7 +236,7 @@ npm_packages_ready() {
 
 # Runs a command with the system's Node, which its npm expects; under `npm start` the bundled Node is first on the
 # PATH. It uses exec, so that a signal from `interruptible` reaches npm.
-machines() {
+with_system_node() {
   local ours="$PWD/node_modules/" directories=() directory
   while read -rd : directory; do
     if [ "${directory#"$ours"}" = "$directory" ]; then directories+=("$directory"); fi
@@ -260,10 +260,10 @@ install_npm_packages() {
   # No install script runs; the add-on is built below. The other options override settings that would leave packages
   # out, and those that an enclosing `npm pack` or `npm install -g git+…` passes on in the environment.
   if ! $build || ! is_npm_install_current; then
-    attended machines npm ci --ignore-scripts --include=dev --include=optional --loglevel=error \
+    interruptible with_system_node npm ci --ignore-scripts --include=dev --include=optional --loglevel=error \
       --global=false --prefix="$PWD" --dry-run=false --json=false
   fi
-  attended machines node deploy/platform-packages.mjs
+  interruptible with_system_node node deploy/platform-packages.mjs
   local answer
   if ! answer="$("$node_directory/node" --version)" || [ "${answer%%.*}" != v26 ]; then
     say "$node_directory/node does not run or is not Node 26 (${answer:-no answer}); on Linux it needs glibc"
@@ -276,11 +276,11 @@ install_npm_packages() {
 
 packages="$(missing_packages)"
 if [ -n "$packages" ]; then
-  # shellcheck disable=SC2086 # one word a package
+  # shellcheck disable=SC2086 # word splitting is intended
   install_packages $packages
   packages="$(missing_packages)"
   if [ -n "$packages" ]; then
-    say "installed, and still not found: $(echo "$packages" | tr '\n' ' ')"
+    say "still missing after installation: $(echo "$packages" | tr '\n' ' ')"
     exit 1
   fi
 fi
@@ -291,7 +291,7 @@ make_npm_packages_ready() {
   if npm_packages_ready "$stamp"; then return; fi
   # Take a lock, so that a concurrent run in this clone waits and then finds the work done.
   exec 9<package.json
-  if command -v flock >/dev/null; then attended flock 9; fi
+  if command -v flock >/dev/null; then interruptible flock 9; fi
   if ! npm_packages_ready "$stamp"; then install_npm_packages 9<&-; fi
   exec 9<&-
 }
@@ -318,7 +318,7 @@ unpack_syslog_daemons() {
   scratch="$(mktemp -d "$root.XXXXXX")"
   download() {
     for wanted in 'rsyslog rsyslog-openssl' syslog-ng-core; do
-      # shellcheck disable=SC2046,SC2086 # one word a package
+      # shellcheck disable=SC2046,SC2086 # word splitting is intended
       (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download $wanted \
         $(apt-get --simulate --no-install-recommends install $wanted | awk '$1 == "Inst" { print $2 }')) >&2 || return
     done
@@ -334,7 +334,7 @@ unpack_prometheus() {
   scratch="$(mktemp -d "$root.XXXXXX")"
   download() {
     # promtool is a separate package from Debian 13 on.
-    # shellcheck disable=SC2046 # one word a package
+    # shellcheck disable=SC2046 # word splitting is intended
     (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download prometheus \
       $(apt-cache depends prometheus | awk '$2 == "promtool" { print $2; exit }')) >&2
   }
@@ -349,7 +349,7 @@ unpack_docker_engine() {
   scratch="$(mktemp -d "$root.XXXXXX")"
   download() {
     # From Debian 13 on, the client is a separate package and needs the buildx plugin for BuildKit.
-    # shellcheck disable=SC2046 # one word a package
+    # shellcheck disable=SC2046 # word splitting is intended
     (cd "$scratch" && apt-get -qq -o APT::Sandbox::User=root download docker.io containerd runc tini \
       $(apt-cache depends docker.io | awk '$2 == "docker-cli" { print $2, "docker-buildx"; exit }')) >&2
   }
@@ -364,7 +364,7 @@ if ! $fresh; then
   fi
   node_directory="$PWD/node_modules/$node_package/bin"
   make_npm_packages_ready
-  if ! $build; then attended "$node_directory/node" deploy/launcher/addon.cjs; fi
+  if ! $build; then interruptible "$node_directory/node" deploy/launcher/addon.cjs; fi
   if $all; then unpack_syslog_daemons; fi
   if $all; then unpack_prometheus; fi
   if $all; then unpack_docker_engine; fi

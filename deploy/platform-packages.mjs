@@ -30,7 +30,7 @@ const leftOut = Object.entries(packages).filter(
 
 for (const [path, { version, integrity }] of leftOut) {
   const name = path.slice(path.lastIndexOf('node_modules/') + 'node_modules/'.length);
-  process.stderr.write(`bootstrap: npm has left out ${name}: fetching it\n`);
+  process.stderr.write(`bootstrap: npm skipped ${name}: fetching it\n`);
   const scratch = mkdtempSync(join(tmpdir(), 'lastmile-package-'));
   try {
     execFileSync('npm', ['pack', `${name}@${version}`, '--loglevel=error', `--pack-destination=${scratch}`], {
@@ -39,14 +39,14 @@ for (const [path, { version, integrity }] of leftOut) {
     const archive = join(scratch, readdirSync(scratch)[0]);
     const digest = `sha512-${createHash('sha512').update(readFileSync(archive)).digest('base64')}`;
     if (digest !== integrity)
-      throw new Error(`its digest is ${digest}, and in package-lock.json ${integrity}`);
+      throw new Error(`its digest is ${digest}, but package-lock.json has ${integrity}`);
     const unfinished = `${path}.unfinished`;
     mkdirSync(unfinished, { recursive: true });
     execFileSync('tar', ['-xzf', archive, '-C', unfinished, '--strip-components=1', '--no-same-owner']);
     renameSync(unfinished, path);
   } catch (error) {
     process.stderr.write(
-      `bootstrap: ${name}@${version} cannot be had from npm's registry: ${error.message}\n`,
+      `bootstrap: ${name}@${version} cannot be fetched from npm's registry: ${error.message}\n`,
     );
     process.exitCode = 1;
   } finally {

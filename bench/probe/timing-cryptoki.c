@@ -1,8 +1,8 @@
 /*
- * A PKCS#11 library in front of TARGET that adds the processor time of C_SignInit and C_Sign, in nanoseconds, to the first
- * eight bytes of the file SUM, whichever process and thread calls them. Compiled by module-time.ts.
+ * A PKCS#11 shim that wraps TARGET. It adds the CPU nanoseconds of C_SignInit and C_Sign to a 64-bit counter in the file
+ * SUM, which all processes and threads share. module-time.ts compiles it.
  *
- * Functions are known by their place in CK_FUNCTION_LIST of PKCS#11 2.40; every argument fits a CK_ULONG.
+ * Functions are identified by their index in CK_FUNCTION_LIST of PKCS#11 2.40. Every argument fits in a CK_ULONG.
  */
 #include <dlfcn.h>
 #include <fcntl.h>

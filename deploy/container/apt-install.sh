@@ -6,7 +6,7 @@ if [ -s /run/secrets/apt.conf ]; then export APT_CONFIG=/run/secrets/apt.conf; f
 sources=
 if [ -s /run/secrets/sources.list ]; then sources='-o Dir::Etc::SourceList=/run/secrets/sources.list -o Dir::Etc::SourceParts=-'; fi
 export DEBIAN_FRONTEND=noninteractive
-# shellcheck disable=SC2086 # one word an option
+# shellcheck disable=SC2086 # word splitting is intended
 apt-get $sources -qq --error-on=any update
 # shellcheck disable=SC2086
 apt-get $sources -qq install --no-install-recommends "$@"

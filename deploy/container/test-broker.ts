@@ -31,7 +31,7 @@ function say(text: string): void {
   process.stderr.write(`lastmile-test: ${text}\n`);
 }
 
-function giveUp(why: string): never {
+function fail(why: string): never {
   say(why);
   process.exit(1);
 }
@@ -42,17 +42,17 @@ function start(program: string, args: readonly string[], stdout: 'inherit' | 'pi
 
 async function run(failure: string, program: string, ...args: readonly string[]): Promise<void> {
   const [code] = await once(start(program, args, 'inherit'), 'exit');
-  if (code !== 0) giveUp(failure);
+  if (code !== 0) fail(failure);
 }
 
 /** Fails on unrecognised mounted files. Ignoring one would silently run the tests under the wrong policy. */
-function refuseUnused(): void {
+function rejectUnusedFiles(): void {
   let names: readonly string[];
   try {
     names = readdirSync(MOUNTED);
   } catch (error) {
-    giveUp(
-      `user id ${process.getuid?.()} cannot read ${MOUNTED} (${error}): run \`chmod -R a+rX\` on what is mounted there`,
+    fail(
+      `user id ${process.getuid?.()} cannot read ${MOUNTED} (${error}): run \`chmod -R a+rX\` on the mounted directory`,
     );
   }
   // A mounted ConfigMap adds its own entries, which start with a dot.
@@ -60,7 +60,7 @@ function refuseUnused(): void {
     (name) => !name.startsWith('.') && ![POLICY, SETUP].includes(join(MOUNTED, name)),
   );
   if (unused.length > 0)
-    giveUp(`${MOUNTED} has ${unused.join(', ')}, which would not be used: only policy.yaml and setup.sh are`);
+    fail(`${MOUNTED} has ${unused.join(', ')}, which would not be used: only policy.yaml and setup.sh are`);
 }
 
 /** Returns the body of `GET /clients/NAME`, or undefined if there is no such client. */
@@ -79,7 +79,7 @@ function clientOf(name: string, target: string): object | undefined {
   };
 }
 
-function answerTo({
+function responseFor({
   method,
   url = '',
   headers: { host },
@@ -87,18 +87,18 @@ function answerTo({
   if (url === '/readyz') return [200, 'ready'];
   const [, name] = /^\/clients\/(\w[\w.-]*)$/.exec(url) ?? [];
   if (method !== 'GET' || name === undefined || host === undefined)
-    return [404, 'there are GET /clients/NAME and GET /readyz'];
+    return [404, 'not found: use GET /clients/NAME or GET /readyz'];
   // The broker shares this request's address. The Host header omits port 80, and gRPC would default to 443.
   const client = clientOf(name, /:\d+$/.test(host) ? host : `${host}:80`);
   if (client !== undefined) return [200, JSON.stringify(client)];
   return [
     404,
-    `there is no client ${name}: \`lastmile client add ${name} --spiffe-id ID\` in ${SETUP} makes it`,
+    `there is no client ${name}: \`lastmile client add ${name} --spiffe-id ID\` in ${SETUP} creates it`,
   ];
 }
 
 const http = createHttpServer((request, response) => {
-  const [status, text] = answerTo(request);
+  const [status, text] = responseFor(request);
   response.writeHead(status, { 'content-type': text.startsWith('{') ? 'application/json' : 'text/plain' });
   response.end(`${text}\n`);
 });
@@ -122,9 +122,13 @@ for (const signal of ['SIGTERM', 'SIGINT'] as const) {
   process.on(signal, () => broker?.kill('SIGTERM') ?? process.exit(0));
 }
 
-refuseUnused();
+rejectUnusedFiles();
 for (const path of [INSTANCE, `${INSTANCE}.unfinished`]) rmSync(path, { recursive: true, force: true });
-await run('no instance was made; where the root is read-only, add `--tmpfs /tmp`', 'lastmile', 'init');
+await run(
+  'could not create the instance; if the root file system is read-only, add `--tmpfs /tmp`',
+  'lastmile',
+  'init',
+);
 if (existsSync(POLICY)) {
   await run(`${POLICY} is refused; the reason is above`, 'lastmile', 'policy', 'check', POLICY);
   writeFileSync(join(INSTANCE, 'policy.yaml'), readFileSync(POLICY));
@@ -133,4 +137,4 @@ broker = start('lastmile', ['serve'], 'pipe').once('exit', (code) => process.exi
 await once(createInterface({ input: broker.stdout! }), 'line');
 if (existsSync(SETUP)) await run(`${SETUP} has failed; the reason is above`, 'sh', '-e', SETUP);
 await once(createServer({ noDelay: true }, admit).listen(PORT), 'listening');
-say(`ready on port ${PORT}. Whoever reaches it gets private keys: for tests only`);
+say(`ready on port ${PORT}. This port serves private keys without authentication: for tests only`);

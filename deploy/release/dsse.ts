@@ -21,7 +21,9 @@ const HASH_OF_CURVE: Readonly<Record<string, string>> = {
  * @throws ReleaseError (`KEY_UNUSABLE`)
  */
 export function signedEnvelope(payloadType: string, payload: Buffer, key: KeyObject): string {
-  const signatures = [{ sig: sign(hashFor(key), encoded(payloadType, payload), key).toString('base64') }];
+  const signatures = [
+    { sig: sign(hashFor(key), preAuthEncoding(payloadType, payload), key).toString('base64') },
+  ];
   return `${JSON.stringify({ payloadType, payload: payload.toString('base64'), signatures })}\n`;
 }
 
@@ -36,7 +38,7 @@ export function verifiedPayload(
 ): Buffer {
   const found = parsed(envelopeSchema, envelope, 'a DSSE envelope');
   const payload = Buffer.from(found.payload, 'base64');
-  const message = encoded(found.payloadType, payload);
+  const message = preAuthEncoding(found.payloadType, payload);
   const isSignedBy = (key: KeyObject): boolean => {
     const hash = hashFor(key);
     // An envelope does not name its algorithm, so try both RSA paddings.
@@ -54,7 +56,7 @@ export function verifiedPayload(
   if (found.payloadType !== payloadType)
     throw new ReleaseError(
       'MALFORMED',
-      `what was signed is ${JSON.stringify(found.payloadType)}, not ${payloadType}`,
+      `the signed payload has type ${JSON.stringify(found.payloadType)}, not ${payloadType}`,
     );
   return payload;
 }
@@ -70,7 +72,7 @@ export function parsed<T>(schema: z.ZodType<T>, json: Uint8Array, what: string):
 }
 
 /** Returns DSSE's pre-authentication encoding: the bytes that are signed. */
-function encoded(payloadType: string, payload: Buffer): Buffer {
+function preAuthEncoding(payloadType: string, payload: Buffer): Buffer {
   const head = `DSSEv1 ${Buffer.byteLength(payloadType)} ${payloadType} ${payload.length} `;
   return Buffer.concat([Buffer.from(head), payload]);
 }
@@ -82,6 +84,6 @@ function hashFor({ asymmetricKeyType: type, asymmetricKeyDetails: details }: Key
   if (hash !== undefined) return hash;
   throw new ReleaseError(
     'KEY_UNUSABLE',
-    'a release key is Ed25519, ECDSA on P-256, P-384 or P-521, or RSA of 2048 bits or more',
+    'a release key must be Ed25519, ECDSA on P-256, P-384 or P-521, or RSA with at least 2048 bits',
   );
 }

@@ -16,7 +16,7 @@ function keysIn(file: string, read: (pem: string) => KeyObject): readonly [KeyOb
   try {
     const [first, ...more] =
       readFileSync(at(file), 'utf8').match(/-----BEGIN ([A-Z ]*KEY)-----[\s\S]*?-----END \1-----/g) ?? [];
-    if (first === undefined) throw new Error('it holds no key in PEM');
+    if (first === undefined) throw new Error('it contains no PEM key');
     return [read(first), ...more.map(read)];
   } catch (error) {
     const why = error instanceof Error ? error.message : String(error);
@@ -26,22 +26,22 @@ function keysIn(file: string, read: (pem: string) => KeyObject): readonly [KeyOb
 
 const program = new Command('release').exitOverride();
 const verb = (name: string, description: string): Command =>
-  program.command(name).description(description).argument('[directory]', 'of the release', 'release');
+  program.command(name).description(description).argument('[directory]', 'the release directory', 'release');
 
-verb('package', 'Makes the package of this commit, its SBOM and its provenance.').action(
-  async (directory: string) => say((await makeRelease(at(directory))).map((name) => join(directory, name))),
+verb('package', 'Build the package, SBOM and provenance for this commit.').action(async (directory: string) =>
+  say((await makeRelease(at(directory))).map((name) => join(directory, name))),
 );
 
-verb('sign', 'Signs the provenance with a key in a file. `lastmile sign-dsse` does it with one in an HSM.')
+verb('sign', 'Sign the provenance with a key file. For a key in an HSM, use `lastmile sign-dsse`.')
   .requiredOption('--key <file>', 'private key, PEM, not encrypted')
   .action((directory: string, { key }: { key: string }) => {
     signRelease(at(directory), keysIn(key, createPrivateKey)[0]);
     say([join(directory, ENVELOPE_FILE)]);
   });
 
-verb('verify', 'Checks the signature of the provenance, and every file against it.')
-  .requiredOption('--public-key <file>', 'public key, PEM; of several in the file, one has to have signed')
-  .option('--commit <id>', 'the commit that it has to be built from, in full')
+verb('verify', "Verify the provenance's signature and every file's digest.")
+  .requiredOption('--public-key <file>', 'public key, PEM; if the file has several, any one may have signed')
+  .option('--commit <id>', 'require this full commit id')
   .action((directory: string, flags: { publicKey: string; commit?: string }) => {
     const { commit, files } = verifyRelease(
       at(directory),

@@ -38,9 +38,12 @@ const TOOL_SETTINGS = /^(CC|CXX|LINK|(C|CXX|CPP|LD)FLAGS|GYP_\w+|TAR_OPTIONS|GZI
  */
 export async function makeRelease(directory: string): Promise<readonly string[]> {
   if (process.platform !== 'linux')
-    throw new ReleaseError('BUILD_FAILED', 'the package is for Linux, and is made there');
+    throw new ReleaseError('BUILD_FAILED', 'the package can only be built on Linux');
   if (existsSync(directory))
-    throw new ReleaseError('DIRECTORY_TAKEN', `${directory} is there already: move it away, or name another`);
+    throw new ReleaseError(
+      'DIRECTORY_TAKEN',
+      `${directory} already exists: move it, or name another directory`,
+    );
   const { commit, seconds } = committedSource();
   const { version } = JSON.parse(readFileSync(join(ROOT, 'package.json'), 'utf8')) as { version: string };
   const top = `lastmile-${version}`;
@@ -93,7 +96,7 @@ function committedSource(): { readonly commit: string; readonly seconds: number 
   if (!existsSync(join(ROOT, '.git')))
     throw new ReleaseError(
       'SOURCE_UNUSABLE',
-      `${ROOT} is no clone: a package is made of a commit, after \`git clone\``,
+      `${ROOT} is not a git clone: a package is built from a commit, so use \`git clone\``,
     );
   const changes = run('git', ['status', '--porcelain', '--untracked-files=normal']);
   // The build would also include files that git ignores.

@@ -83,8 +83,8 @@ export function statementOf(directory: string, names: readonly string[], build: 
  * @throws ReleaseError
  */
 export function signRelease(directory: string, key: KeyObject): void {
-  const statement = readOf(directory, STATEMENT_FILE, 'make a release with `npm run package`');
-  releaseAs(statement, directory);
+  const statement = readRequired(directory, STATEMENT_FILE, 'build a release with `npm run package`');
+  checkFiles(statement, directory);
   writeFileSync(join(directory, ENVELOPE_FILE), signedEnvelope(PAYLOAD_TYPE, statement, key));
 }
 
@@ -99,9 +99,13 @@ export function verifyRelease(
   keys: readonly KeyObject[],
   commit: string | undefined,
 ): Release {
-  const envelope = readOf(directory, ENVELOPE_FILE, 'the release is not signed (`npm run package:sign`)');
+  const envelope = readRequired(
+    directory,
+    ENVELOPE_FILE,
+    'the release is not signed (`npm run package:sign`)',
+  );
   const statement = verifiedPayload(envelope, PAYLOAD_TYPE, keys);
-  const release = releaseAs(statement, directory);
+  const release = checkFiles(statement, directory);
   const plain = join(directory, STATEMENT_FILE);
   if (existsSync(plain) && !readFileSync(plain).equals(statement))
     throw new ReleaseError('DIGEST_MISMATCH', `${STATEMENT_FILE} is not the statement that was signed`);
@@ -110,17 +114,17 @@ export function verifyRelease(
   return release;
 }
 
-function releaseAs(statement: Uint8Array, directory: string): Release {
+function checkFiles(statement: Uint8Array, directory: string): Release {
   const { subject, predicate } = parsed(statementSchema, statement, 'the provenance of a Lastmile package');
   const files = subject.map(({ name, digest }) => ({ name, sha256: digest.sha256 }));
   for (const { name, sha256 } of files) {
     const found = createHash('sha256')
-      .update(readOf(directory, name, 'fetch the whole release'))
+      .update(readRequired(directory, name, 'fetch the whole release'))
       .digest('hex');
     if (found !== sha256)
       throw new ReleaseError(
         'DIGEST_MISMATCH',
-        `${name} has SHA-256 ${found}, and was built with ${sha256}: do not install it`,
+        `${name} has SHA-256 ${found}, but the provenance lists ${sha256}: do not install it`,
       );
   }
   // Reject extra files: an install command with `lastmile-*.tar.gz` would pick up an unsigned archive.
@@ -134,7 +138,7 @@ function releaseAs(statement: Uint8Array, directory: string): Release {
   return { commit: predicate.buildDefinition.externalParameters.commit, files };
 }
 
-function readOf(directory: string, name: string, advice: string): Buffer {
+function readRequired(directory: string, name: string, advice: string): Buffer {
   const file = join(directory, name);
   if (!existsSync(file)) throw new ReleaseError('FILE_MISSING', `there is no ${file}: ${advice}`);
   return readFileSync(file);

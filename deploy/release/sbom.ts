@@ -54,10 +54,7 @@ export function sbomOf(
       const manifest = read<Manifest>(path, 'package.json');
       const [, digest] = /(?:^| )sha512-(\S+)/.exec(packages[path]?.integrity ?? '') ?? [];
       if (digest === undefined)
-        throw new ReleaseError(
-          'BUILD_FAILED',
-          `package-lock.json has no SHA-512 of ${path}: install it anew`,
-        );
+        throw new ReleaseError('BUILD_FAILED', `package-lock.json has no SHA-512 of ${path}: reinstall it`);
       return {
         type: 'library',
         'bom-ref': path,

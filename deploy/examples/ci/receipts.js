@@ -1,4 +1,4 @@
-// The code under test: a shop that signs its receipts, and knows nothing of test containers.
+// The code under test: a shop that signs its receipts. It does not depend on the test container.
 
 /** Resolves to the receipt's text and its ES256 signature (r‖s, base64url). */
 export async function signReceipt(lastmile, receipt) {

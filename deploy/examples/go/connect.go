@@ -12,7 +12,7 @@ import (
 	"google.golang.org/grpc/credentials"
 )
 
-// profile is one file of an instance's client directory. Paths are relative to the instance.
+// profile is a client profile from the instance's client directory. Paths are relative to the instance.
 type profile struct {
 	Target        string `json:"target"`
 	BrokerID      string `json:"brokerId"`
@@ -39,10 +39,10 @@ func readProfile(instance, name string) (profile, error) {
 	return p, nil
 }
 
-// connect makes a connection that proves who we are with our X.509-SVID, and that the server is the broker.
+// connect opens a mutual TLS connection with the workload's X.509-SVID and verifies that the server is the broker.
 //
-// ServerName has to be a DNS name, as gRPC sends it as :authority too; a SPIFFE ID there is not a valid one. That the server
-// is the broker is told by its SPIFFE ID: any workload of the trust domain may have some DNS name.
+// ServerName must be a DNS name, because gRPC also sends it as :authority, where a SPIFFE ID is invalid. The broker is
+// identified by its SPIFFE ID, because other workloads in the trust domain can have DNS names too.
 func connect(p profile) (*grpc.ClientConn, error) {
 	bundle, err := os.ReadFile(p.TrustBundle)
 	if err != nil {
@@ -50,18 +50,18 @@ func connect(p profile) (*grpc.ClientConn, error) {
 	}
 	roots := x509.NewCertPool()
 	if !roots.AppendCertsFromPEM(bundle) {
-		return nil, fmt.Errorf("%s holds no certificate", p.TrustBundle)
+		return nil, fmt.Errorf("%s contains no certificate", p.TrustBundle)
 	}
 	config := &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		RootCAs:    roots,
 		ServerName: p.BrokerDNSName,
-		// Read for every connection: SVIDs are renewed while the program runs.
+		// Reload for every connection, because SVIDs are renewed while the program runs.
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) {
 			svid, err := tls.LoadX509KeyPair(p.Certificate, p.Key)
 			return &svid, err
 		},
-		// Comes after the chain and the name have been verified.
+		// Runs after the chain and the DNS name have been verified.
 		VerifyConnection: func(state tls.ConnectionState) error {
 			uris := state.PeerCertificates[0].URIs
 			if len(uris) != 1 || uris[0].String() != p.BrokerID {

@@ -1,11 +1,11 @@
-// Signs with a key behind Lastmile, with stock gRPC and nothing of ours but the .proto files.
+// Signs with a Lastmile key, using only standard gRPC and Lastmile's .proto files.
 //
 //	client -instance .lastmile -as payments -key payments/jwt sign < message
 //	client -instance .lastmile -as payments stream < lines      each line: KEY MESSAGE
 //
-// sign prints the signature in hex, once it verifies here with the key's public half; stream signs all lines over one
-// SignStream and prints what became of each. A refusal is printed with its reason and what is known of the key's use, and
-// ends sign with exit code 1. To build it, generate package lastmilev1 beside it first:
+// sign verifies the signature with the public key and prints it in hex. stream signs all lines over one SignStream and
+// prints each outcome. A refusal is printed with its reason and whether the key was used, and makes sign exit with
+// code 1. Before building, generate package lastmilev1 in this directory:
 //
 //	go install google.golang.org/protobuf/cmd/protoc-gen-go google.golang.org/grpc/cmd/protoc-gen-go-grpc
 //	protoc --proto_path=../../../broker/proto --proto_path=../../../broker/proto/third-party --go_out=. --go-grpc_out=. \
@@ -39,9 +39,9 @@ import (
 func main() {
 	instance := flag.String("instance", ".lastmile", "the instance's directory")
 	as := flag.String("as", "payments", "profile in the instance's client directory")
-	target := flag.String("target", "", "host:port, when it is not the profile's")
-	key := flag.String("key", "payments/jwt", "the key to sign with, of ES256")
-	limit := flag.Duration("deadline", 10*time.Second, "for everything")
+	target := flag.String("target", "", "host:port, overriding the profile's target")
+	key := flag.String("key", "payments/jwt", "the ES256 key to sign with")
+	limit := flag.Duration("deadline", 10*time.Second, "deadline for the whole command")
 	flag.Parse()
 
 	p, err := readProfile(*instance, *as)
@@ -77,7 +77,7 @@ func fail(err error) {
 	os.Exit(1)
 }
 
-// explain says what the broker's ErrorInfo says of a refusal; an error that is not the broker's has none.
+// explain formats an error with the broker's ErrorInfo, if it has one.
 func explain(err error) string {
 	refusal := status.Convert(err)
 	for _, detail := range refusal.Details() {
@@ -117,7 +117,7 @@ func sign(ctx context.Context, client lastmilev1.KeyUseClient, key string) error
 	return nil
 }
 
-// publicKey fetches the key's public half, and returns what verifies r||s (RFC 7518, section 3.4) with it.
+// publicKey fetches the public key and returns a verifier for r||s signatures (RFC 7518, section 3.4).
 func publicKey(ctx context.Context, client lastmilev1.KeyUseClient, key string) (func(message, signature []byte) bool, error) {
 	answer, err := client.GetPublicKey(ctx, &lastmilev1.GetPublicKeyRequest{Key: key})
 	if err != nil {
@@ -143,7 +143,7 @@ func publicKey(ctx context.Context, client lastmilev1.KeyUseClient, key string) 
 	}, nil
 }
 
-// stream has all lines in flight at once, and prints each outcome as it comes: the request's id is the line's number.
+// stream sends all lines at once and prints each outcome as it arrives. The request id is the line's index.
 func stream(ctx context.Context, client lastmilev1.KeyUseClient) error {
 	calls, err := client.SignStream(ctx)
 	if err != nil {

@@ -1,5 +1,5 @@
 <project xmlns="http://maven.apache.org/POM/4.0.0">
-  <!-- mvn package makes target/client.jar and target/lib: java -jar target/client.jar. See Client.java. -->
+  <!-- mvn package builds target/client.jar and target/lib. Run it with java -jar target/client.jar. See Client.java. -->
   <modelVersion>4.0.0</modelVersion>
   <groupId>lastmile.example</groupId>
   <artifactId>client</artifactId>
@@ -12,7 +12,7 @@
     <protobuf.version>4.33.5</protobuf.version>
     <!-- Lastmile's .proto files. -->
     <proto>${project.basedir}/../../../broker/proto</proto>
-    <!-- protoc-gen-grpc-java: of Debian's protobuf-compiler-grpc-java-plugin. -->
+    <!-- protoc-gen-grpc-java, from Debian's protobuf-compiler-grpc-java-plugin. -->
     <grpc.plugin>/usr/bin/grpc_java_plugin</grpc.plugin>
   </properties>
   <dependencies>
@@ -22,7 +22,7 @@
       <version>${grpc.version}</version>
     </dependency>
     <dependency>
-      <!-- Brings proto-google-common-protos: com.google.rpc, and its .proto files for what imports them. -->
+      <!-- Pulls in proto-google-common-protos, which has com.google.rpc and the .proto files that Lastmile imports. -->
       <groupId>io.grpc</groupId>
       <artifactId>grpc-protobuf</artifactId>
       <version>${grpc.version}</version>
@@ -38,7 +38,7 @@
       <version>${protobuf.version}</version>
     </dependency>
     <dependency>
-      <!-- For @Generated, which the plugin of Debian writes. -->
+      <!-- For @Generated, which Debian's plugin emits. -->
       <groupId>javax.annotation</groupId>
       <artifactId>javax.annotation-api</artifactId>
       <version>1.3.2</version>

@@ -1,22 +1,21 @@
 #!/usr/bin/env python3
-"""Proves that a signature was made through Lastmile: signature, entry, root, checkpoint.
+"""Proves that Lastmile made a signature, by linking it to an audit entry under a signed checkpoint.
 
     python3 prove.py --log copy/ --verifier-key log.vkey --signature message.sig --message message.txt
 
-For somebody who has a copy of a log's directory and its verifier keys (`lastmile audit verifier-key`), and trusts
-neither the broker nor its programs: it needs Python 3.8 or later with nothing but its standard library, and `openssl`
-3.0 or later for the signatures of the log's keys. What it checks is of public documents: RFC 6962 (hashes of the
-log), c2sp.org/tlog-tiles (its files), c2sp.org/signed-note and c2sp.org/tlog-checkpoint. Where the log's key was
-replaced, the signed key lists among the entries lead from the given key to the new one (docs/reference/audit-formats.md).
+It needs a copy of the audit log's directory and the log's verifier keys (`lastmile audit verifier-key`), and does not
+trust the broker or its software. It requires Python 3.8 or later (standard library only) and `openssl` 3.0 or later.
+It follows public specifications: RFC 6962, c2sp.org/tlog-tiles, c2sp.org/signed-note and c2sp.org/tlog-checkpoint.
+If the log's key was rotated, it follows the signed key lists in the log (docs/reference/audit-formats.md).
 
-The file may be a signature as it came (r and s side by side for ECDSA, as `lastmile sign` writes it), in DER
-(`--der`), either of them in base64 or hex, a JWS or JWT, a DSSE envelope, or a certificate in DER or PEM.
+The signature file may hold a raw signature (r and s concatenated for ECDSA, as `lastmile sign` writes it), a DER
+signature (`--der`), either of those in base64 or hex, a JWS or JWT, a DSSE envelope, or a DER or PEM certificate.
 
-The entry has the SHA-256 of the signature. Whoever sees an ECDSA signature (r, s) can write (r, n - s), which is as
-valid: the entry is of the one with the lower s, r and s side by side, and this is what is looked for.
+The audit entry records the signature's SHA-256. ECDSA signatures are malleable: (r, n - s) is as valid as (r, s).
+The entry uses the raw form with the lower s, so this program normalises the signature before searching.
 
-Exit codes: 0 proven; 1 no entry is of this signature, or its content is another; 2 the command line or a file is wrong;
-4 the log is not what it should be; 5 the copy lacks something.
+Exit codes: 0 proven; 1 no entry has this signature, or the content differs; 2 invalid arguments or input file;
+4 the log failed verification; 5 the copy is incomplete.
 """
 
 import argparse
@@ -30,7 +29,7 @@ import subprocess
 import sys
 import tempfile
 
-# Order and bytes of a number of each curve (SEC 2).
+# The group order and scalar length in bytes of each curve (SEC 2).
 CURVES = [
     (0xFFFFFFFF00000000FFFFFFFFFFFFFFFFBCE6FAADA7179E84F3B9CAC2FC632551, 32),
     (0xFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFFC7634D81F4372DDF581A0DB248B0A77AECEC196ACCC52973, 48),
@@ -49,7 +48,7 @@ KEY_LIST = re.compile(
 
 
 class Unproven(Exception):
-    """Ends the program. `code`: see above."""
+    """Ends the program with one of the exit codes above."""
 
     def __init__(self, code, message):
         super().__init__(message)
@@ -68,11 +67,11 @@ def text64(data):
     return base64.b64encode(data).decode()
 
 
-# The signature and what it is of.
+# The signature and the signed content.
 
 
 def der_element(data, at):
-    """Tag, content, and where the next element begins."""
+    """Returns the tag, the content and the next element's offset."""
     if len(data) < at + 2:
         raise ValueError("ends early")
     tag, length, at = data[at], data[at + 1], at + 2
@@ -101,7 +100,7 @@ def sole(data, tag):
 
 
 def digests(signature):
-    """SHA-256 of the signature in each form in which an entry may have it, base64url."""
+    """Returns the base64url SHA-256 of each form in which an entry may record the signature."""
     forms = [signature]
     pairs = [
         (int.from_bytes(signature[:size], "big"), int.from_bytes(signature[size:], "big"), [(order, size)])
@@ -127,7 +126,7 @@ def base64_of(text):
 
 
 def read_signed(data):
-    """Signatures in the file, each with what it is over where the file says that too."""
+    """Returns the candidate signatures in the file, each with its signed content if the file includes it."""
     text = data.decode("ascii", "replace").strip()
     pem = re.fullmatch(r"-----BEGIN CERTIFICATE-----(.*?)-----END CERTIFICATE-----.*", text, re.DOTALL)
     der = base64_of(pem.group(1)) if pem else data
@@ -157,7 +156,7 @@ def read_signed(data):
 
 
 def is_of(entry, content):
-    """Whether the entry's input is this content, given whole or as its digest."""
+    """True if the entry's input is this content or its digest."""
     hashes = [content] + [hashlib.new(name, content).digest() for name in ("sha384", "sha512")]
     said = entry.get("input", {}).get("sha256")
     return said in {base64.urlsafe_b64encode(sha256(one)).decode().rstrip("=") for one in hashes}
@@ -167,7 +166,7 @@ def is_of(entry, content):
 
 
 class Log:
-    """The directory of a log, or a copy of one: c2sp.org/tlog-tiles."""
+    """An audit log's directory, or a copy of it, in the c2sp.org/tlog-tiles layout."""
 
     def __init__(self, directory):
         self.directory = directory
@@ -179,7 +178,7 @@ class Log:
         return path.read_bytes() if path.is_file() else None
 
     def tile(self, level, index, width):
-        """At least `width` hashes, or the entries of a bundle: from a full tile, or a partial one that is wide enough."""
+        """Returns at least `width` hashes or entries, from a full tile or a sufficiently wide partial one."""
         digits = f"{index % 1000:03d}"
         while index >= 1000:
             index //= 1000
@@ -231,7 +230,7 @@ class Log:
         return path[::-1]
 
     def entries(self, size):
-        """Leaf index, leaf hash and bytes of each entry; no bytes where retention took them (broker/audit/retention)."""
+        """Yields each entry's leaf index, leaf hash and bytes. The bytes are empty if the entry was pruned."""
         kept = self.read_pruned(size)
         for index in range((size + TILE - 1) // TILE):
             first, width = index * TILE, min(TILE, size - index * TILE)
@@ -244,7 +243,7 @@ class Log:
                 yield leaf, sha256(b"\0", entry), entry
 
     def read_pruned(self, size):
-        """The entries that retention has kept, by leaf index, if the log has that on record."""
+        """Returns the entries that retention kept, by leaf index, after checking them against the `log.prune` entry."""
         data = self.file("pruned")
         if data is None:
             return {}
@@ -282,7 +281,7 @@ def split(count):
 
 
 def root_of(leaf_hash, leaf, size, path):
-    """The root to which the path leads (RFC 9162, section 2.1.3.2)."""
+    """Computes the root from an inclusion proof (RFC 9162, section 2.1.3.2)."""
     at, last, result = leaf, size - 1, leaf_hash
     for step in path:
         if last == 0:
@@ -298,7 +297,7 @@ def root_of(leaf_hash, leaf, size, path):
 
 
 def read_keys(text):
-    """Verifier keys (c2sp.org/signed-note), one a line: by name and id, the 32 bytes of the public key."""
+    """Parses one verifier key per line (c2sp.org/signed-note) into 32-byte public keys by name and id."""
     keys = {}
     for line in text.split():
         name, key_id, encoded = line.split("+", 2)
@@ -323,7 +322,7 @@ def signed_by(text, signature, public_key):
 
 
 def is_signed(note, keys, origin, what):
-    """Whether one of the keys that have the log's name signed the note."""
+    """True if a key with the log's name signed the note."""
     split_at = note.rindex("\n\n") + 1
     text, lines = note[:split_at], note[split_at + 1 : -1].split("\n")
     verified = False
@@ -340,9 +339,9 @@ def is_signed(note, keys, origin, what):
 
 
 def follow(keys, lists, origin, leaf_hashes):
-    """The keys that sign after these key lists. A list counts if a key signed it that was not retired by then.
+    """Returns the keys that are trusted after these key lists. A list counts if an unretired key signed it.
 
-    A `next` key counts for nothing: its rotation may have been rolled back in a list that is withheld.
+    A `next` key is never trusted, because a withheld list may have rolled back its rotation.
     """
     keys, retired = dict(keys), set()
     for note in lists:
@@ -365,7 +364,7 @@ def follow(keys, lists, origin, leaf_hashes):
 
 
 def all_of(leaf_hashes):
-    """The root over all leaves (RFC 6962, section 2.1): a lone last one goes up as it is."""
+    """Computes the Merkle root of the leaves (RFC 6962, section 2.1). An unpaired last node is promoted."""
     while len(leaf_hashes) > 1:
         pairs = [leaf_hashes[at : at + 2] for at in range(0, len(leaf_hashes), 2)]
         leaf_hashes = [node(*pair) if len(pair) == 2 else pair[0] for pair in pairs]
@@ -373,7 +372,7 @@ def all_of(leaf_hashes):
 
 
 def find(log, size, wanted):
-    """Entries whose output is one of the wanted digests, the hashes of all entries, and the key lists."""
+    """Returns the entries whose output digest is in `wanted`, all leaf hashes, and the key lists."""
     marks, found, leaf_hashes, lists = [mark.encode() for mark in [*wanted, "log.key-list"]], [], [], []
     for leaf, leaf_hash, entry in log.entries(size):
         leaf_hashes.append(leaf_hash)
@@ -401,7 +400,7 @@ def prove(options):
         note = note.decode()
         origin, size, root = note.split("\n")[:3]
         size, root = int(size), base64.b64decode(root, validate=True)
-        # A wrong signature of a given key ends it here; which keys count is known after the entries.
+        # Fail early on a bad signature from a given key. The trusted keys are known only after reading the entries.
         is_signed(note, keys, origin, "the checkpoint")
     except ValueError as error:
         raise Unproven(4, f"the checkpoint is none: {error}") from error
@@ -451,9 +450,9 @@ def main():
     parser.add_argument("--log", type=pathlib.Path, required=True, help="directory of the log, or a copy of it")
     parser.add_argument("--verifier-key", type=pathlib.Path, required=True, help="file with the log's verifier keys")
     parser.add_argument("--signature", type=pathlib.Path, required=True, help="file with the signature")
-    parser.add_argument("--message", type=pathlib.Path, help="file with what was signed")
+    parser.add_argument("--message", type=pathlib.Path, help="file with the signed message")
     parser.add_argument(
-        "--proof", type=pathlib.Path, help="write a c2sp.org/tlog-proof@v1 here, and the entry beside it, to hand on"
+        "--proof", type=pathlib.Path, help="write a c2sp.org/tlog-proof@v1 here, and the entry next to it, for sharing"
     )
     try:
         prove(parser.parse_args())

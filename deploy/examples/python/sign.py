@@ -1,11 +1,11 @@
 #!/usr/bin/env python3
-"""Signs standard input with a key behind Lastmile, with stock gRPC and nothing of ours but the .proto files.
+"""Signs standard input with a Lastmile key, using only standard gRPC and Lastmile's .proto files.
 
     python3 sign.py --instance .lastmile --as payments --key payments/jwt < message
 
-Prints the signature in hex. When the request is refused, prints the reason and what is known of the key's use to
-standard error, and exits with code 1. Needs python3-grpcio, python3-protobuf, protobuf-compiler, libprotobuf-dev
-and protobuf-compiler-grpc of Debian or Ubuntu, or the same from elsewhere.
+Prints the signature in hex. If the request is refused, prints the reason and whether the key was used to standard
+error, and exits with code 1. Needs the Debian or Ubuntu packages python3-grpcio, python3-protobuf, protobuf-compiler,
+libprotobuf-dev and protobuf-compiler-grpc, or their equivalents.
 """
 
 import argparse
@@ -23,7 +23,7 @@ PROTO = HERE.parents[2] / "broker" / "proto"
 
 
 def has_google_rpc():
-    """Whether googleapis-common-protos is installed: one program registers each of Google's files once."""
+    """True if googleapis-common-protos is installed. Its .proto files must not be registered a second time."""
     try:
         return importlib.util.find_spec("google.rpc.error_details_pb2") is not None
     except ModuleNotFoundError:
@@ -31,7 +31,7 @@ def has_google_rpc():
 
 
 def load_stubs(proto, plugin):
-    """Generates the message and service modules into a directory of their own, and imports them."""
+    """Generates the message and service modules in a temporary directory and imports them."""
     third_party = proto / "third-party"
     sources = sorted(str(path.relative_to(proto)) for path in (proto / "lastmile").rglob("*.proto"))
     if not has_google_rpc():
@@ -49,7 +49,7 @@ def load_stubs(proto, plugin):
             ],
             check=True,
         )
-        # Another `google` package may be installed, and a package can span several directories: ours goes first in it.
+        # Another `google` package may be installed. Put the generated directory first on its search path.
         import google
 
         google.__path__ = [str(pathlib.Path(output) / "google"), *google.__path__]
@@ -63,9 +63,9 @@ def load_stubs(proto, plugin):
 
 
 def open_channel(instance, profile):
-    """A channel that proves who we are with our X.509-SVID, and that the peer is the broker.
+    """Opens a mutual TLS channel with the workload's X.509-SVID and verifies that the peer is the broker.
 
-    Stock gRPC does not compare SPIFFE IDs; it compares a DNS name, which no certificate but the broker's has.
+    Python's gRPC cannot check SPIFFE IDs. It checks a DNS name, which only the broker's certificate may have.
     """
     credentials = grpc.ssl_channel_credentials(
         root_certificates=(instance / profile["trustBundle"]).read_bytes(),
@@ -77,7 +77,7 @@ def open_channel(instance, profile):
 
 
 def error_info(error, status_pb2, error_info_class):
-    """google.rpc.ErrorInfo out of the trailers, or None: a connection that failed has none."""
+    """Returns the google.rpc.ErrorInfo from the trailers, or None, as after a connection failure."""
     for name, value in error.trailing_metadata() or ():
         if name != "grpc-status-details-bin":
             continue
@@ -92,10 +92,10 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__.splitlines()[0])
     parser.add_argument("--instance", type=pathlib.Path, default=pathlib.Path(".lastmile"))
     parser.add_argument("--as", dest="name", default="payments", help="profile in the instance's client directory")
-    parser.add_argument("--target", help="host:port, when it is not the profile's")
+    parser.add_argument("--target", help="host:port, overriding the profile's target")
     parser.add_argument("--key", default="payments/jwt")
     parser.add_argument("--algorithm", default="ES256")
-    parser.add_argument("--der", action="store_true", help="ECDSA as DER, the way openssl reads it")
+    parser.add_argument("--der", action="store_true", help="return ECDSA signatures in DER, as openssl expects")
     parser.add_argument("--deadline", type=float, default=5, help="seconds")
     parser.add_argument("--proto", type=pathlib.Path, default=PROTO)
     parser.add_argument("--plugin", default="/usr/bin/grpc_python_plugin")

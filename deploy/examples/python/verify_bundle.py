@@ -1,15 +1,15 @@
 #!/usr/bin/env python3
-"""Verifies an audit bundle of Lastmile, without Lastmile.
+"""Verifies a Lastmile audit bundle independently of Lastmile.
 
     python3 verify_bundle.py payments.bundle --verifier-key log.vkey --witness-policy witnesses.policy
 
-One file, to be handed over with a bundle. It needs Python 3.8 or later with its standard library, `openssl` 3.0 or
+This single file can be shared with a bundle. It needs Python 3.8 or later (standard library only), `openssl` 3.0 or
 later, and `ssh-keygen` 8.2 or later if approvers sign with SSH keys. The format is in
-docs/reference/bundle-format.md; it builds on RFC 6962 and on signed-note, tlog-checkpoint, tlog-cosignature and
-tlog-policy of c2sp.org. Take keys and witness policy from somebody you trust, not from whoever gave you the bundle.
+docs/reference/bundle-format.md; it builds on RFC 6962 and on c2sp.org's signed-note, tlog-checkpoint, tlog-cosignature
+and tlog-policy. Get the keys and the witness policy from a trusted source, not from the bundle's sender.
 
-Exit codes: 0 sound; 2 the command line or a given file is wrong, or a tool is missing; 4 the bundle does not hold;
-5 what it has holds, and it lacks something.
+Exit codes: 0 valid; 2 invalid arguments or input file, or a missing tool; 4 the bundle failed verification;
+5 the bundle is valid but incomplete.
 """
 
 import argparse
@@ -42,12 +42,12 @@ MALFORMED = (ValueError, LookupError, TypeError, AttributeError, OverflowError, 
 
 
 class Refused(Exception):
-    """The bundle does not hold. Its arguments are the part and the problem."""
+    """The bundle failed verification. The arguments are the part and the problem."""
 
 
 @contextlib.contextmanager
 def part(name):
-    """Blames this part of the bundle for whatever is malformed or wrong within."""
+    """Attributes any parsing or validation error in the block to this part of the bundle."""
     try:
         yield
     except MALFORMED as error:
@@ -59,7 +59,7 @@ def need(holds, problem):
         raise ValueError(problem)
 
 
-# Encodings. Each value has one spelling.
+# Encodings. Only the canonical form of each value is accepted.
 
 
 def sha256(*parts):
@@ -111,7 +111,7 @@ def time_of(seconds):
 
 
 def checked_time(text):
-    """A time as entries have it. Such times compare as text."""
+    """Validates a timestamp in the audit entry format, which sorts correctly as text."""
     form = r"[1-9]\d{3}-\d\d-\d\dT(?!24)\d\d:\d\d:\d\d\.\d{3}Z"
     need(re.fullmatch(form, text, re.ASCII), "a time is written like 2026-03-01T12:00:00.000Z")
     seconds_of(text)
@@ -122,12 +122,12 @@ def members(value):
     return value if isinstance(value, dict) else {}
 
 
-# Signatures, by openssl and ssh-keygen.
+# Signature verification, using openssl and ssh-keygen.
 
 
 @functools.lru_cache(maxsize=256)
 def succeeds(command, **files):
-    """Whether the command exits with 0 in a directory with these files; `message` is its standard input too."""
+    """True if the command exits with 0 in a directory with these files. `message` is also its standard input."""
     with tempfile.TemporaryDirectory() as scratch:
         for name, content in files.items():
             pathlib.Path(scratch, name).write_bytes(content)
@@ -136,7 +136,7 @@ def succeeds(command, **files):
 
 
 def openssl_verifies(algorithm, spki, message, signature):
-    """By the algorithm's JOSE name; ECDSA signatures in DER."""
+    """Verifies a signature. `algorithm` is a JOSE name, and ECDSA signatures are DER."""
     command = "openssl pkeyutl -verify -pubin -keyform DER -inkey key -rawin -in message -sigfile signature"
     if algorithm not in ("Ed25519", "EdDSA"):
         need(re.fullmatch(r"[ERP]S(256|384|512)", algorithm), "an unknown algorithm")
@@ -204,7 +204,7 @@ class Note:
         return [signature[4:] for name, signature in self.lines if (name, signature[:4]) == key[:2]]
 
     def signers(self, keys):
-        """Those of the keys that signed. A line that names one of them has to verify."""
+        """Returns the keys that signed the note. A signature line that names one of `keys` must verify."""
         named = {key for key in keys if self.signatures(key)}
         for key in named:
             holds = openssl_verifies("Ed25519", key[2], self.text.encode(), self.signatures(key)[0])
@@ -286,7 +286,7 @@ def is_consistent(old_size, old_root, size, root, proof):
 
 
 class Tree:
-    """A signed tree, and by level the nodes between its root and the leaf that was proven last."""
+    """A signed Merkle tree. It caches the nodes on the path from the root to the last proven leaf."""
 
     def __init__(self, size, root):
         self.size = size
@@ -309,7 +309,7 @@ class Tree:
         return leaf
 
     def entry(self, leaf, proof, text):
-        """A proven entry and its leaf hash."""
+        """Verifies an entry's inclusion, and returns the parsed entry and its leaf hash."""
         digest = sha256(b"\0", text.encode())
         with part("inclusion"):
             leaf = self.prove(leaf, proof, digest)
@@ -319,12 +319,12 @@ class Tree:
         return entry, digest
 
 
-# Of a subject's newest entry: seq, leaf hash in base64url, leaf index.
+# A chain head is the seq, base64url leaf hash and leaf index of a subject's newest entry.
 NO_HEAD = (-1, "", -1)
 
 
 def proven_head(commitment, subject, proof):
-    """The subject's head in the map of an entry `log.heads` (docs/reference/audit-formats.md)."""
+    """Returns the subject's chain head, proven against a `log.heads` entry (docs/reference/audit-formats.md)."""
     said = [commitment[name] for name in ("kind", "subject", "operation")]
     need(said == ["log", "lastmile", "log.heads"], f"entry {commitment['leaf']} is no `log.heads`")
     need(set(proof) - {"siblings"} in (set(), {"head"}, {"other"}), "the map proof is malformed")
@@ -371,7 +371,7 @@ def jws_verifies(key, signature, document):
 
 
 def cose_key(data):
-    """A CBOR map (RFC 8949) of small integers and byte strings, which is all that a COSE key is."""
+    """Parses a COSE key: a CBOR map (RFC 8949) that holds only small integers and byte strings."""
     items, at = [], 1
     while at < len(data):
         major, value, at = data[at] >> 5, data[at] & 31, at + 1
@@ -384,7 +384,7 @@ def cose_key(data):
 
 
 def webauthn_verifies(key, signature, document):
-    """Web Authentication, section 7.2, for the page that the assertion itself names."""
+    """Verifies an assertion for the origin that it claims (Web Authentication, section 7.2)."""
     cose = cose_key(from_url64(key))
     algorithm, key_type, labels = {
         -7: ("ES256", "P-256", (-2, -3)),
@@ -405,7 +405,7 @@ VOTE_METHODS = {"sshsig": sshsig_verifies, "jws": jws_verifies, "webauthn": weba
 
 
 def is_in_policy(key, policy):
-    """Whether the key's own digits occur in the text, folded or not. Whose key it is there takes a YAML parser."""
+    """True if the encoded key occurs in the policy text, even across lines. Finding its owner would need YAML."""
     digits = key["publicKey"]
     if key["method"] == "jws":
         jwk = json.loads(digits)
@@ -416,15 +416,15 @@ def is_in_policy(key, policy):
 
 
 def check_approval(use, approval, origin, recent):
-    """Enough different people signed an act that is what the use did. False: not all of that can be told."""
+    """Checks that enough distinct approvers signed a request that matches the use. False if evidence is missing."""
     if not {"opened", "use", "at", "rule", "authority"} <= set(approval):
         return False
     cited, policy = recent["cited"], recent["policy"].get(approval.get("policy"))
     opened, votes = cited[str(approval["opened"])], [cited[str(leaf)] for leaf in approval["votes"]]
     act = opened["detail"]["act"]
-    # RFC 8785 comes to this, as an act has ASCII names and whole numbers only.
+    # This equals RFC 8785, because an approval request has only ASCII member names and integers.
     document = json.dumps(act, sort_keys=True, separators=(",", ":"), ensure_ascii=False).encode()
-    # A broker of a cluster cites its own copies of what other brokers took.
+    # A clustered broker cites its local copies of other brokers' entries.
     if opened["operation"] == "Approvals.CopyRequest":
         origin = opened["detail"]["from"]["origin"]
     else:
@@ -452,7 +452,7 @@ def check_act(act, use, approval, origin):
         "rule": approval["rule"],
         "authority": approval["authority"],
     }
-    # A standing grant leaves operation and content to its rule.
+    # For a standing grant, the rule restricts the operation and the content.
     if content["kind"] != "any":
         done["operation"] = ("policy." if is_policy else "") + use["operation"]
         if use["kind"] == "key-use":
@@ -478,7 +478,7 @@ def approval_of(entry):
 
 
 def references(entry):
-    """What the entry refers to: the type of the attachment, its name, and what it is."""
+    """Yields the record kind, name and report category of each attachment that the entry refers to."""
     approval, attested = approval_of(entry), members(entry.get("attested"))
     pieces = [*attested.get("evidence", []), members(attested.get("onBehalfOf")).get("evidence")]
     digests = [("policy", one.get("policy")) for one in (entry, approval)]
@@ -493,7 +493,7 @@ def references(entry):
 
 
 class Records:
-    """The lines of a bundle, with one of look-ahead."""
+    """Reads the lines of a bundle with one line of lookahead."""
 
     def __init__(self, file):
         self.file, self.digest, self.line, self.next, self.kind = file, hashlib.sha256(), 0, None, None
@@ -523,7 +523,7 @@ class Records:
 
 
 def read_checkpoint(records, pinned, listed):
-    """The checkpoint, signed by a key to which the key lists lead: note, origin, tree size, root hash."""
+    """Verifies the checkpoint through the key lists. Returns the note, origin, tree size and root hash."""
     with part("checkpoint"):
         note = Note(*records.take("checkpoint"))
         origin, size, root = note.text.split("\n")[:3]
@@ -539,7 +539,7 @@ def read_checkpoint(records, pinned, listed):
             need(match, "not a key list")
             old_size, old_root, key = count_of(match[1]), from64(match[2]), key_of(match[3])
             ended = set(map(key_of, match[5].split()[1::2]))
-            # A `next` key vouches for nothing: its rotation may have been rolled back.
+            # A `next` key is not trusted, because its rotation may have been rolled back.
             named = {key, key_of(match[4] or match[3]), *ended}
             signers = key_list.signers(keys)
             if signers:
@@ -672,7 +672,7 @@ def read_claim(records):
 
 
 def read_origins(records, keys, claim):
-    """The keys of the listed logs, and the list's report, in which every log of the period is still missing."""
+    """Returns the listed logs' keys and a report that initially marks every log of the period as missing."""
     fields = records.take("origins") if records.peek() == "origins" else None
     if not keys:
         return set(), None
@@ -710,7 +710,7 @@ def verify_records(records, pinned, origins_keys, policy):
 
 
 def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"):
-    """The report on a binary file. Keys and policy are the texts of their files; a wrong one raises ValueError."""
+    """Verifies a bundle file opened in binary mode. Keys and policy are text; invalid ones raise ValueError."""
     try:
         policy = WitnessPolicy(witness_policy)
         pinned, origins_keys = (set(map(key_of, text.split())) for text in (verifier_keys, origins_keys))
@@ -724,7 +724,7 @@ def verify(file, verifier_keys="", origins_keys="", witness_policy="quorum none"
         return {"verdict": "changed", "part": refused.args[0], "line": records.line, "message": refused.args[1]}
 
 
-# The report in words.
+# The text report.
 
 
 def lacks(report):
@@ -790,7 +790,7 @@ def main():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     add_file = functools.partial(parser.add_argument, type=pathlib.Path, metavar="FILE")
     add_file("bundle", metavar="BUNDLE")
-    add_file("--verifier-key", dest="verifier_keys", help="the keys of the logs, one a line")
+    add_file("--verifier-key", dest="verifier_keys", help="the logs' verifier keys, one per line")
     add_file("--origins-key", dest="origins_keys", help="the key that signs the list of origins")
     add_file("--witness-policy", help="the witnesses that must have cosigned (c2sp.org/tlog-policy)")
     parser.add_argument("--json", action="store_true", help="print JSON")
@@ -812,7 +812,7 @@ def main():
     else:
         for name, lines in rows(report).items():
             for at, line in enumerate(lines):
-                # Text from a bundle must not steer the terminal.
+                # Escape text from the bundle, so that it cannot control the terminal.
                 print(f"{'' if at else name + ':':16}{line.encode('unicode_escape').decode()}")
     return {"sound": 0, "changed": 4, "incomplete": 5}[report["verdict"]]
 

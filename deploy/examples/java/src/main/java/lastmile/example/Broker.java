@@ -17,7 +17,7 @@ import javax.net.ssl.SSLEngine;
 import javax.net.ssl.TrustManagerFactory;
 import javax.net.ssl.X509ExtendedTrustManager;
 
-/** A channel that proves who we are with our X.509-SVID, and that the server is the broker. */
+/** Opens a mutual TLS channel with the workload's X.509-SVID and verifies that the server is the broker. */
 final class Broker {
   /** GeneralName, uniformResourceIdentifier (RFC 5280, section 4.2.1.6). */
   private static final int URI = 6;
@@ -32,7 +32,7 @@ final class Broker {
       throws IOException, GeneralSecurityException {
     String profile = Files.readString(instance.resolve("client").resolve(name + ".json"));
     return NettyChannelBuilder.forTarget(target == null ? text(profile, "target") : target)
-        // A DNS name: it becomes :authority, which a SPIFFE ID cannot be.
+        // This must be a DNS name, because a SPIFFE ID is not a valid :authority.
         .overrideAuthority(text(profile, "brokerDnsName"))
         .sslContext(
             GrpcSslContexts.forClient()
@@ -60,7 +60,7 @@ final class Broker {
     return (X509ExtendedTrustManager) factory.getTrustManagers()[0];
   }
 
-  /** One string of a flat JSON object. */
+  /** Reads a string member of a flat JSON object. */
   private static String text(String json, String name) {
     var found = Pattern.compile('"' + Pattern.quote(name) + "\"\\s*:\\s*\"([^\"\\\\]*)\"").matcher(json);
     if (!found.find()) throw new IllegalArgumentException("the profile has no " + name);
@@ -68,8 +68,8 @@ final class Broker {
   }
 
   /**
-   * Chain and DNS name as usual, and then the one thing that only the broker's certificate has: its SPIFFE ID. Any workload of
-   * the trust domain may have some DNS name.
+   * Verifies the chain and DNS name as usual, then requires the broker's SPIFFE ID. The DNS name is not enough, because
+   * other workloads in the trust domain can have DNS names too.
    */
   private static final class BrokerTrust extends X509ExtendedTrustManager {
     private final X509ExtendedTrustManager usual;
@@ -97,29 +97,29 @@ final class Broker {
     @Override
     public void checkServerTrusted(X509Certificate[] chain, String type, java.net.Socket socket)
         throws CertificateException {
-      throw new CertificateException("only engines are used here");
+      throw new CertificateException("only SSLEngine is supported");
     }
 
     @Override
     public void checkServerTrusted(X509Certificate[] chain, String type) throws CertificateException {
-      throw new CertificateException("only engines are used here");
+      throw new CertificateException("only SSLEngine is supported");
     }
 
     @Override
     public void checkClientTrusted(X509Certificate[] chain, String type, SSLEngine engine)
         throws CertificateException {
-      throw new CertificateException("this is no server");
+      throw new CertificateException("client certificates are not supported");
     }
 
     @Override
     public void checkClientTrusted(X509Certificate[] chain, String type, java.net.Socket socket)
         throws CertificateException {
-      throw new CertificateException("this is no server");
+      throw new CertificateException("client certificates are not supported");
     }
 
     @Override
     public void checkClientTrusted(X509Certificate[] chain, String type) throws CertificateException {
-      throw new CertificateException("this is no server");
+      throw new CertificateException("client certificates are not supported");
     }
 
     @Override

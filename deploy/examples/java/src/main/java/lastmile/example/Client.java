@@ -31,16 +31,16 @@ import lastmile.v1.SignStreamResponse;
 import lastmile.v1.SignatureFormat;
 
 /**
- * Signs with a key behind Lastmile, with stock gRPC and nothing of ours but the .proto files.
+ * Signs with a Lastmile key, using only standard gRPC and Lastmile's .proto files.
  *
  * <pre>
  * java -jar target/client.jar INSTANCE TARGET sign KEY &lt; message
  * java -jar target/client.jar INSTANCE TARGET stream &lt; lines      each line: KEY MESSAGE
  * </pre>
  *
- * As `payments` of the instance's client directory. `sign` prints the signature (DER) in hex, once it verifies here with the
- * key's public half; `stream` signs all lines over one SignStream and prints what became of each. A refusal is printed with its
- * reason and what is known of the key's use, and ends `sign` with exit code 1.
+ * It uses the instance's `payments` client profile. `sign` verifies the DER signature with the public key and prints it
+ * in hex. `stream` signs all lines over one SignStream and prints each outcome. A refusal is printed with its reason and
+ * whether the key was used, and makes `sign` exit with code 1.
  */
 public final class Client {
   private static final long DEADLINE_SECONDS = 10;
@@ -55,7 +55,7 @@ public final class Client {
       else sign(KeyUseGrpc.newBlockingStub(channel).withDeadlineAfter(DEADLINE_SECONDS, TimeUnit.SECONDS), args[3]);
     } catch (StatusRuntimeException refused) {
       System.err.println(explain(StatusProto.fromThrowable(refused)));
-      // Of a handshake that failed, the reason lies at the bottom.
+      // The reason for a failed handshake is at the end of the cause chain.
       for (Throwable cause = refused.getCause(); cause != null; cause = cause.getCause()) {
         System.err.println("  because: " + cause.getMessage());
       }
@@ -93,7 +93,7 @@ public final class Client {
         signed.getVersion(), signed.getLog().getLeafIndex(), signed.getLog().getOrigin());
   }
 
-  /** Has all lines in flight at once, and prints each outcome as it comes: the request's id is the line's number. */
+  /** Sends all lines at once and prints each outcome as it arrives. The request id is the line's index. */
   private static void stream(KeyUseGrpc.KeyUseStub broker) throws Exception {
     CompletableFuture<Void> over = new CompletableFuture<>();
     StreamObserver<SignStreamRequest> calls =
@@ -135,7 +135,7 @@ public final class Client {
     return HexFormat.of().formatHex(answer.getSigned().getSignature().toByteArray());
   }
 
-  /** What the broker's ErrorInfo says of a refusal; an error that is not the broker's has none. */
+  /** Formats an error with the broker's ErrorInfo, if it has one. */
   private static String explain(Status status) {
     for (Any detail : status.getDetailsList()) {
       if (!detail.is(ErrorInfo.class)) continue;
@@ -144,7 +144,7 @@ public final class Client {
         String performed = info.getMetadataOrDefault("performed", "unknown");
         return "refused: " + info.getReason() + ", performed: " + performed + ": " + status.getMessage();
       } catch (InvalidProtocolBufferException malformed) {
-        return "failed: an ErrorInfo that cannot be read: " + malformed.getMessage();
+        return "failed: malformed ErrorInfo: " + malformed.getMessage();
       }
     }
     return "failed: " + status.getMessage();
