@@ -57,7 +57,8 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
   }
 
   /**
-   * Returns the caller as a voter. A caller that is not an approver learns nothing more. @throws Failure POLICY_DENIED
+   * Returns the caller as a voter. A caller that is not an approver learns nothing more.
+   * @throws Failure POLICY_DENIED
    */
   async function voter(caller: Caller, name: ApprovalsMethod): Promise<Voter> {
     const approver = approvals.approverOf(caller.identity.spiffeId.id);

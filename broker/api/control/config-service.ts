@@ -10,7 +10,8 @@ export interface OperatorConfiguration {
   /** Returns a ReloadConfigurationResponse without `log`. @throws Failure CONFLICT if the file is rejected */
   reload(by: string): Promise<object>;
   /**
-   * Returns a DiffConfigurationResponse. `content` defaults to the broker's own file. @throws Failure REQUEST_INVALID
+   * Returns a DiffConfigurationResponse. `content` defaults to the broker's own file.
+   * @throws Failure REQUEST_INVALID
    */
   diff(content?: Uint8Array, name?: string): Promise<object>;
 }

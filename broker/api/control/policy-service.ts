@@ -28,8 +28,8 @@ export interface PolicyVersions {
   /** Newest first. */
   activations(limit: number): Promise<readonly object[]>;
   /**
-   * Proposes `content`, or the policy file if it is undefined. @throws Failure if the policy is invalid or needs no
-   * approval
+   * Proposes `content`, or the policy file if it is undefined.
+   * @throws Failure if the policy is invalid or needs no approval
    */
   propose(
     content: Uint8Array | undefined,
@@ -38,7 +38,8 @@ export interface PolicyVersions {
     why: string,
   ): Promise<Proposal>;
   /**
-   * Applies `edit` to the active policy and activates the result. @throws PolicyError if the result is invalid; Failure
+   * Applies `edit` to the active policy and activates the result.
+   * @throws PolicyError if the result is invalid; Failure
    */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */

@@ -10,7 +10,8 @@ import type { IncomingRequest } from './handler.ts';
 export interface Authenticating {
   readonly credentials?: {
     /**
-     * If `boundKey` is set, the credential is valid only with a proof signed by that key. @throws Failure CREDENTIAL_*
+     * If `boundKey` is set, the credential is valid only with a proof signed by that key.
+     * @throws Failure CREDENTIAL_*
      */
     open(
       text: string,
@@ -19,7 +20,8 @@ export interface Authenticating {
   };
   /**
    * Verifies `request.proof` with the workload's `key` and returns the caller with `isProven` set. Called when the
-   * request is dequeued, so one workload's proofs are checked in arrival order. @throws Failure PROOF_*
+   * request is dequeued, so one workload's proofs are checked in arrival order.
+   * @throws Failure PROOF_*
    */
   readonly prove?: (caller: Caller, key: KeyObject, request: IncomingRequest, method: Method) => Caller;
 }

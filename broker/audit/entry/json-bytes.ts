@@ -74,8 +74,8 @@ export class JsonBytes {
   }
 
   /**
-   * Writes the same bytes as `canonicalize(value)`. @throws TypeError like `canonicalize`, possibly after a partial
-   * write
+   * Writes the same bytes as `canonicalize(value)`.
+   * @throws TypeError like `canonicalize`, possibly after a partial write
    */
   value(value: unknown): this {
     if (typeof value === 'string' && this.plain(value)) return this;

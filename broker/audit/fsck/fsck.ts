@@ -23,8 +23,8 @@ export interface FsckReport extends Pick<LogReport, 'origin' | 'entries' | 'prun
 }
 
 /**
- * Checks integrity only: it takes no key and does not verify signatures. Safe to run while the log grows. @throws
- * StorageError
+ * Checks integrity only: it takes no key and does not verify signatures. Safe to run while the log grows.
+ * @throws StorageError
  */
 export async function fsck(storage: Storage, archive?: Archive): Promise<FsckReport> {
   const findings = new Findings();

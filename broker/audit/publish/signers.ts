@@ -23,8 +23,8 @@ export class UnsignedError extends Error {
 }
 
 /**
- * Returns the signed note, with one signature line per signer. @throws UnsignedError if a required signer fails, or all
- * signers fail
+ * Returns the signed note, with one signature line per signer.
+ * @throws UnsignedError if a required signer fails, or all signers fail
  */
 export async function signNote(text: string, signers: readonly CheckpointSigner[]): Promise<string> {
   const results = await Promise.allSettled(signers.map((signer) => signatureOf(text, signer)));

@@ -67,8 +67,8 @@ async function archived(archive: Archive, first: number, path: string): Promise<
 }
 
 /**
- * Returns the files that let the log start at `size`: the chain head snapshot, then the `pruned` file. @throws
- * TlogError
+ * Returns the files that let the log start at `size`: the chain head snapshot, then the `pruned` file.
+ * @throws TlogError
  */
 export async function beginningOf(log: PublishedLog, archive: Archive, size: number): Promise<WholeFile[]> {
   const snapshot = await archived(archive, size, snapshotPath(size));

@@ -61,8 +61,8 @@ export function parsePruned(bytes: Uint8Array): Pruned {
 }
 
 /**
- * Returns undefined if nothing is pruned. If the log may be growing, call this before reading the checkpoint. @throws
- * TlogError
+ * Returns undefined if nothing is pruned. If the log may be growing, call this before reading the checkpoint.
+ * @throws TlogError
  */
 export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<Pruned | undefined> {
   const bytes = await read(PRUNED);

@@ -150,7 +150,8 @@ export class BatchBuilder {
   }
 
   /**
-   * Writes the entry after two bytes reserved for its length, or writes nothing on error. @returns the entry's length
+   * Writes the entry after two bytes reserved for its length, or writes nothing on error.
+   * @returns the entry's length
    */
   #write(draft: EntryDraft, place: EntryPlace): number {
     const at = this.#out.length;

@@ -160,7 +160,8 @@ export class StateStore {
   }
 
   /**
-   * Closes the current file and opens `file`. All objects built on this store then use the new file. @throws StateError
+   * Closes the current file and opens `file`. All objects built on this store then use the new file.
+   * @throws StateError
    */
   switchTo(file: string): void {
     this.close();

@@ -136,7 +136,8 @@ export class KeyRows {
   }
 
   /**
-   * Inserts a version and its objects atomically. @throws if the version exists, or an object belongs to another key
+   * Inserts a version and its objects atomically.
+   * @throws if the version exists, or an object belongs to another key
    */
   insert(row: KeyVersionRow): void {
     this.#store.transaction(() => {

@@ -181,8 +181,8 @@ export class WindowRows {
   }
 
   /**
-   * Adds a spent amount. A row that it is merged with gets the new number, and so expires later. @returns the row's
-   * original number
+   * Adds a spent amount. A row that it is merged with gets the new number, and so expires later.
+   * @returns the row's original number
    */
   #spend(ask: LeaseAsk, amount: number): number {
     const joined = this.#store

@@ -77,8 +77,8 @@ export class Arrivals {
   }
 
   /**
-   * Returns the stream of the call that grpc-js is creating. @throws Error if there is none, because that call would
-   * have no limits
+   * Returns the stream of the call that grpc-js is creating.
+   * @throws Error if there is none, because that call would have no limits
    */
   take(): Arrival {
     const arrival = this.#current;

@@ -58,8 +58,8 @@ export class Strangers {
   }
 
   /**
-   * Adds a connection. @returns a socket that the caller must close: the evicted one, or `socket` itself if it was
-   * rejected
+   * Adds a connection.
+   * @returns a socket that the caller must close: the evicted one, or `socket` itself if it was rejected
    */
   come(key: string, socket: Socket, address: string, now: number): Socket | undefined {
     const network = peerNetwork(address);

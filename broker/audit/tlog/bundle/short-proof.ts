@@ -12,7 +12,8 @@ import type { ReadNode } from '../tile.ts';
 const siblingOf = (index: number): number => (index % 2 === 0 ? index + 1 : index - 1);
 
 /**
- * Returns the proof, lowest hash first. @param previous leaf index of the previous proof, or undefined for a full proof
+ * Returns the proof, lowest hash first.
+ * @param previous leaf index of the previous proof, or undefined for a full proof
  */
 export async function shortProof(
   leafIndex: number,

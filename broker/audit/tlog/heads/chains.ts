@@ -50,7 +50,8 @@ export class Chains {
   }
 
   /**
-   * Resumes from a snapshot. Later entries and commitments are checked against it. @throws TlogError if it is damaged
+   * Resumes from a snapshot. Later entries and commitments are checked against it.
+   * @throws TlogError if it is damaged
    */
   resume(size: number, snapshot: Uint8Array): void {
     const heads = new SubjectHeads();

@@ -306,7 +306,8 @@ async function textOf(log: PublishedLog, path: string): Promise<string | undefin
 }
 
 /**
- * True if `beginning` is a prefix of `tree`. @throws TlogError if the tiles do not match `tree`, and so prove nothing
+ * True if `beginning` is a prefix of `tree`.
+ * @throws TlogError if the tiles do not match `tree`, and so prove nothing
  */
 async function beginsWith(log: PublishedLog, tree: Tree, beginning: Tree): Promise<boolean> {
   const { treeSize: size, rootHash } = beginning;

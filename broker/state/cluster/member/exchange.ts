@@ -139,7 +139,8 @@ export class Exchange {
   }
 
   /**
-   * Runs `task` after the next poll that starts, while no other call is in progress. @throws Failure STATE_UNAVAILABLE
+   * Runs `task` after the next poll that starts, while no other call is in progress.
+   * @throws Failure STATE_UNAVAILABLE
    */
   afterLook<T>(task: (look: Look) => T | Promise<T>): Promise<T> {
     if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
@@ -310,8 +311,8 @@ export class Exchange {
   }
 
   /**
-   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterLook`. @throws
-   * Failure
+   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterLook`.
+   * @throws Failure
    */
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { view, sender } = this;

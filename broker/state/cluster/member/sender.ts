@@ -146,7 +146,8 @@ export class Sender {
   }
 
   /**
-   * Settles the callers' promises if this is the record in flight. @returns the applied calls that have no local caller
+   * Settles the callers' promises if this is the record in flight.
+   * @returns the applied calls that have no local caller
    */
   applied({ id, calls, outcomes }: Applied): readonly Call[] {
     const { outgoing } = this;

@@ -52,8 +52,8 @@ export async function adoptSnapshot(
 }
 
 /**
- * Waits for a snapshot: brokers often start together, and the founder may serve before publishing one. @throws
- * StateError
+ * Waits for a snapshot: brokers often start together, and the founder may serve before publishing one.
+ * @throws StateError
  */
 async function waitForSnapshot(journal: Journal): Promise<Snapshot> {
   for (const until = performance.now() + SNAPSHOT_WAIT_MS; performance.now() < until; await sleep(POLL_MS)) {

@@ -82,7 +82,8 @@ export class Statements {
   }
 
   /**
-   * Verifies and parses a message. @returns the statement, or a rejection reason to append to a subject ("record 7 …")
+   * Verifies and parses a message.
+   * @returns the statement, or a rejection reason to append to a subject ("record 7 …")
    */
   read<K extends Kind>(kind: K, cluster: string, { origin, body, signature }: Signed): Statement<K> | string {
     const key = this.members().get(origin);

@@ -289,7 +289,8 @@ export class View {
   }
 
   /**
-   * Applies the page's records. Stops at the first invalid one and sets `fault`. @throws if the state cannot be written
+   * Applies the page's records. Stops at the first invalid one and sets `fault`.
+   * @throws if the state cannot be written
    */
   take({ records }: Page): void {
     if (records.length === 0) return;

@@ -8,8 +8,8 @@ const { O_RDWR, O_APPEND, O_CREAT, O_EXCL, O_DSYNC, O_NOFOLLOW, O_NONBLOCK } = c
 const APPEND = O_RDWR | O_APPEND | O_DSYNC | O_NOFOLLOW | O_NONBLOCK;
 
 /**
- * The lines are durable when this resolves. Reopens the file each time, so rotation needs no signal. @throws
- * DeliveryError, or the system error
+ * The lines are durable when this resolves. Reopens the file each time, so rotation needs no signal.
+ * @throws DeliveryError, or the system error
  */
 export async function appendLines(path: string, lines: string): Promise<void> {
   await create(path);
