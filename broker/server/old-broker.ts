@@ -5,13 +5,14 @@ import { setTimeout as pause } from 'node:timers/promises';
 import { INDEX_FORMAT } from '../audit/query/index/block-store.ts';
 import { FileStorage } from '../audit/write/file-storage.ts';
 import { lastmile } from '../common/command-hint.ts';
+import { messageOf } from '../common/unknown.ts';
 import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../state/sqlite/database.ts';
 import { authenticationSettings } from './config/governed-settings.ts';
 import { within } from './process/within.ts';
 import { type Serving, type Surroundings, startServing } from './serving.ts';
 import type { Peer } from './upgrade/link.ts';
-import { messageOf, reached, type TokenReport, type Upgrade } from './upgrade/messages.ts';
+import { reached, type TokenReport, type Upgrade } from './upgrade/messages.ts';
 import { writeFor } from './upgrade/relay.ts';
 import type { Core } from './wiring/core.ts';
 

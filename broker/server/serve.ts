@@ -4,6 +4,7 @@ import { realpathSync } from 'node:fs';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, fromLevel, type Log } from '../common/telemetry/log.ts';
+import { messageOf } from '../common/unknown.ts';
 import { type LastmileConfig, loadConfig } from './config/config.ts';
 import { keepProfilesCurrent } from './dev/client-files.ts';
 import { InitError } from './dev/init-error.ts';
@@ -19,7 +20,7 @@ import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing
 import { Control } from './upgrade/control.ts';
 import { Keeper } from './upgrade/keeper.ts';
 import { Link } from './upgrade/link.ts';
-import { type FromKeeper, messageOf, START_VARIABLE, type Start } from './upgrade/messages.ts';
+import { type FromKeeper, START_VARIABLE, type Start } from './upgrade/messages.ts';
 import type { Core } from './wiring/core.ts';
 
 /** The first process's handle on the service, which successive brokers provide on the same sockets across upgrades. */

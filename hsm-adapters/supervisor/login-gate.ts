@@ -3,6 +3,7 @@
  */
 
 import { lastmile } from '../../broker/common/command-hint.ts';
+import { messageOf } from '../../broker/common/unknown.ts';
 import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
 import { deviceText, unmetBy } from '../firmware.ts';
 import type { LoginLedger } from './ledger.ts';
@@ -239,8 +240,4 @@ export class LoginGate {
   #adviceFor(finding: string): string {
     return `${finding}; find out why, ${this.#thenUnblock}`;
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

@@ -1,6 +1,7 @@
 /** Tracks the phase of a token's supervisor and derives the state and hints that operators see. */
 
 import { lastmile } from '../../broker/common/command-hint.ts';
+import { messageOf } from '../../broker/common/unknown.ts';
 import type { TokenState } from '../adapter.ts';
 import type { BlockedBy } from './login-gate.ts';
 import type { Obstacle } from './token-files.ts';
@@ -133,7 +134,7 @@ export class TokenStatus {
         watcher();
       } catch (error) {
         // An exception here would otherwise kill the worker whose frame is being handled.
-        this.#log(`a watcher failed: ${error instanceof Error ? error.message : String(error)}`);
+        this.#log(`a watcher failed: ${messageOf(error)}`);
       }
     }
   }

@@ -1,5 +1,6 @@
 /** Supervises one token's worker process and recovers from every failure that needs no operator decision. */
 
+import { messageOf } from '../../broker/common/unknown.ts';
 import {
   AdapterError,
   type DecryptOperation,
@@ -668,8 +669,4 @@ function isTokenFault({ reason }: WorkerFailure): boolean {
 
 function hasCause(error: Error | undefined): error is Error {
   return error?.cause !== undefined;
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }

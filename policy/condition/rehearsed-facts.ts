@@ -4,6 +4,7 @@
  * request satisfies.
  */
 
+import { isRecord } from '../../broker/common/unknown.ts';
 import type { Facts, FactValue } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
 import type { FactsType } from '../operations.ts';
@@ -114,10 +115,6 @@ function convertRecord(
     } else converted.push([name, convert(member, field ?? rest ?? { kind: 'unknown' }, at, problems)]);
   }
   return Object.freeze(Object.fromEntries(converted));
-}
-
-function isRecord(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 /** Converts an untyped YAML or JSON value; whole numbers become CEL integers. The caller must bound its depth. */

@@ -1,5 +1,6 @@
 /** Reconstructs requests and their decisions from audit entries, for replay. */
 
+import { isRecord } from '../../broker/common/unknown.ts';
 import type { Circumstances, KeyUseQuestion } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';
@@ -152,10 +153,6 @@ function rebuild(
     evidence: ['x509-svid'],
     peerAddress: typeof entry.peer === 'string' ? hostOfPeer(entry.peer) : '',
   };
-}
-
-function isRecord(value: unknown): value is { readonly [name: string]: unknown } {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function isCount(value: unknown): value is number {

@@ -8,6 +8,7 @@
  * milliseconds).
  */
 
+import { isRecord } from '../../broker/common/unknown.ts';
 import type { Circumstances, Facts, FactValue } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
 import { PERSONAL_CLAIMS } from './personal-claims.ts';
@@ -213,10 +214,6 @@ function decodeMarked(text: string): FactValue | undefined {
     default:
       return undefined;
   }
-}
-
-function isRecord(value: unknown): value is { readonly [name: string]: unknown } {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function isCount(value: unknown): value is number {

@@ -22,8 +22,18 @@ const PROCESSES = 'hsm-adapters/processes/';
 /** Folders that may import only themselves and the listed prefixes. Every matching entry applies. */
 const CONFINED: Record<string, string[]> = {
   // Pure: the same policy and request always give the same decision.
-  'policy/': [ALGORITHMS, 'broker/proto/methods.ts', 'broker/common/text/decode.ts'],
-  'hsm-adapters/': ['node:', 'broker/common/command-hint.ts', 'broker/common/text/'],
+  'policy/': [
+    ALGORITHMS,
+    'broker/proto/methods.ts',
+    'broker/common/unknown.ts',
+    'broker/common/text/decode.ts',
+  ],
+  'hsm-adapters/': [
+    'node:',
+    'broker/common/command-hint.ts',
+    'broker/common/unknown.ts',
+    'broker/common/text/',
+  ],
   [ALGORITHMS]: [],
   [PROCESSES]: ['node:'],
   'hsm-adapters/pkcs11/': [

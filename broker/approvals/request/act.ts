@@ -1,10 +1,11 @@
 /** Defines, parses, hashes and renders the approval request: the document that approvers sign. */
 
 import { isUtf8 } from 'node:buffer';
-import { createHash } from 'node:crypto';
+import { createHash, hash } from 'node:crypto';
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { folded, quoted } from '../../../policy/names/visible.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
+import { isRecord } from '../../common/unknown.ts';
 
 /**
  * An approval request, serialised as canonical JSON (RFC 8785). Every approver reviews and signs it. The broker
@@ -189,7 +190,7 @@ export function actOf(value: unknown): Act {
 }
 
 function isAct(value: unknown): value is Act {
-  if (!isObject(value)) return false;
+  if (!isRecord(value)) return false;
   const { onBehalfOf, ...always } = value;
   if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
   if (onBehalfOf !== undefined && !isDelegation(onBehalfOf)) return false;
@@ -207,13 +208,13 @@ function isAct(value: unknown): value is Act {
 }
 
 function isDelegation(value: unknown): boolean {
-  if (!isObject(value) || Object.keys(value).length !== 2) return false;
+  if (!isRecord(value) || Object.keys(value).length !== 2) return false;
   const { subject, priorActors } = value;
   return Array.isArray(priorActors) && [subject, ...priorActors].every((name) => typeof name === 'string');
 }
 
 function isContent(value: unknown): value is ActContent {
-  if (!isObject(value) || typeof value['kind'] !== 'string') return false;
+  if (!isRecord(value) || typeof value['kind'] !== 'string') return false;
   const kind = value['kind'];
   if (!Object.hasOwn(CONTENT_MEMBERS, kind)) return false;
   if (Object.keys(value).sort().join() !== CONTENT_MEMBERS[kind as ActContent['kind']]) return false;
@@ -226,13 +227,9 @@ function isContent(value: unknown): value is ActContent {
   // The digest must match the text. Otherwise a crafted request could show one thing and authorise another.
   return (
     typeof text === 'string' &&
-    sha256(Buffer.from(text)) === digest &&
+    hash('sha256', Buffer.from(text), 'base64url') === digest &&
     (bytes === undefined || bytes === Buffer.byteLength(text))
   );
-}
-
-function isObject(value: unknown): value is Record<string, unknown> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function isNonNegativeInteger(value: unknown): value is number {
@@ -259,16 +256,12 @@ export function contentProblem(content: ActContent, attachment: Uint8Array | und
     case 'attached':
       if (attachment === undefined) return 'its content is not attached';
       if (attachment.length > MAX_ATTACHMENT_BYTES) return 'its content is over 1 MiB';
-      return attachment.length === content.bytes && sha256(attachment) === content.sha256
+      return attachment.length === content.bytes && hash('sha256', attachment, 'base64url') === content.sha256
         ? undefined
         : 'its attachment does not match its digest';
     default:
       return content satisfies never;
   }
-}
-
-function sha256(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('base64url');
 }
 
 const NAME_COLUMNS = 12;

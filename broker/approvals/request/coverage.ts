@@ -6,7 +6,7 @@
  * comparison here. `coverage.test.ts` exercises each one.
  */
 
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
 import { type Act, type ActContent, actDocument, approvalId } from './act.ts';
@@ -164,7 +164,7 @@ function compareInput(
   // An entry records a SHA-256 digest input as it is, and any other digest by its SHA-256.
   const isSame =
     input.sha256 === sha256 ||
-    (kind === 'digest' && sha256Of(Buffer.from(input.sha256, 'base64url')) === sha256);
+    (kind === 'digest' && hash('sha256', Buffer.from(input.sha256, 'base64url'), 'base64url') === sha256);
   return isSame ? undefined : 'other';
 }
 
@@ -183,8 +183,4 @@ function compareTyped(type: string, text: string, { typed }: ContentReport): Com
         )
       : canonicalize(agreed) === canonicalize(facts);
   return isSame ? undefined : 'other';
-}
-
-function sha256Of(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('base64url');
 }

@@ -3,6 +3,8 @@
  * content with an audit entry.
  */
 
+import { isRecord } from '../../common/unknown.ts';
+
 /** Timestamps are left out of the approved content, so that a retry a minute later matches the same approval. */
 const TIMESTAMP_FACTS: Readonly<Record<string, readonly string[]>> = {
   x509: ['notBefore', 'notAfter'],
@@ -34,12 +36,12 @@ export function factsInText(type: string, text: string): Readonly<Record<string,
     if (error instanceof SyntaxError) return undefined;
     throw error;
   }
-  if (!isObject(content)) return undefined;
+  if (!isRecord(content)) return undefined;
   switch (type) {
     case 'jwt': {
       // Approvers see the claims as signed. Policy conditions see a flat object in which `aud` is always a list.
       const { claims, ...rest } = content;
-      return isObject(claims) ? { ...claims, aud: listOf(claims['aud']), ...rest } : undefined;
+      return isRecord(claims) ? { ...claims, aud: listOf(claims['aud']), ...rest } : undefined;
     }
     case 'dsse': {
       const { payload: _payload, ...facts } = content;
@@ -55,10 +57,6 @@ function listOf(audience: unknown): unknown {
   return Array.isArray(audience) ? audience : [audience];
 }
 
-function isObject(value: unknown): value is Readonly<Record<string, unknown>> {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
-}
-
 /**
  * Converts a fact to JSON. A bigint outside the safe range becomes `{ integer }`, so that it cannot be confused with a
  * string.
@@ -68,7 +66,7 @@ function toJsonValue(value: unknown): unknown {
     return Number.isSafeInteger(Number(value)) ? Number(value) : { integer: value.toString() };
   if (value instanceof Date) return value.toISOString();
   if (Array.isArray(value)) return value.map(toJsonValue);
-  if (isObject(value))
+  if (isRecord(value))
     return Object.fromEntries(Object.entries(value).map(([name, member]) => [name, toJsonValue(member)]));
   return value;
 }

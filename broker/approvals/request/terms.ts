@@ -3,7 +3,7 @@
  * finds the same approval and a use can rebuild the signed document.
  */
 
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type Act, ANY, contentProblem, type Requesting } from './act.ts';
@@ -85,14 +85,10 @@ export function actOf(
 
 /** Returns a key that is equal for identical requests. */
 export function requestKeyOf(terms: ActTerms): string {
-  return sha256(canonicalize(terms));
+  return hash('sha256', canonicalize(terms), 'base64url');
 }
 
 /** Computes `Act.authority` from the rule's definition in the policy and the key's catalog entry. */
 export function authorityDigest(meaning: string, catalogEntry: string): string {
-  return sha256(canonicalize({ rule: meaning, catalogEntry }));
-}
-
-function sha256(text: string): string {
-  return createHash('sha256').update(text).digest('base64url');
+  return hash('sha256', canonicalize({ rule: meaning, catalogEntry }), 'base64url');
 }

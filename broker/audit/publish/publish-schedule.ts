@@ -1,6 +1,7 @@
 // Schedules publishing and signing: at an interval after new entries, on demand when a caller needs a checkpoint, and
 // again after a failure.
 
+import { messageOf } from '../../common/unknown.ts';
 import { AuditError } from '../entry/entry.ts';
 import { type Clock, sleep } from '../write/clock.ts';
 import type { Storage } from '../write/storage.ts';
@@ -60,7 +61,7 @@ export class PublishSchedule {
       this.#failure = undefined;
     } catch (cause) {
       this.#requireConsistent();
-      this.#failure = cause instanceof Error ? cause.message : String(cause);
+      this.#failure = messageOf(cause);
       if (cause instanceof UnsignedError) {
         onWarning('the audit log could not be signed', cause);
         throw new AuditError(cause.reason, UNSIGNED[cause.reason], cause);

@@ -1,5 +1,6 @@
 /** Signs a note with the log's keys and verifies each signature before releasing it. */
 
+import { messageOf } from '../../common/unknown.ts';
 import { formatNote, parseVerifierKey, verifySignature } from '../tlog/note.ts';
 
 /** An Ed25519 key that signs checkpoints. It is in the HSM if the token supports Ed25519. */
@@ -38,7 +39,7 @@ export async function signNote(text: string, signers: readonly CheckpointSigner[
 async function signatureOf(text: string, signer: CheckpointSigner) {
   const key = parseVerifierKey(signer.verifierKey);
   const signature = await signer.sign(Buffer.from(text)).catch((cause: unknown) => {
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = messageOf(cause);
     throw new UnsignedError('TOKEN_UNREACHABLE', `the log key failed to sign: ${why}`, cause);
   });
   if (!verifySignature(text, key, signature))

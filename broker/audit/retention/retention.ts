@@ -4,6 +4,7 @@
  */
 
 import { hash } from 'node:crypto';
+import { messageOf } from '../../common/unknown.ts';
 import type { AuditLog } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { HeadsHistory } from '../heads/heads-history.ts';
@@ -87,7 +88,7 @@ export class Retention {
       .then(() => this.#round())
       .catch((error: unknown) => {
         if (this.#isStopped) return;
-        this.#obstacle = error instanceof Error ? error.message : String(error);
+        this.#obstacle = messageOf(error);
         this.#options.onWarning('old entries of the audit log could not be archived', error);
       });
     await this.#running;

@@ -1,5 +1,6 @@
 /** Submits checkpoints to one witness with `add-checkpoint` (c2sp.org/tlog-witness). */
 
+import { messageOf } from '../../common/unknown.ts';
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import { encodeBase64, parseCount } from '../tlog/hash.ts';
 import { formatNote, parseNote } from '../tlog/note.ts';
@@ -51,7 +52,7 @@ export class WitnessClient {
     try {
       return await this.#submit(checkpoint);
     } catch (error) {
-      return { kind: 'failed', why: error instanceof Error ? error.message : String(error) };
+      return { kind: 'failed', why: messageOf(error) };
     }
   }
 

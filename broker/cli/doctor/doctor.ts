@@ -9,6 +9,7 @@ import type { Inventory, InventoryToken } from '../../../hsm-adapters/protocol/d
 import { obstaclesTo } from '../../../hsm-adapters/supervisor/token-files.ts';
 import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
 import { findingsOf, INITIALISE, LET_IN, recommendation } from './doctor-advice.ts';
 import { carryOut, examineAndRemove } from './doctor-part.ts';
@@ -84,7 +85,7 @@ async function initialise(target: Patient, { label, soPinFile }: NonNullable<Doc
   try {
     await initialiseToken({ module, directory, environment, user, label, soPinFile, pinFile: pin.path });
   } catch (cause) {
-    const said = cause instanceof Error ? cause.message : String(cause);
+    const said = messageOf(cause);
     const obstacles = await obstaclesTo({ ...target, profile: likelyProfile(target) }, user, 'write');
     const why = obstacles.map(({ says }) => says);
     throw new CliError(EXIT.failed, [said, ...why].join('; '), { cause });

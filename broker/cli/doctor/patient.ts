@@ -9,6 +9,7 @@ import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import { pinName } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { readPinNotice } from '../../keys/tokens/workers/pin-notice.ts';
 import { loadConfig } from '../../server/config/config.ts';
 import { ownerAmongWorkers, workerUsers } from '../../server/config/process-users.ts';
@@ -121,7 +122,7 @@ function knownSerial(
     store = new StateStore(file, 'as it is');
     return new KnownTokenRows(store).knownSerial(name, label);
   } catch (cause) {
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = messageOf(cause);
     throw new CliError(EXIT.failed, `cannot look up the serial number of token ${name}: ${why}`, {
       advice: `specify it with --serial; if another token now has the same label, ${lastmile`tokens status ${name}`} shows the original under 'expected serial'`,
       cause,

@@ -12,6 +12,7 @@ import { pathWaySync } from '../fs/path-way.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
+import { messageOf } from '../unknown.ts';
 import type { Place, PlaceKind } from './paths.ts';
 
 /** Name of the marker file that `lastmile init` writes next to development material. */
@@ -266,7 +267,7 @@ export function findDevelopmentRoot(path: string): FileFinding {
     try {
       ({ subject } = new X509Certificate(pem));
     } catch (error) {
-      return `${path} holds a certificate that cannot be read: ${error instanceof Error ? error.message : String(error)}`;
+      return `${path} holds a certificate that cannot be read: ${messageOf(error)}`;
     }
     if (/\bdevelopment\b/i.test(subject)) {
       return `${path} holds a development root (${subject.replaceAll('\n', ', ')}), which is refused in production`;

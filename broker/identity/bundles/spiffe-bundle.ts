@@ -1,6 +1,7 @@
 /** Parses a trust bundle from PEM certificates or a JWK Set (SPIFFE_Trust_Domain_and_Bundle.md, section 4). */
 
 import { createPublicKey } from 'node:crypto';
+import { isRecord } from '../../common/unknown.ts';
 import { IdentityError } from '../identity.ts';
 import { describeSkipped, readKey, withoutEmptyMembers } from '../jwt/jwks.ts';
 import { type TrustBundle, trustBundleFromPem, trustBundleOf } from '../x509/trust-bundle.ts';
@@ -75,7 +76,7 @@ export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?:
   const document = parse(text);
   // Go writes an empty list as null.
   const written = document['keys'] === null ? [] : document['keys'];
-  if (!Array.isArray(written) || !written.every(isObject)) throw bundleError('has no list of JWKs in `keys`');
+  if (!Array.isArray(written) || !written.every(isRecord)) throw bundleError('has no list of JWKs in `keys`');
   const keys = written.map((key): Members => ({ use: defaultUse, ...withoutEmptyMembers(key) }));
   const usedFor = (wanted: string) =>
     keys.filter(({ kty, use }) => use === wanted && KEY_TYPES.includes(kty));
@@ -126,7 +127,7 @@ function parse(text: string): Members {
   } catch (cause) {
     throw bundleError('is not JSON', cause);
   }
-  if (!isObject(document)) throw bundleError('is not a JSON object');
+  if (!isRecord(document)) throw bundleError('is not a JSON object');
   return document;
 }
 
@@ -156,10 +157,6 @@ function jwtAuthority(jwk: Members): JwtAuthority {
   }
   if (JSON.stringify(authority).length > MAX_JWK_LENGTH) throw bundleError('has a JWT key that is too large');
   return authority;
-}
-
-function isObject(value: unknown): value is Members {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 function bundleError(what: string, cause?: unknown): IdentityError {

@@ -2,6 +2,7 @@
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
+import { isRecord } from '../../common/unknown.ts';
 import { algorithmOfKey, isSignedWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE } from '../../proto/proof-format.ts';
 
@@ -47,7 +48,7 @@ function checkHeader({ typ, alg, jwk, ...others }: Members, key: KeyObject): voi
       `must have a header of \`typ: ${PROOF_TYPE}\`, \`alg: ${wanted}\`, \`jwk\` and nothing else`,
     );
   const own = Object.entries(key.export({ format: 'jwk' }));
-  if (!isObject(jwk) || 'd' in jwk || own.some(([name, value]) => jwk[name] !== value))
+  if (!isRecord(jwk) || 'd' in jwk || own.some(([name, value]) => jwk[name] !== value))
     throw invalid('must have the public key that signed it as `jwk`');
 }
 
@@ -58,12 +59,8 @@ function membersOf(part: string): Members {
   } catch (cause) {
     throw invalid('has a part that is not JSON', cause);
   }
-  if (!isObject(value)) throw invalid('has a part that is not a JSON object');
+  if (!isRecord(value)) throw invalid('has a part that is not a JSON object');
   return value;
-}
-
-export function isObject(value: unknown): value is Members {
-  return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
 export function invalid(what: string, cause?: unknown): Failure {

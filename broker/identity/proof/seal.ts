@@ -2,7 +2,8 @@
 
 import { createPublicKey, type KeyObject } from 'node:crypto';
 import { CompactEncrypt } from 'jose/jwe/compact/encrypt';
-import { invalid, isObject } from './read-proof.ts';
+import { isRecord } from '../../common/unknown.ts';
+import { invalid } from './read-proof.ts';
 
 const KEY_REQUIREMENT = 'must have a public P-256 key, as a JWK, in `seal`';
 
@@ -12,7 +13,7 @@ const KEY_REQUIREMENT = 'must have a public P-256 key, as a JWK, in `seal`';
  * @throws Failure PROOF_INVALID
  */
 export function sealerFor(jwk: unknown): (plaintext: Uint8Array) => Promise<string> {
-  const { kty, crv, x, y, d } = isObject(jwk) ? jwk : {};
+  const { kty, crv, x, y, d } = isRecord(jwk) ? jwk : {};
   if (kty !== 'EC' || crv !== 'P-256' || typeof x !== 'string' || typeof y !== 'string' || d !== undefined)
     throw invalid(KEY_REQUIREMENT);
   let key: KeyObject;

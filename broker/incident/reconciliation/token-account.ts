@@ -2,6 +2,7 @@
 
 import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
 import { isGivenUp } from '../../keys/key-state.ts';
 import type { OwnCount } from './config.ts';
@@ -105,7 +106,7 @@ export class TokenAccount {
       if (count.log === undefined) await this.#readCounters(count.counter, count.delayMs, reading);
       else await this.#readLog(count.log, count.delayMs, reading);
     } catch (error) {
-      this.#readProblem = `its count cannot be read: ${(error instanceof Error ? error.message : String(error)).slice(0, 256)}`;
+      this.#readProblem = `its count cannot be read: ${(messageOf(error)).slice(0, 256)}`;
       return;
     }
     this.since ??= time;

@@ -9,6 +9,7 @@ import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import { verifyNow } from '../../common/crypto/signature-verifier.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
 import { sha256Text } from '../algorithms.ts';
 import type { KeyVersion } from '../key-catalog.ts';
@@ -171,7 +172,7 @@ export class KeyStatusList {
       if (!this.#isClosed) this.#withdrawAfter(LIST_LIFETIME_MS);
     } catch (error) {
       again = RETRY_MS;
-      const why = error instanceof Error ? error.message : String(error);
+      const why = messageOf(error);
       const problem = `cannot sign the key status list; retrying every ${formatDuration(RETRY_MS)}: ${why}`;
       if (problem !== this.#problem) this.#options.log('warn', problem);
       this.#problem = problem;

@@ -9,6 +9,7 @@
 import { lastmile } from '../../common/command-hint.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../../state/tables/crl-rows.ts';
@@ -119,7 +120,7 @@ export class Crl {
       problem = await this.#renew(isAwaited);
     } catch (error) {
       this.#retryAt = clock.now() + RETRY_MS;
-      problem = this.#signingProblem(error instanceof Error ? error.message : String(error));
+      problem = this.#signingProblem(messageOf(error));
     }
     if (problem !== '' && problem !== this.problem) log('warn', problem);
     this.problem = problem;

@@ -17,6 +17,7 @@ import type { ListenAddress } from '../../common/config/values.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
 import { readBytesSync } from '../../common/text/read-file.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { type ReconciliationConfig, toReconciliation } from '../../incident/reconciliation/config.ts';
 import { type AttestationConfig, toAttestation } from './attestation.ts';
 import type { Settings } from './changes.ts';
@@ -167,7 +168,7 @@ function readBytes(path: string): Uint8Array {
   try {
     return readBytesSync(resolve(path), MAX_CONFIG_BYTES);
   } catch (cause) {
-    const why = cause instanceof Error ? cause.message : String(cause);
+    const why = messageOf(cause);
     throw new ConfigError(
       [{ file: path, line: 1, column: 1, path: '', message: `cannot be read: ${why}${remedyFor(cause)}` }],
       cause,

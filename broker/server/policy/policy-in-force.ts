@@ -16,6 +16,7 @@ import { commandName } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { SeveralKeys } from '../../keys/public-keys.ts';
 import type { KnownPolicy, PolicyStore } from '../../state/tables/policy-rows.ts';
 import {
@@ -265,7 +266,7 @@ export class PolicyHolder {
           this.#reloadSoon(RETRY_MS);
           throw cause;
         }
-        const why = cause instanceof Error ? cause.message : String(cause);
+        const why = messageOf(cause);
         if (this.#refusal === '' || this.#seenHash !== hash) {
           this.#options.log('error', 'changed policy refused: the old one stays active', { why });
           this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });

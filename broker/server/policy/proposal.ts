@@ -1,6 +1,6 @@
 /** Builds the approval request for a policy change. */
 
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { ActContent } from '../../approvals/request/act.ts';
 import type { Petition } from '../../approvals/request/petition.ts';
 
@@ -47,7 +47,12 @@ function showPolicyChange(
   differences: readonly string[],
 ): Pick<Petition, 'content' | 'attachment'> {
   const text = `${changeHeading(before, after)}${differences.join('\n')}\n`;
-  const content: ActContent = { kind: 'shown', type: 'policy', text, sha256: sha256(Buffer.from(text)) };
+  const content: ActContent = {
+    kind: 'shown',
+    type: 'policy',
+    text,
+    sha256: hash('sha256', Buffer.from(text), 'base64url'),
+  };
   if (Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES) return { content };
   let attachment = Buffer.from(text);
   if (attachment.length > MAX_ATTACHED_BYTES) {
@@ -57,9 +62,8 @@ function showPolicyChange(
       Buffer.from(CUT),
     ]);
   }
-  return { content: { kind: 'attached', sha256: sha256(attachment), bytes: attachment.length }, attachment };
-}
-
-function sha256(bytes: Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('base64url');
+  return {
+    content: { kind: 'attached', sha256: hash('sha256', attachment, 'base64url'), bytes: attachment.length },
+    attachment,
+  };
 }

@@ -8,6 +8,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { SerialWork } from '../../state/restriction-writes.ts';
 import { type ConfigChange, changesBetween } from '../config/changes.ts';
 import {
@@ -219,10 +220,7 @@ export class ConfigInForce {
 }
 
 function reasonOf(error: unknown): string {
-  return truncate(
-    (error instanceof Error ? error.message : String(error)).replaceAll('\n', '; '),
-    MAX_REFUSAL,
-  );
+  return truncate(messageOf(error).replaceAll('\n', '; '), MAX_REFUSAL);
 }
 
 function truncate(text: string, most: number): string {

@@ -2,6 +2,7 @@
 
 import { DEFAULT_LIMITS } from '../../audit/options.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
+import { messageOf } from '../../common/unknown.ts';
 
 const MIB = 1024 * 1024;
 
@@ -24,7 +25,7 @@ export async function diskWarnings(
           `${disk} has ${Math.floor(free / MIB)} MiB free: ${CONSEQUENCES[what]}; free some space (docs/runbooks/disk-full.md)`,
         );
     } catch (error) {
-      found.push(`${disk} cannot be measured: ${error instanceof Error ? error.message : String(error)}`);
+      found.push(`${disk} cannot be measured: ${messageOf(error)}`);
     }
   }
   return found;

@@ -8,7 +8,8 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
-import { messageOf, type Upgrade } from './messages.ts';
+import { messageOf } from '../../common/unknown.ts';
+import type { Upgrade } from './messages.ts';
 import { checkProgram } from './program.ts';
 
 interface ControlOptions {

@@ -9,10 +9,11 @@
 
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
 import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { HEAP_ENVIRONMENT, missingHeapFlags } from '../process/heap-flags.ts';
 import { closeSockets, type Sockets } from '../process/sockets.ts';
 import { Link } from './link.ts';
-import { type FromKeeper, messageOf, START_VARIABLE, type Start, type ToKeeper } from './messages.ts';
+import { type FromKeeper, START_VARIABLE, type Start, type ToKeeper } from './messages.ts';
 
 /** The first descriptor after the standard streams and the IPC channel. */
 const FIRST_SOCKET = 4;

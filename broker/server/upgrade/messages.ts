@@ -135,7 +135,3 @@ export function reached(step: keyof typeof STEPS, log: Log): void {
   log('info', `upgrade: ${step}`, { broker: STEPS[step] });
   steps.publish(step);
 }
-
-export function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
-}

@@ -5,9 +5,10 @@
 
 import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
+import { messageOf } from '../../common/unknown.ts';
 import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
 import type { Peer } from './link.ts';
-import { messageOf, type PeerMessages } from './messages.ts';
+import type { PeerMessages } from './messages.ts';
 
 export interface Writer {
   readonly audit: Pick<Sequencer, 'append'> & { readonly reader: Pick<Sequencer['reader'], 'query'> };

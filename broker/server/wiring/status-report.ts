@@ -7,6 +7,7 @@ import type { Gateway } from '../../api/gateway/parent/gateway-supervisor.ts';
 import { REFUSALS } from '../../api/gateway/protocol.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
+import { messageOf } from '../../common/unknown.ts';
 import { severalKeysIn } from '../../keys/public-keys.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-terms.ts';
@@ -193,10 +194,6 @@ export class StatusReport {
       publication: this.#parts.publication.status(),
     };
   }
-}
-
-function messageOf(error: unknown): string {
-  return error instanceof Error ? error.message : String(error);
 }
 
 function processStatus(

@@ -1,6 +1,6 @@
 /** Enforces the approvals that the policy's `lifecycle` rules require for key changes. */
 
-import { createHash } from 'node:crypto';
+import { hash } from 'node:crypto';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { INHERITS_FROM } from '../../../../policy/load/lifecycle-guards.ts';
 import { isIdOf } from '../../../../policy/tenant.ts';
@@ -75,7 +75,7 @@ async function reserveApproval(
     );
   if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
   const text = canonicalize({ key, ...wanted });
-  const content: ActContent = { kind: 'shown', type: 'key', text, sha256: sha256(text) };
+  const content: ActContent = { kind: 'shown', type: 'key', text, sha256: hash('sha256', text, 'base64url') };
   if (Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES)
     throw new Failure('REQUEST_INVALID', 'the request is too large to show to approvers');
   return approvals.take({
@@ -158,15 +158,11 @@ export function importedKey(request: ImportKeyRequest__Output): KeyRequest['want
       ? {}
       : {
           wrapped: {
-            blobSha256: sha256(wrapped.blob),
+            blobSha256: hash('sha256', wrapped.blob, 'base64url'),
             unwrappingKey: wrapped.unwrappingKey,
             mechanism: wrapped.mechanism,
             publicKey: wrapped.publicKeyPem,
           },
         }),
   };
-}
-
-function sha256(bytes: string | Uint8Array): string {
-  return createHash('sha256').update(bytes).digest('base64url');
 }

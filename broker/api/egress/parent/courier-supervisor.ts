@@ -11,6 +11,7 @@ import {
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { courierFlags, entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import { bodyOf, isUrgent, type Notice, readNotice } from '../notice.ts';
 import { type CourierConfiguration, CourierFrame, type Outcome } from '../protocol.ts';
 import { type CallOptions, Calls } from './calls.ts';
@@ -206,7 +207,7 @@ class SupervisedCourier implements Courier {
     } catch (error) {
       // An invalid notification would crash the egress process on every resend.
       this.#reportLost('invalid notification dropped', notice.id, {
-        why: error instanceof Error ? error.message : String(error),
+        why: messageOf(error),
       });
       return;
     }

@@ -8,6 +8,7 @@
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import { holdsLoginsOf, type PinPlan } from '../../../state/tables/serial-rows.ts';
 import { conflict, NO_NEXT_PIN, type PinChanges } from '../workers/pin-changes.ts';
@@ -155,9 +156,7 @@ export class PinPlans {
 
   /** Never rejects: the next poll retries. */
   async #follow(token: SwappingToken, serial: string): Promise<void> {
-    const problem = await unlessAway(this.#step(token, serial)).catch((error: unknown) =>
-      error instanceof Error ? error.message : String(error),
-    );
+    const problem = await unlessAway(this.#step(token, serial)).catch((error: unknown) => messageOf(error));
     if (problem !== undefined && problem !== this.#problems.get(serial))
       this.#options.log('warn', problem, { token: token.name });
     if (problem === undefined) this.#problems.delete(serial);

@@ -8,6 +8,7 @@ import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapt
 import type { AuditLog } from '../../../audit/entry/entry.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
@@ -81,7 +82,7 @@ export class SwappingToken extends ReplaceableToken {
         return swapped;
       } catch (error) {
         await this.#candidate?.close();
-        const why = error instanceof Error ? error.message : String(error);
+        const why = messageOf(error);
         await this.#failed('worker-refused', why);
         throw new Failure('CONFLICT', `token ${this.name} keeps its worker and its settings: ${why}`);
       } finally {

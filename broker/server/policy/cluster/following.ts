@@ -2,6 +2,7 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Log } from '../../../common/telemetry/log.ts';
+import { messageOf } from '../../../common/unknown.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import {
   type Activated,
@@ -152,7 +153,7 @@ export class Following {
         if (!this.#ended.signal.aborted) await this.#sync();
         this.trouble = undefined;
       } catch (error) {
-        this.trouble = error instanceof Error ? error.message : String(error);
+        this.trouble = messageOf(error);
         this.#retryAt = performance.now() + RETRY_MS;
         throw error;
       } finally {
