@@ -5,7 +5,7 @@ import { BaseSequencer, type TestSpecification } from 'vitest/node';
 
 /** Unit tests that replace modules or process-wide state, and so need a process of their own. */
 const ISOLATED = [
-  'broker/server/reload/files-in-force.test.ts',
+  'broker/server/reload/stale-files.test.ts',
   'broker/common/fs/private-database.test.ts',
   'broker/common/telemetry/metrics.test.ts',
 ];

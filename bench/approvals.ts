@@ -126,7 +126,7 @@ async function openRows(signal: AbortSignal): Promise<readonly Row[]> {
     perRequesterAndRule: 2 * OPEN,
     perRule: 2 * OPEN,
     total: 2 * OPEN,
-    askedPerHour: 2 * OPEN,
+    requestsPerHour: 2 * OPEN,
   };
   const fixture = await ApprovalFixture.start({ limits, notify: undefined });
   try {

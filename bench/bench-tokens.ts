@@ -28,13 +28,13 @@ export interface BenchToken {
 }
 
 /** Generates the keys through a real worker, with the product's templates. */
-export async function makeBenchTokens(): Promise<readonly BenchToken[]> {
+export async function createBenchTokens(): Promise<readonly BenchToken[]> {
   const made: BenchToken[] = [];
   for (let index = 0; index < TOKENS; index += 1) {
     const token = makeToken(makeDirectory(), `bench-${index}`);
     const adapter = openAdapter(token);
     try {
-      await reachesReady(adapter);
+      await waitUntilReady(adapter);
       const keys: BenchKey[] = [];
       for (const [number, algorithm] of BENCH_ALGORITHMS.entries()) {
         const ckaId = Buffer.alloc(16, number + 1).toString('hex');
@@ -75,7 +75,7 @@ export function openAdapter(token: SoftToken): TokenAdapter {
 }
 
 /** @throws Error if the token becomes blocked */
-export function reachesReady(adapter: TokenAdapter): Promise<void> {
+export function waitUntilReady(adapter: TokenAdapter): Promise<void> {
   return new Promise((resolve, reject) => {
     const look = (): boolean => {
       if (adapter.state === 'ready') resolve();

@@ -1,5 +1,5 @@
 import { compilePolicy } from '../policy/decide/compile.ts';
-import type { KeyUseQuestion, PolicySet } from '../policy/decision.ts';
+import type { KeyUseQuery, PolicySet } from '../policy/decision.ts';
 import { median, percentile } from './statistics.ts';
 import type { Row } from './targets.ts';
 
@@ -59,7 +59,7 @@ function asYaml(rules: readonly object[]): string {
   return `version: 1\nrules:\n${blocks.join('')}`;
 }
 
-export function questionsOf(count: number): readonly KeyUseQuestion[] {
+export function decisionRequestsOf(count: number): readonly KeyUseQuery[] {
   return Array.from({ length: CALLERS }, (_, i) => {
     const team = i % count;
     return {
@@ -84,7 +84,7 @@ export function questionsOf(count: number): readonly KeyUseQuestion[] {
  * Returns the microseconds of each decision, sorted ascending.
  * @throws Error if a request is denied
  */
-function decide(set: PolicySet, questions: readonly KeyUseQuestion[]): Float64Array {
+function decide(set: PolicySet, questions: readonly KeyUseQuery[]): Float64Array {
   const times = new Float64Array(DECISIONS);
   for (let i = -WARM_UP; i < DECISIONS; i++) {
     const question = questions[(i + WARM_UP) % questions.length];
@@ -117,7 +117,7 @@ export function decisionRows(): readonly Row[] {
   for (const kind of ['plain', 'timed', 'full'] as const) {
     for (const count of RULE_COUNTS) {
       const set = compilePolicy(policyOf(count, kind), { hash: 'sha256:bench' });
-      const times = decide(set, questionsOf(count));
+      const times = decide(set, decisionRequestsOf(count));
       const middle = percentile(times, 0.5);
       const total = times.reduce((sum, time) => sum + time, 0);
       p50.set(`${kind} ${count}`, middle);

@@ -3,7 +3,7 @@ import { MemoryLimits } from '../broker/keyuse/enforcement/limits/memory-limits.
 import { StateStore } from '../broker/state/sqlite/database.ts';
 import { SqliteWriter } from '../broker/state/tables/writes.ts';
 import type { Limit } from '../policy/decision.ts';
-import { short, table } from './table.ts';
+import { formatNumber, table } from './table.ts';
 
 /** The latency of one `consume` call. */
 export interface LimitsCost {
@@ -95,7 +95,11 @@ if (import.meta.main) {
   const directory = mkdtempSync(`${tmpdir()}/lastmile-bench-limits-`);
   try {
     const costs = await measureLimits({ stateFile: `${directory}/state.db` });
-    const lines = costs.map(({ name, p50Micros, p99Micros }) => [name, short(p50Micros), short(p99Micros)]);
+    const lines = costs.map(({ name, p50Micros, p99Micros }) => [
+      name,
+      formatNumber(p50Micros),
+      formatNumber(p99Micros),
+    ]);
     process.stdout.write(`${table(['consume', 'p50 µs', 'p99 µs'], lines)}\n`);
   } finally {
     rmSync(directory, { recursive: true });

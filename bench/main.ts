@@ -11,7 +11,7 @@ import {
   UNKNOWN_KEY,
   UNKNOWN_KEY_WITHIN_RULES,
 } from './bench-instance.ts';
-import { type BenchToken, makeBenchTokens, removeBenchTokens } from './bench-tokens.ts';
+import { type BenchToken, createBenchTokens, removeBenchTokens } from './bench-tokens.ts';
 import type { Sample } from './closed-loop.ts';
 import { clusterRows } from './cluster/cluster.ts';
 import { configReloadRows } from './config-reload.ts';
@@ -264,7 +264,7 @@ async function openParts(
     resources.adopt(part, (it) => it.close());
   let tokens: readonly BenchToken[] = [];
   if (needs('raw') || needs('worker-path'))
-    tokens = resources.adopt(await makeBenchTokens(), removeBenchTokens);
+    tokens = resources.adopt(await createBenchTokens(), removeBenchTokens);
   return {
     raw: needs('raw') ? closing(await RawPkcs11.open(tokens)) : undefined,
     workerPath: needs('worker-path') ? closing(await WorkerPath.open(tokens)) : undefined,

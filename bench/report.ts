@@ -5,7 +5,7 @@ import type { Sample } from './closed-loop.ts';
 import type { ByRole, FullPathSample } from './full-path.ts';
 import { keyPrefix, LOADS, loadName, SCENARIOS, type Scenario } from './scenarios.ts';
 import { median, rate, ratio, summarise } from './statistics.ts';
-import { short, table } from './table.ts';
+import { formatNumber, table } from './table.ts';
 import { judge, type Row, TARGETS } from './targets.ts';
 
 /** Samples by scenario name, one per round. */
@@ -130,7 +130,7 @@ function addedLatencyRows(samples: Samples): readonly Row[] {
 
 /** Shows the median and the range across rounds. A wide range indicates other load on the machine. */
 export function scenarioTable(samples: Samples, rows: readonly Row[]): string {
-  const value = (measure: string) => short(rows.find((row) => row.measure === measure)?.value);
+  const value = (measure: string) => formatNumber(rows.find((row) => row.measure === measure)?.value);
   const lines = SCENARIOS.flatMap(({ name }) => {
     const taken = samples.get(name);
     if (taken === undefined) return [];
@@ -139,7 +139,7 @@ export function scenarioTable(samples: Samples, rows: readonly Row[]): string {
       [
         name,
         value(`${name}_ops_per_s`),
-        `${short(Math.min(...rates))}..${short(Math.max(...rates))}`,
+        `${formatNumber(Math.min(...rates))}..${formatNumber(Math.max(...rates))}`,
         value(`${name}_p50_ms`),
         value(`${name}_p99_ms`),
         value(`${name}_p999_ms`),
@@ -187,7 +187,7 @@ export function targetTable(rows: readonly Row[]): string {
     ['', 'measured', 'target', ''],
     TARGETS.map((target) => {
       const { verdict, value } = judge(target, rows);
-      return [target.measure, short(value), `${target.relation} ${target.bound}`, verdict];
+      return [target.measure, formatNumber(value), `${target.relation} ${target.bound}`, verdict];
     }),
   );
 }
@@ -195,7 +195,7 @@ export function targetTable(rows: readonly Row[]): string {
 export function otherTable(rows: readonly Row[]): string {
   return table(
     ['', 'value', 'unit'],
-    rows.map(({ measure, value, unit }) => [measure, short(value), unit]),
+    rows.map(({ measure, value, unit }) => [measure, formatNumber(value), unit]),
   );
 }
 

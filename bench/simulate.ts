@@ -3,7 +3,7 @@ import { entriesSince } from '../broker/cli/input/log-entries.ts';
 import { compilePolicy } from '../policy/decide/compile.ts';
 import { Simulation } from '../policy/replay/replay.ts';
 import { encodeInputs } from '../policy/replay/replay-inputs.ts';
-import { policyOf, questionsOf } from './decisions.ts';
+import { decisionRequestsOf, policyOf } from './decisions.ts';
 import type { Row } from './targets.ts';
 
 /**
@@ -16,7 +16,7 @@ const RULES = 1000;
 const BUNDLES = 64;
 
 function bundles(): readonly Buffer[] {
-  const questions = questionsOf(RULES);
+  const questions = decisionRequestsOf(RULES);
   return Array.from({ length: BUNDLES }, (_, bundle) =>
     Buffer.concat(
       Array.from({ length: TILE_WIDTH }, (_, i) => {
@@ -68,7 +68,7 @@ export async function simulationRows(entries: number = ENTRIES): Promise<readonl
   const log: Parameters<typeof entriesSince>[0] = {
     read: async (path) => (path.startsWith('tile/') ? generated[reads++ % generated.length] : undefined),
     treeSize: async () => Math.ceil(entries / TILE_WIDTH) * TILE_WIDTH,
-    ifMissing: '',
+    missingFileHint: '',
   };
   const policy = compilePolicy(policyOf(RULES, 'full'), { hash: 'sha256:bench' });
   const before = process.memoryUsage().rss;

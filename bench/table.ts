@@ -16,7 +16,7 @@ export function table(header: readonly string[], lines: readonly (readonly strin
 }
 
 /** Formats a number with no decimals from 100, one from 10, and three below that. A missing value is `-`. */
-export function short(value: number | undefined): string {
+export function formatNumber(value: number | undefined): string {
   if (value === undefined || !Number.isFinite(value)) return '-';
   if (Math.abs(value) >= 100) return value.toFixed(0);
   return value.toFixed(Math.abs(value) >= 10 ? 1 : 3);

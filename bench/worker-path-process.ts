@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto';
 import type { TokenAdapter } from '../hsm-adapters/adapter.ts';
 import { type BenchAlgorithm, isGoodSignature, MESSAGE_BYTES } from './algorithms.ts';
-import { type BenchToken, openAdapter, reachesReady, SESSIONS_PER_TOKEN, TOKENS } from './bench-tokens.ts';
+import { type BenchToken, openAdapter, SESSIONS_PER_TOKEN, TOKENS, waitUntilReady } from './bench-tokens.ts';
 import { serveParent } from './child.ts';
 import { promised, runClosedLoop, type Sample } from './closed-loop.ts';
 
@@ -28,7 +28,7 @@ async function open(request: Extract<WorkerPathRequest, { kind: 'open' }>): Prom
   tokens = request.tokens;
   adapters = tokens.map(({ token }) => openAdapter(token));
   for (const [index, adapter] of adapters.entries()) {
-    await reachesReady(adapter);
+    await waitUntilReady(adapter);
     for (const [ref, { algorithm, ckaId }] of tokens[index]!.keys.entries()) {
       await adapter.administration.bind(ref, {
         ckaId,

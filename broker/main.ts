@@ -6,8 +6,8 @@ import type { CliContext } from './cli/shared/context.ts';
 // Setting the heap flags restarts the process, so do it before loading anything else. During an upgrade the supervisor sets them.
 if (process.argv[2] === 'serve') {
   const { START_VARIABLE } = await import('./server/upgrade/messages.ts');
-  const { keepHeapModest } = await import('./server/process/heap-flags.ts');
-  if (process.env[START_VARIABLE] === undefined) keepHeapModest(process);
+  const { reexecWithHeapFlags } = await import('./server/process/heap-flags.ts');
+  if (process.env[START_VARIABLE] === undefined) reexecWithHeapFlags(process);
 }
 const { runCli } = await import('./cli/program.ts');
 

@@ -308,7 +308,7 @@ export interface TokenAdapter {
   /** The number of operations that the worker has not answered yet. */
   readonly inFlight: number;
   /** True while the token generates an RSA key or is about to. New operations may then wait for seconds. */
-  readonly isOccupied: boolean;
+  readonly isGeneratingKey: boolean;
   /** The number of operations that the worker runs concurrently, one per session. */
   readonly capacity: number;
   /** Changes at every login, which invalidates all bound references. */

@@ -57,12 +57,12 @@ export const SIGNATURE_ALGORITHMS = Object.keys(SIGNATURES) as readonly Signatur
 export const ALGORITHMS = Object.keys(SCHEMES) as readonly Algorithm[];
 
 /** Maps `EdDSA` to its current name, `Ed25519` (RFC 9864, section 2.2). Returns any other name unchanged. */
-export function currentName(name: string): string {
+export function canonicalAlgorithmName(name: string): string {
   return name === 'EdDSA' ? 'Ed25519' : name;
 }
 
 export function parseAlgorithm(name: string): Algorithm | undefined {
-  const current = currentName(name);
+  const current = canonicalAlgorithmName(name);
   return Object.hasOwn(SCHEMES, current) ? (current as Algorithm) : undefined;
 }
 
@@ -115,6 +115,6 @@ export function specFor(algorithm: Algorithm, modulusBits: number): KeySpec {
  * True for key types that modules cannot wrap. Such a key cannot be replicated, so each token gets its own and all
  * public keys are published.
  */
-export function isOnePerToken({ type }: KeySpec): boolean {
+export function needsKeyPerToken({ type }: KeySpec): boolean {
   return type === 'ed25519' || type === 'ml-dsa';
 }

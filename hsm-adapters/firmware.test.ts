@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { firmwareIs, isFirmwareCondition } from './firmware.ts';
+import { isFirmwareCondition, matchesFirmware } from './firmware.ts';
 
 describe('firmware is compared number by number', () => {
   test.each([
@@ -17,7 +17,7 @@ describe('firmware is compared number by number', () => {
     ['7.8', '>=7.8.0', true],
     ['7.8', '<7.8.0', false],
   ])('%s %s: %s', (firmware, condition, expected) => {
-    expect(firmwareIs(firmware, condition)).toBe(expected);
+    expect(matchesFirmware(firmware, condition)).toBe(expected);
   });
 
   test.each([
@@ -27,14 +27,14 @@ describe('firmware is compared number by number', () => {
     ['', '>=1'],
     ['v7', '>=1'],
   ])('%j does not tell whether it is %s', (firmware, condition) => {
-    expect(firmwareIs(firmware, condition)).toBeUndefined();
+    expect(matchesFirmware(firmware, condition)).toBeUndefined();
   });
 
   test.each(['7.8', '', '>=', '>=7.', '>=7.8.4-beta', '~7.8', '>=1.2.3.4.5'])(
     '%j asks for nothing',
     (text) => {
       expect(isFirmwareCondition(text)).toBe(false);
-      expect(() => firmwareIs('7.8', text)).toThrow('not a valid firmware condition');
+      expect(() => matchesFirmware('7.8', text)).toThrow('not a valid firmware condition');
     },
   );
 });

@@ -32,7 +32,7 @@ export function isFirmwareCondition(text: string): boolean {
  * @param firmware the version that the token reports, such as `7.8`
  * @returns undefined if the reported version is not precise enough to decide
  */
-export function firmwareIs(firmware: string, condition: string): boolean | undefined {
+export function matchesFirmware(firmware: string, condition: string): boolean | undefined {
   const [, operator = '', version = ''] = CONDITION.exec(condition) ?? [];
   const holds = OPERATORS[operator];
   if (holds === undefined) throw new Error(`${JSON.stringify(condition)} is not a valid firmware condition`);
@@ -45,13 +45,13 @@ export function firmwareIs(firmware: string, condition: string): boolean | undef
  * Returns a message for each requirement in lastmile.yaml that the token does not meet. The token receives the PIN only
  * if there are none.
  */
-export function unmetBy(
+export function unmetRequirements(
   { firmware, mode }: Pick<TokenInfo, 'firmware' | 'mode'>,
   require: NonNullable<TokenConfig['require']>,
 ): readonly string[] {
   const found: string[] = [];
   if (require.firmware !== undefined) {
-    const isMet = firmwareIs(firmware, require.firmware);
+    const isMet = matchesFirmware(firmware, require.firmware);
     const says = `lastmile.yaml requires firmware ${require.firmware}, but the token reports ${JSON.stringify(firmware)}`;
     if (isMet !== true) found.push(isMet === false ? says : `${says}, which is not precise enough to decide`);
   }

@@ -9,7 +9,7 @@ import { hash } from 'node:crypto';
  * SHA-256. Returns other PIN names unchanged. Earlier versions stored the first form, so readers of their state and
  * audit log call this too.
  */
-export function withoutArguments(name: string): string {
+export function redactPinCommand(name: string): string {
   const program = /^command:\["((?:[^"\\]|\\.)*)"/.exec(name)?.[1];
   return program === undefined ? name : `command:${program}#${hash('sha256', name).slice(0, 16)}`;
 }

@@ -10,7 +10,7 @@ export const JWT_NOT_BEFORE = ['now', 'none'] as const;
 export type JwtNotBefore = (typeof JWT_NOT_BEFORE)[number];
 
 /** The complete input to a key use decision. It is plain data, and evaluation fetches nothing else. */
-export interface KeyUseQuestion {
+export interface KeyUseQuery {
   readonly spiffeId: string;
   readonly operation: Operation;
   /** Empty for `random`, which uses no key. */
@@ -20,7 +20,7 @@ export interface KeyUseQuestion {
    * The input to windows, conditions and content constraints. If it is absent, those terms fail in an allow rule and
    * match in a deny rule.
    */
-  readonly circumstances?: Circumstances | undefined;
+  readonly circumstances?: DecisionInputs | undefined;
   /** The caller. The policy sets it internally while evaluating a subject's rules, when `spiffeId` is the subject. */
   readonly actor?: string | undefined;
   /** Ids of frozen rules. A frozen allow rule allows nothing; a deny rule ignores the freeze. */
@@ -44,7 +44,7 @@ export type Facts = { readonly [name: string]: FactValue };
 /**
  * The time and request details that the broker observed. They go into the audit entry, so the decision can be replayed.
  */
-export interface Circumstances extends IdentityFacts {
+export interface DecisionInputs extends IdentityFacts {
   /** Unix milliseconds. */
   readonly now: number;
   /** The uncertainty of `now`, or Infinity if it is unknown. Windows fail closed above `clock.maxDoubt`. */
@@ -107,7 +107,7 @@ export interface Allowance {
 }
 
 /** The outcome of a dry-run rule. It is audited but not enforced. */
-export interface Observation {
+export interface DryRunOutcome {
   readonly rule: string;
   /** The terms that failed, not including limits. Empty if the rule matched. */
   readonly missing: readonly string[];
@@ -116,7 +116,7 @@ export interface Observation {
 }
 
 /** The complete input to a decision about an Admin, Audit or Approvals method. */
-export interface MethodQuestion {
+export interface MethodQuery {
   readonly spiffeId: string;
   /** For example `Admin.CreateKey`. */
   readonly method: string;
@@ -149,7 +149,7 @@ export interface Decision {
    * Absent for a denial, or if `rule` is unconditional.
    */
   readonly alternatives?: readonly Allowance[] | undefined;
-  readonly observed?: readonly Observation[] | undefined;
+  readonly observed?: readonly DryRunOutcome[] | undefined;
   /** For a default deny, the identity terms that the caller did not meet. Safe to return to the caller. */
   readonly missing?: readonly string[] | undefined;
   /** For a default deny, true if an allow rule has `proof: required` and the request has no proof. */
@@ -157,7 +157,7 @@ export interface Decision {
 }
 
 /** The input to a rule's `evidence`, `proof` and `subjects` terms. */
-export type IdentityAtMoment = IdentityFacts & Pick<Circumstances, 'now' | 'clockDoubtMs'>;
+export type IdentityInputs = IdentityFacts & Pick<DecisionInputs, 'now' | 'clockDoubtMs'>;
 
 /** An allow rule, reduced to the fields that a matching workload may see. */
 export interface OwnRule {
@@ -188,7 +188,7 @@ export interface MethodDecision extends Decision {
 }
 
 /** The reason that operators see when `takesRawSigning` denies a request. */
-export const RAW_REFUSED =
+export const RAW_SIGNING_DENIED =
   'a typed signing rule names this key, so it refuses raw signing unless it was created with --raw-signing';
 
 /** Settings for publishing public keys to verifiers that are not Lastmile clients. */
@@ -202,11 +202,11 @@ export interface Publication {
 }
 
 /** The settings for a key from the policy's `keys` section. */
-export interface KeyTerms {
+export interface KeyPolicy {
   readonly id: string;
   /** Undefined if the key is not published. */
   readonly publication: Publication | undefined;
-  readonly rotation: RotationTerms;
+  readonly rotation: RotationPolicy;
   /** The only region whose tokens may hold the key. */
   readonly residency?: string | undefined;
   /** The delay between a request to destroy a version and its destruction. Undefined if the policy sets none. */
@@ -215,7 +215,7 @@ export interface KeyTerms {
 }
 
 /** The rotation settings of a key. A field is undefined if the policy does not set it. */
-export interface RotationTerms {
+export interface RotationPolicy {
   readonly everyMs: number | undefined;
   /** Rotate after a version has been used this many times. */
   readonly afterUses?: number | undefined;
@@ -235,16 +235,16 @@ export interface PolicySet extends ApprovalPolicy {
   readonly hash: string;
   readonly ruleCount: number;
   readonly ownership: Ownership;
-  decide(question: KeyUseQuestion): Decision;
-  explain(question: KeyUseQuestion): ExplainedDecision;
-  decideMethod(question: MethodQuestion): MethodDecision;
+  decide(question: KeyUseQuery): Decision;
+  explain(question: KeyUseQuery): ExplainedDecision;
+  decideMethod(question: MethodQuery): MethodDecision;
   /**
    * Returns the operations that the identity may perform with the key under at least one algorithm. With `subject`,
    * returns those that both may perform. `GetPublicKey` and `ListKeys` must hide the key if the result is empty.
    */
   usableOperations(spiffeId: string, key: string, subject?: string): readonly Operation[];
   /** Returns the ids of the allow and deny rules that `decide` considers for this query, ignoring `circumstances`. */
-  concerning(question: KeyUseQuestion): string[];
+  applicableRuleIds(question: KeyUseQuery): string[];
   /** Every allow rule by id, with its `dormant-after`, `freshness` and `not-before` (in Unix milliseconds). */
   readonly allowRules: ReadonlyMap<
     string,
@@ -257,7 +257,7 @@ export interface PolicySet extends ApprovalPolicy {
     }
   >;
   /** Returns the allow rules whose `workloads` match this SPIFFE ID, in file order. */
-  ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[];
+  ownRules(spiffeId: string, identity: IdentityInputs): OwnRule[];
   /**
    * False if a typed signing allow rule names the key, because raw signing could then bypass that rule's constraints.
    */
@@ -275,8 +275,8 @@ export interface PolicySet extends ApprovalPolicy {
    */
   lifecycleQuorum(method: string, key: string): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined;
   /** Returns the `keys` entry that matches the key, if any. */
-  keyTerms(key: string): KeyTerms | undefined;
-  residencyOf(key: string): KeyTerms['residency'];
+  keyTerms(key: string): KeyPolicy | undefined;
+  residencyOf(key: string): KeyPolicy['residency'];
   /** The `other-regions` of each rule that sets it, by rule id. */
   readonly otherRegions: ReadonlyMap<string, readonly string[]>;
   /** Every publication path, including those that have no keys yet. */

@@ -13,7 +13,7 @@ import { encodeBatch } from '../../broker/audit/write/segment.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';
 import { median } from '../statistics.ts';
 import type { Row } from '../targets.ts';
-import { useNumber } from './traffic.ts';
+import { generatedUse } from './traffic.ts';
 
 const ORIGIN = 'log.example.org/append';
 const ROUNDS = 3;
@@ -61,7 +61,7 @@ async function round(
   await using scratch = await mkdtempDisposable(join(tmpdir(), 'lastmile-bench-append-'));
   const storage = new FileStorage(scratch.path);
   const drafts = Array.from({ length: groups }, (_, group) =>
-    Array.from({ length: entries }, (_, i) => useNumber(group * entries + i, 0)),
+    Array.from({ length: entries }, (_, i) => generatedUse(group * entries + i, 0)),
   );
   const audit = await openAuditLog({
     storage,

@@ -14,7 +14,7 @@ import { MAIN } from '../../test/fakes/instance.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';
 import type { Row } from '../targets.ts';
 import { type Sized, sizeName } from './size.ts';
-import { GENERATION, useNumber, workloadName } from './traffic.ts';
+import { GENERATION, generatedUse, workloadName } from './traffic.ts';
 
 const ORIGIN = 'log.example.org/bundle';
 const SUBJECT = workloadName(0);
@@ -34,7 +34,7 @@ export async function bundleRows(signal: AbortSignal, sized: Sized): Promise<rea
     origin: ORIGIN,
     indexPath: join(scratch.path, 'index.db'),
     signer,
-    limits: { giveUpMs: 120_000 },
+    limits: { writeTimeoutMs: 120_000 },
   });
   const exportSeconds = await appendUses(log, uses, signal)
     .then(() => secondsOf(() => exportTo(file, log, signal)))
@@ -60,7 +60,7 @@ async function appendUses(log: Sequencer, uses: number, signal: AbortSignal): Pr
   for (let first = 0; first < uses; first += GROUP) {
     signal.throwIfAborted();
     const drafts = Array.from({ length: Math.min(GROUP, uses - first) }, (_, n) =>
-      useNumber(first + n, generation),
+      generatedUse(first + n, generation),
     );
     await Promise.all(
       drafts.flatMap((draft) =>

@@ -9,7 +9,7 @@ import { openAuditLog, type Sequencer } from '../../broker/audit/sequencer.ts';
 import { systemClock } from '../../broker/audit/write/clock.ts';
 import { FileStorage } from '../../broker/audit/write/file-storage.ts';
 import { makeLogSigner } from '../../test/fakes/log-signer.ts';
-import { GENERATION, useNumber } from './traffic.ts';
+import { GENERATION, generatedUse } from './traffic.ts';
 
 const ORIGIN = 'log.example.org/bench';
 const PERIOD_MS = 42 * 86_400_000;
@@ -33,7 +33,7 @@ export interface GeneratedLog {
 
 const made = new Map<number, Promise<GeneratedLog>>();
 
-/** Returns a log of `useNumber(0)` to `useNumber(uses - 1)`, about 1 kB each. It is deleted when the process exits. */
+/** Returns a log of `generatedUse(0)` to `generatedUse(uses - 1)`, about 1 kB each. It is deleted when the process exits. */
 export function generatedLog(uses: number, signal?: AbortSignal): Promise<GeneratedLog> {
   const log = made.get(uses) ?? generate(uses, signal);
   made.set(uses, log);
@@ -51,7 +51,7 @@ async function generate(uses: number, signal: AbortSignal | undefined): Promise<
   const to = Date.now();
   const from = to - PERIOD_MS;
   let now = from;
-  const log = await open({ clock: { ...systemClock, now: () => now }, limits: { giveUpMs: 120_000 } });
+  const log = await open({ clock: { ...systemClock, now: () => now }, limits: { writeTimeoutMs: 120_000 } });
   try {
     await appendTraffic(log, uses, (n) => {
       signal?.throwIfAborted();
@@ -76,7 +76,7 @@ export async function appendTraffic(
   for (let first = 0; first < uses; first += GROUP) {
     const group = Array.from({ length: Math.min(GROUP, uses - first) }, (_, i) => {
       before?.(first + i);
-      return log.append(useNumber(first + i, generation));
+      return log.append(generatedUse(first + i, generation));
     });
     await Promise.all([...group, log.heads.commit()]);
   }

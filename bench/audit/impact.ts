@@ -1,9 +1,9 @@
 /** Measures `impact_s_10m`: the slowest of four complete impact reports over six weeks, using the broker's index. */
 
 import { claimDimension } from '../../broker/audit/query/dimensions.ts';
-import { countAll } from '../../broker/audit/query/questions.ts';
+import { countAll } from '../../broker/audit/query/queries.ts';
 import { assessImpact } from '../../broker/incident/impact/impact.ts';
-import type { ImpactQuestion } from '../../broker/incident/impact/report.ts';
+import type { ImpactQuery } from '../../broker/incident/impact/report.ts';
 import type { Row } from '../targets.ts';
 import { generatedLog } from './generated-log.ts';
 import { LARGEST, type Sized, sizeName } from './size.ts';
@@ -17,7 +17,7 @@ export async function impactRows(signal: AbortSignal, sized: Sized): Promise<rea
   const questions = log.reader.questions({ signal });
   const runs = await countAll(questions, { issuer: 'github' }, [claimDimension('github', 'run_id')]);
   const knownGood = new Set(runs.groups.slice(3).map(({ values }) => values[0]!));
-  const cases: Readonly<Record<string, Omit<ImpactQuestion, 'limit'>>> = {
+  const cases: Readonly<Record<string, Omit<ImpactQuery, 'limit'>>> = {
     // An eighth of the log.
     workload: { suspects: [{ kind: 'workload', name: workloadName(0) }] },
     data_keys: { suspects: [{ kind: 'workload', name: workloadName(4) }] },

@@ -6,7 +6,7 @@ import { bundleRows } from './bundle.ts';
 import { generatedLog } from './generated-log.ts';
 import { impactRows } from './impact.ts';
 import { monitorRows } from './monitor.ts';
-import { indexRows, queryRows } from './questions.ts';
+import { indexRows, queryRows } from './queries.ts';
 import { LARGEST, type Sized } from './size.ts';
 import { startRows } from './start.ts';
 

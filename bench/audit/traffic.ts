@@ -73,7 +73,7 @@ function makeCaller(workload: number, renewal: number) {
  * Returns use number n: usually a signature, otherwise a data key or a decryption. 1 in 100 is denied, and 1 in 10,000
  * ends `unknown`.
  */
-export function useNumber(n: number, generation: number): EntryDraft {
+export function generatedUse(n: number, generation: number): EntryDraft {
   const random = hash('sha512', String(n), 'buffer');
   const workload = Math.floor((random.readUInt32BE(0) / 2 ** 32) ** 3 * WORKLOADS);
   const renewal = Math.floor(n / USES_PER_RENEWAL);

@@ -7,7 +7,7 @@ import { createHmac, randomBytes } from 'node:crypto';
 import type { AddressInfo } from 'node:net';
 import { createServer } from 'node:tls';
 import { type JWK, jwtVerify } from 'jose';
-import { isSignedWithKey } from '../../broker/proto/key-signature.ts';
+import { verifyWithKey } from '../../broker/proto/key-signature.ts';
 import { serveParent } from '../child.ts';
 
 export interface BareExchange {
@@ -35,7 +35,7 @@ function listen({ certificate: cert, key, jwk, audience }: BareExchange): Promis
           return socket.write(challenge);
         }
         const jwt = data.subarray(64);
-        if (!isSignedWithKey(publicKey, Buffer.concat([challenge, jwt]), data.subarray(0, 64)))
+        if (!verifyWithKey(publicKey, Buffer.concat([challenge, jwt]), data.subarray(0, 64)))
           throw new Error('a wrong signature');
         await jwtVerify(jwt, jwk, { audience });
         return socket.write(createHmac('sha256', secret).update(jwt).digest());

@@ -3,7 +3,7 @@
 import { FULL_PATH_KEYS } from '../bench-instance.ts';
 import { FullPath } from '../full-path.ts';
 import type { FullScenario } from '../scenarios.ts';
-import { short, table } from '../table.ts';
+import { formatNumber, table } from '../table.ts';
 import { heaviestFunctions } from './heaviest.ts';
 import { Probe } from './probe.ts';
 
@@ -34,11 +34,15 @@ export async function* profiles(
     const sum = (values: readonly number[]) => values.reduce((all, value) => all + value, 0);
     const lines = functions
       .slice(0, SHOWN)
-      .map(({ name, micros }) => [name, short(micros / operations), short((100 * micros) / total)]);
-    yield `${role}, ${name}: ${operations} operations, ${short(total / operations)} µs each on the main thread
-collector: ${pauses.length} pauses, ${short((1000 * sum(pauses)) / operations)} µs an operation, the longest ${short(Math.max(0, ...pauses))} ms
-old generation: ${short(sum(seen.map(({ promotedBytes }) => promotedBytes)) / operations)} bytes more for each operation, ${sum(seen.map(({ fullCollections }) => fullCollections))} full collections
-heap ${short(sum(seen.map(({ heapMib }) => heapMib)))} MiB, buffers ${short(sum(seen.map(({ buffersMib }) => buffersMib)))} MiB
+      .map(({ name, micros }) => [
+        name,
+        formatNumber(micros / operations),
+        formatNumber((100 * micros) / total),
+      ]);
+    yield `${role}, ${name}: ${operations} operations, ${formatNumber(total / operations)} µs each on the main thread
+collector: ${pauses.length} pauses, ${formatNumber((1000 * sum(pauses)) / operations)} µs an operation, the longest ${formatNumber(Math.max(0, ...pauses))} ms
+old generation: ${formatNumber(sum(seen.map(({ promotedBytes }) => promotedBytes)) / operations)} bytes more for each operation, ${sum(seen.map(({ fullCollections }) => fullCollections))} full collections
+heap ${formatNumber(sum(seen.map(({ heapMib }) => heapMib)))} MiB, buffers ${formatNumber(sum(seen.map(({ buffersMib }) => buffersMib)))} MiB
 
 ${table(['', 'µs/op', '%'], lines)}\n`;
   }

@@ -5,7 +5,7 @@ import type { Span } from '../../test/integration/traces/collector.ts';
 import { FULL_PATH_KEYS } from '../bench-instance.ts';
 import { FullPath } from '../full-path.ts';
 import type { FullScenario } from '../scenarios.ts';
-import { short, table } from '../table.ts';
+import { formatNumber, table } from '../table.ts';
 import { KeptSpans } from './kept-spans.ts';
 
 const WARM_UP_SECONDS = 3;
@@ -59,8 +59,8 @@ export async function* slowestSteps(
     const { operations } = await run(seconds);
     const lines = stepTimes((await kept.take())()).map(({ step, ofAll, ofSlowest }) => [
       step,
-      short(ofAll),
-      short(ofSlowest),
+      formatNumber(ofAll),
+      formatNumber(ofSlowest),
     ]);
     yield `${name}: ${operations} operations\n\n${table(['µs, without inner steps', 'all', 'slowest 1 %'], lines)}\n`;
   }

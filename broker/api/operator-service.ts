@@ -2,7 +2,7 @@
 
 import type { Reconciler } from '../incident/reconciliation/reconciler.ts';
 import { serveExport } from './control/audit/export-service.ts';
-import { type AskedLog, serveQuestions } from './control/audit/question-service.ts';
+import { type QueryableLog, serveAuditQueries } from './control/audit/query-service.ts';
 import { serveReconciliation } from './control/audit/reconciliation-service.ts';
 import { type ReviewServices, serveReviews } from './control/audit/review-service.ts';
 import { type AuditServices, serveAudit } from './control/audit-service.ts';
@@ -25,7 +25,7 @@ import { serveMinDecrypt } from './control/keys/min-decrypt-service.ts';
 import { type PlanServices, servePlans } from './control/keys/plan-service.ts';
 import { serveReadmission } from './control/keys/readmission-service.ts';
 import { type OperatorMethodsServices, operatorMethods } from './control/operator-methods.ts';
-import { type PolicyOfCluster, type PolicyVersions, servePolicies } from './control/policy-service.ts';
+import { type ClusterPolicyControl, type PolicyVersions, servePolicies } from './control/policy-service.ts';
 import { type Repairs, serveRepairs } from './control/repair-service.ts';
 import { serveTenants } from './control/tenant-service.ts';
 import { describeTokens, serveTokens, type TokenServices } from './control/token-service.ts';
@@ -43,7 +43,7 @@ export interface OperatorServices
     FreezeServices,
     TrailSource,
     AuditServices {
-  readonly reader: AuditServices['reader'] & AskedLog;
+  readonly reader: AuditServices['reader'] & QueryableLog;
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
   /** Returns the log origins of the cluster's other brokers. */
@@ -58,7 +58,7 @@ export interface OperatorServices
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
   /** Absent on a standalone broker. */
-  readonly clusterPolicy?: PolicyOfCluster | undefined;
+  readonly clusterPolicy?: ClusterPolicyControl | undefined;
   readonly configuration: () => OperatorConfiguration;
   readonly clock: OperatorClock;
   readonly snapshots?: StateSnapshots | undefined;
@@ -102,7 +102,7 @@ export function operatorHandlers(services: OperatorServices): ReadonlyMap<string
   serveClock(methods, services.clock);
   if (services.control !== undefined) serveBroker(methods, services.control);
   if (services.snapshots !== undefined) serveSnapshots(methods, services.snapshots);
-  serveQuestions(methods, services.reader, services.audit.origin, services.otherOrigins);
+  serveAuditQueries(methods, services.reader, services.audit.origin, services.otherOrigins);
   serveRepairs(methods, services.repairs);
   serveExport(methods, services);
   serveAudit(methods, services);

@@ -6,13 +6,13 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Quorum } from '../../policy/quorum.ts';
 import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
-import { OPEN_STATES, type OpenApprovals, type Others } from './open-approvals.ts';
-import { answered } from './refusals.ts';
-import { type ApprovalState, parseAct } from './request/act.ts';
-import { isQuorate } from './signatures/tally.ts';
+import { type ApprovalPeers, OPEN_STATES, type OpenApprovals } from './open-approvals.ts';
+import { awaitStore } from './refusals.ts';
+import { type ApprovalState, parseApprovalRequest } from './request/approval-request.ts';
+import { meetsQuorum } from './signatures/tally.ts';
 import type { Validity } from './validity.ts';
 import { type ApprovalView, viewOf } from './views/approval-view.ts';
-import type { Notices } from './views/notices.ts';
+import type { ApprovalNotifier } from './views/notifier.ts';
 import type { VoteCheck } from './vote-check.ts';
 
 interface ListOptions {
@@ -20,7 +20,7 @@ interface ListOptions {
   readonly approvals: OpenApprovals;
   readonly votes: VoteCheck;
   readonly validity: Validity;
-  readonly others?: Others | undefined;
+  readonly others?: ApprovalPeers | undefined;
 }
 
 /** Rows per query, and the maximum number of rows scanned for one list. */
@@ -44,7 +44,7 @@ export class ApprovalLists {
     if (rows.length === 0) return [];
     const { store, approvals, votes, validity, others } = this.#options;
     const cast = Map.groupBy(
-      await answered(store.votes(rows.map(({ id }) => id))),
+      await awaitStore(store.votes(rows.map(({ id }) => id))),
       ({ approval }) => approval,
     );
     if (others !== undefined) await others.refresh();
@@ -55,7 +55,7 @@ export class ApprovalLists {
       let state = row.state as ApprovalState;
       if (open !== undefined) {
         const isOver = validity.due(open) !== undefined;
-        state = isOver ? 'expired' : isQuorate(counting, quorum) ? 'approved' : 'open';
+        state = isOver ? 'expired' : meetsQuorum(counting, quorum) ? 'approved' : 'open';
       }
       const used = row.used - (open?.drawn.length ?? 0);
       return viewOf(
@@ -86,15 +86,15 @@ export class ApprovalLists {
     who: { readonly approver?: string | undefined; readonly spiffeId?: string | undefined },
   ): Promise<ApprovalView | undefined> {
     await this.#options.others?.catchUp();
-    const row = await answered(this.#options.store.find(id));
+    const row = await awaitStore(this.#options.store.find(id));
     if (row === undefined || row.openedLeaf === null) return undefined;
-    const isTheirs = who.spiffeId !== undefined && parseAct(row.act).requester === who.spiffeId;
+    const isTheirs = who.spiffeId !== undefined && parseApprovalRequest(row.act).requester === who.spiffeId;
     const mayVote = who.approver !== undefined && this.#mayVoteOn(who.approver, row);
     return isTheirs || mayVote ? this.view(row) : undefined;
   }
 
   async attachment(id: string, approver: string): Promise<Uint8Array | undefined> {
-    return (await this.get(id, { approver })) && (await answered(this.#options.store.attachment(id)));
+    return (await this.get(id, { approver })) && (await awaitStore(this.#options.store.attachment(id)));
   }
 
   /** Long-polls for changes after `cursor` that `approver` may see. Returns an empty list if `signal` aborts first. */
@@ -102,13 +102,13 @@ export class ApprovalLists {
     approver: string,
     cursor: number,
     signal: AbortSignal,
-    notices: Notices,
+    notices: ApprovalNotifier,
   ): Promise<{ readonly views: readonly ApprovalView[]; readonly cursor: number }> {
     const { others } = this.#options;
     for (let from = cursor; ; ) {
       if (others !== undefined && !signal.aborted) await others.catchUp();
       const seen = notices.changes;
-      const rows = await answered(this.#options.store.changedSince(from, PAGE));
+      const rows = await awaitStore(this.#options.store.changedSince(from, PAGE));
       const views = await this.#views(rows.filter((row) => this.#mayVoteOn(approver, row)));
       from = rows.at(-1)?.change ?? from;
       if (views.length > 0 || signal.aborted) return { views, cursor: from };
@@ -119,7 +119,7 @@ export class ApprovalLists {
   }
 
   cursor(): Promise<number> {
-    return answered(this.#options.store.lastChange());
+    return awaitStore(this.#options.store.lastChange());
   }
 
   /** A row stays hidden until its `Approvals.Open` audit entry is durable. */
@@ -130,14 +130,14 @@ export class ApprovalLists {
   }
 
   async #openRows(): Promise<readonly ApprovalRow[]> {
-    return (await answered(this.#options.store.inStates(OPEN_STATES))).toReversed();
+    return (await awaitStore(this.#options.store.inStates(OPEN_STATES))).toReversed();
   }
 
   /** Reads pages lazily, so that the caller can stop early. */
   async *#newestRows(): AsyncGenerator<ApprovalRow> {
     let before = Number.MAX_SAFE_INTEGER;
     for (let seen = 0; seen < MAX_SCANNED_ROWS; seen += PAGE) {
-      const rows = await answered(this.#options.store.changedBefore(before, PAGE));
+      const rows = await awaitStore(this.#options.store.changedBefore(before, PAGE));
       yield* rows;
       if (rows.length < PAGE) return;
       before = rows.at(-1)!.change;

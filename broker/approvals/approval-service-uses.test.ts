@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition, QUORUM, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import type { ApprovalUse, Petition } from './request/petition.ts';
+import type { ApprovalRequirement, ApprovalUse } from './request/approval-requirement.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {
@@ -231,7 +231,7 @@ describe('a budget', () => {
   });
 
   it('that cannot be given back at an orderly end keeps nothing else from ending', async () => {
-    const large = (requester: string): Petition =>
+    const large = (requester: string): ApprovalRequirement =>
       petition(undefined, { requester }, { covers: 'rule', uses: 400 });
     const ids: string[] = [];
     for (const requester of [SETTLE, `${SETTLE}2`]) {

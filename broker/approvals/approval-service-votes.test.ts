@@ -4,8 +4,14 @@ import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
 import { ApprovalFixture, failureOf, petition, SETTLE } from '../../test/fakes/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../test/fakes/passkey.ts';
 import { skPublicKey, skSignature } from '../../test/fakes/ssh-sk.ts';
-import { actDigest, actDocument, contentProof, SSHSIG_NAMESPACE, type VoteSignature } from './request/act.ts';
-import type { Petition } from './request/petition.ts';
+import {
+  approvalDigest,
+  approvalDocument,
+  contentProof,
+  SSHSIG_NAMESPACE,
+  type VoteSignature,
+} from './request/approval-request.ts';
+import type { ApprovalRequirement } from './request/approval-requirement.ts';
 
 const sha256 = (bytes: Uint8Array): string => createHash('sha256').update(bytes).digest('base64url');
 
@@ -76,13 +82,13 @@ describe('two of three', () => {
       operation: 'Approvals.Approve',
       detail: { approval: id, approver: 'alice', key: fixture.people[0].key, signature: { method: 'jws' } },
     });
-    expect(actDocument(first!.detail!['act'] as never)).toBe(await fixture.document(id));
+    expect(approvalDocument(first!.detail!['act'] as never)).toBe(await fixture.document(id));
   });
 
   it('give no second use to a replay, to other content, another key, version, algorithm or requester', async () => {
     const id = await fixture.ask();
     await fixture.approve(id, 0, 1);
-    const others: Petition[] = [
+    const others: ApprovalRequirement[] = [
       petition('pay 101 to DE02'),
       petition(undefined, { key: 'treasury/other' }),
       petition(undefined, { version: 2 }),
@@ -213,9 +219,14 @@ describe('presence', () => {
   const party = { id: 'localhost', origins: ['https://localhost:7445'] };
   const sk = generateKeyPairSync('ed25519');
   const passkey = makePasskey();
-  const alone = (more: Partial<Quorum> = {}): Petition => petition(undefined, {}, { approvals: 1, ...more });
+  const alone = (more: Partial<Quorum> = {}): ApprovalRequirement =>
+    petition(undefined, {}, { approvals: 1, ...more });
 
-  async function vote(flags: number, method: 'sshsig' | 'webauthn', asked: Petition): Promise<unknown> {
+  async function vote(
+    flags: number,
+    method: 'sshsig' | 'webauthn',
+    asked: ApprovalRequirement,
+  ): Promise<unknown> {
     const [alice] = fixture.people;
     const keys: ApproverKey[] = [
       { method: 'sshsig', publicKey: skPublicKey(sk.publicKey, 'ssh:') },
@@ -239,7 +250,7 @@ describe('presence', () => {
         : {
             method,
             ...passkeyAssertion(passkey, {
-              challenge: actDigest(message),
+              challenge: approvalDigest(message),
               rpId: party.id,
               origin: party.origins[0]!,
               flags,

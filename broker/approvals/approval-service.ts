@@ -7,26 +7,32 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { StateWriter } from '../state/tables/writes.ts';
+import { ApprovalCloser, type ApprovalCloserOptions } from './approval-closer.ts';
 import { ApprovalLists } from './approval-lists.ts';
-import { Asking } from './asking.ts';
-import { type AskingLimits, AskingQuota } from './asking-quota.ts';
+import { ApprovalRequests } from './approval-requests.ts';
 import { type Actor, acceptDraft } from './audit/approval-entries.ts';
-import { type EndingOptions, Endings } from './ending.ts';
+import { type ApprovalUses, type ApprovalUsesOptions, LocalUses } from './local-uses.ts';
 import { LostVotes } from './lost-votes.ts';
-import { OPEN_STATES, OpenApprovals, type Others } from './open-approvals.ts';
-import { answered, appended, PUT_BACK, requireReason } from './refusals.ts';
-import type { Act, VoteSignature } from './request/act.ts';
-import type { ApprovalBefore, Approvals, ApprovalUse, AskedApprovals, Petition } from './request/petition.ts';
+import { type ApprovalPeers, OPEN_STATES, OpenApprovals } from './open-approvals.ts';
+import { appendApprovalEntry, awaitStore, REASON_STATE_RESTORED, requireReason } from './refusals.ts';
+import type { ApprovalRequest, VoteSignature } from './request/approval-request.ts';
+import type {
+  ApprovalRequirement,
+  Approvals,
+  ApprovalUse,
+  PriorApprovalUse,
+  ProposalApprovals,
+} from './request/approval-requirement.ts';
+import { ApprovalQuota, type ApprovalQuotaLimits } from './request-quota.ts';
 import { snapshotDrafts } from './snapshots.ts';
-import { type ApprovalLog, checkState, type StateCheck } from './state-against-log.ts';
-import { type Uses, Using, type UsingOptions } from './using.ts';
+import { type ApprovalLog, checkState, type StateCheck } from './state-check.ts';
 import { Validity, type ValidityOptions } from './validity.ts';
 import type { ApprovalView } from './views/approval-view.ts';
-import { type NoticeOptions, Notices } from './views/notices.ts';
+import { ApprovalNotifier, type ApprovalNotifierOptions } from './views/notifier.ts';
 import { VoteCheck, type VoteCheckOptions } from './vote-check.ts';
-import { type Voter, Voting } from './voting.ts';
+import { VoteHandler, type Voter } from './vote-handler.ts';
 
-interface ApprovalLimits extends AskingLimits {
+interface ApprovalLimits extends ApprovalQuotaLimits {
   /** How long a closed approval remains visible. */
   readonly retentionMs: number;
 }
@@ -35,35 +41,35 @@ export const DEFAULT_LIMITS: ApprovalLimits = {
   perRequesterAndRule: 20,
   perRule: 1000,
   total: 20_000,
-  askedPerHour: 240,
+  requestsPerHour: 240,
   pauseMs: 30_000,
   maxPauseMs: 15 * 60_000,
   retentionMs: 30 * 86_400_000,
 };
 
-export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOptions, NoticeOptions {
+export interface ApprovalServiceOptions extends ValidityOptions, VoteCheckOptions, ApprovalNotifierOptions {
   readonly writer: StateWriter;
   readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin' | 'size' | 'failure'>;
   readonly policy: ValidityOptions['policy'];
   readonly limits?: Partial<ApprovalLimits> | undefined;
-  readonly others?: Sharing | undefined;
+  readonly others?: ClusterApprovals | undefined;
 }
 
-export type SharedParts = EndingOptions &
-  Pick<UsingOptions, 'votes' | 'log'> &
+export type ClusterApprovalParts = ApprovalCloserOptions &
+  Pick<ApprovalUsesOptions, 'votes' | 'log'> &
   Pick<ApprovalServiceOptions, 'audit'>;
 
-/** Replaces the startup state check, the snapshots and `Using` on a clustered broker. See cluster/. */
-export interface Sharing extends Others {
+/** Replaces the startup state check, the snapshots and `LocalUses` on a clustered broker. See cluster/. */
+export interface ClusterApprovals extends ApprovalPeers {
   /** Must be called once, before any other method. */
-  join(parts: SharedParts & UsingOptions): Uses;
+  join(parts: ClusterApprovalParts & ApprovalUsesOptions): ApprovalUses;
   /** Does not query the shared database. */
   start(log: ApprovalLog): Promise<void>;
   close(): void;
   /** True while this broker cannot write replicated state. */
   readonly isAway: boolean;
   /** @throws Failure STATE_UNAVAILABLE while `isAway` is true */
-  requireReach(): void;
+  requireClusterWritable(): void;
   /** True once the rows have been compared with the audit entries that this broker found at startup. */
   readonly agreesWithLog: boolean;
   /**
@@ -80,17 +86,17 @@ const TICK_MS = 1000;
 const READ_AFTER_CRASH = 50_000;
 const READ_AFTER_CLOSE = 256;
 
-export class ApprovalService implements Approvals, AskedApprovals {
+export class ApprovalService implements Approvals, ProposalApprovals {
   readonly #options: ApprovalServiceOptions;
   readonly #open: OpenApprovals;
   readonly #votes: VoteCheck;
   readonly #lists: ApprovalLists;
-  readonly #notices: Notices;
-  readonly #endings: Endings;
+  readonly #notices: ApprovalNotifier;
+  readonly #endings: ApprovalCloser;
   readonly #lostVotes: LostVotes;
-  readonly #asking: Asking;
-  readonly #using: Uses;
-  readonly #voting: Voting;
+  readonly #asking: ApprovalRequests;
+  readonly #using: ApprovalUses;
+  readonly #voting: VoteHandler;
   #stopped: string | undefined;
   #timer: NodeJS.Timeout | undefined;
   #ticking: Promise<void> | undefined;
@@ -101,20 +107,20 @@ export class ApprovalService implements Approvals, AskedApprovals {
   constructor(options: ApprovalServiceOptions) {
     this.#options = options;
     const limits = { ...DEFAULT_LIMITS, ...options.limits };
-    const quota = new AskingQuota(limits);
+    const quota = new ApprovalQuota(limits);
     this.#open = new OpenApprovals(options.store, quota);
     this.#votes = new VoteCheck(options);
     const shared = { ...options, approvals: this.#open, votes: this.#votes, validity: new Validity(options) };
     this.#lists = new ApprovalLists(shared);
-    this.#notices = new Notices(options, (row) => this.#lists.view(row));
+    this.#notices = new ApprovalNotifier(options, (row) => this.#lists.view(row));
     const ending = { ...shared, quota, notices: this.#notices, retentionMs: limits.retentionMs };
-    this.#endings = new Endings(ending);
+    this.#endings = new ApprovalCloser(ending);
     this.#lostVotes = new LostVotes(ending);
     const asking = { ...ending, endings: this.#endings, requireState: () => this.#requireState() };
-    this.#asking = new Asking(asking);
+    this.#asking = new ApprovalRequests(asking);
     const using = { ...asking, asking: this.#asking };
-    this.#using = options.others?.join(using) ?? new Using(using);
-    this.#voting = new Voting({ ...asking, lists: this.#lists });
+    this.#using = options.others?.join(using) ?? new LocalUses(using);
+    this.#voting = new VoteHandler({ ...asking, lists: this.#lists });
   }
 
   /** Checks the state against the audit log and starts serving. Nothing can be approved before this. */
@@ -164,25 +170,25 @@ export class ApprovalService implements Approvals, AskedApprovals {
       });
     }
     this.#timer = undefined;
-    await this.#using.returnDrawn();
+    await this.#using.releasePreReserved();
   }
 
-  take(petition: Petition): Promise<ApprovalUse> {
+  take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     return this.#using.take(petition);
   }
 
-  takenBefore(
-    petition: Petition,
+  revalidateUse(
+    petition: ApprovalRequirement,
     taken: { readonly id: string; readonly use: number; readonly record: EntryValue },
-  ): Promise<ApprovalBefore> {
-    return this.#using.takenBefore(petition, taken);
+  ): Promise<PriorApprovalUse> {
+    return this.#using.revalidateUse(petition, taken);
   }
 
-  ask(petition: Petition): Promise<{ readonly id: string; readonly isApproved: boolean }> {
+  ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }> {
     return this.#asking.ask(petition);
   }
 
-  async isApproved(petition: Petition): Promise<boolean> {
+  async isApproved(petition: ApprovalRequirement): Promise<boolean> {
     return this.#stopped === undefined && (await this.#asking.isApproved(petition));
   }
 
@@ -237,7 +243,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
   }
 
   /** Returns the open approvals that have reached their quorum and can be used without further votes. */
-  granted(): { readonly id: string; readonly act: Act }[] {
+  granted(): { readonly id: string; readonly act: ApprovalRequest }[] {
     return [...this.#open.values()]
       .filter(({ isApproved }) => isApproved)
       .map(({ row, act }) => ({ id: row.id, act }));
@@ -313,7 +319,7 @@ export class ApprovalService implements Approvals, AskedApprovals {
     await nextTurn();
     const { size } = audit;
     await Promise.all(
-      snapshotDrafts(all(), this.#lostVotes.told, size).map((draft) => appended(audit, draft)),
+      snapshotDrafts(all(), this.#lostVotes.told, size).map((draft) => appendApprovalEntry(audit, draft)),
     );
     this.#snapshotAt = size;
   }
@@ -348,13 +354,15 @@ export class ApprovalService implements Approvals, AskedApprovals {
         'the approval state matches the audit log: there is nothing to accept',
       );
     const { store, audit, clock } = this.#options;
-    const open = await answered(store.inStates(OPEN_STATES));
-    const leafIndex = await appended(audit, acceptDraft(by, why, this.#stopped, open.length));
-    const ending = { state: 'expired', reason: PUT_BACK, by: by.spiffeId, at: clock.now() };
-    await answered(store.close(open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }))));
+    const open = await awaitStore(store.inStates(OPEN_STATES));
+    const leafIndex = await appendApprovalEntry(audit, acceptDraft(by, why, this.#stopped, open.length));
+    const ending = { state: 'expired', reason: REASON_STATE_RESTORED, by: by.spiffeId, at: clock.now() };
+    await awaitStore(
+      store.close(open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }))),
+    );
     // Resume only after the progress is saved. If that fails, approvals stay stopped and the operator can retry.
-    await answered(store.putProgress(leafIndex + 1));
-    await answered(this.#load());
+    await awaitStore(store.putProgress(leafIndex + 1));
+    await awaitStore(this.#load());
     this.#progress = leafIndex + 1;
     this.#stopped = undefined;
     this.#notices.changed();
@@ -365,6 +373,6 @@ export class ApprovalService implements Approvals, AskedApprovals {
     if (this.#timer === undefined) throw new Failure('BUSY', 'the approval service has not started yet');
     if (this.#stopped !== undefined)
       throw new Failure('BUSY', 'approvals are stopped until an operator reviews and accepts their state');
-    this.#options.others?.requireReach();
+    this.#options.others?.requireClusterWritable();
   }
 }

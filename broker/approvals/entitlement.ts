@@ -7,17 +7,17 @@ import type { Quorum } from '../../policy/quorum.ts';
 import type { AuditLog, EntryValue } from '../audit/entry/entry.ts';
 import { useRecord } from './audit/used-approval.ts';
 import type { OpenApproval, OpenApprovals } from './open-approvals.ts';
-import { JUST_CLOSED, required, standing } from './refusals.ts';
-import { type Act, actDocument } from './request/act.ts';
-import { type UseReport, uncovered } from './request/coverage.ts';
-import type { Petition } from './request/petition.ts';
-import { actOf } from './request/terms.ts';
-import { type CastVote, isQuorate } from './signatures/tally.ts';
+import { approvalRequiredFailure, describeQuorumProgress, JUST_CLOSED } from './refusals.ts';
+import { type ApprovalRequest, approvalDocument } from './request/approval-request.ts';
+import type { ApprovalRequirement } from './request/approval-requirement.ts';
+import { findCoverageGap, type UseReport } from './request/coverage.ts';
+import { buildApprovalRequest } from './request/terms.ts';
+import { type CastVote, meetsQuorum } from './signatures/tally.ts';
 import type { Validity, ValidityOptions } from './validity.ts';
 import type { VoteCheck } from './vote-check.ts';
 
 export interface Entitled {
-  readonly act: Act;
+  readonly act: ApprovalRequest;
   readonly quorum: Quorum;
   readonly counting: readonly CastVote[];
   /** The use, as described by the actual request. */
@@ -42,28 +42,29 @@ export class Entitlement {
    * Checks that this request may use the approval now. Only signature verification results are cached.
    * @throws Failure APPROVAL_REQUIRED
    */
-  now(open: OpenApproval, petition: Petition): Entitled {
+  now(open: OpenApproval, petition: ApprovalRequirement): Entitled {
     const { validity, approvals } = this.#options;
-    if (!approvals.stands(open)) throw required(open.row.id, JUST_CLOSED);
-    if (validity.isOver(open)) throw required(open.row.id, 'the approval has expired');
+    if (!approvals.stands(open)) throw approvalRequiredFailure(open.row.id, JUST_CLOSED);
+    if (validity.isOver(open)) throw approvalRequiredFailure(open.row.id, 'the approval has expired');
     return this.ever(open, petition);
   }
 
   /** Like `now`, but does not check that the approval is still open and unexpired. */
-  ever(open: OpenApproval, petition: Petition): Entitled {
+  ever(open: OpenApproval, petition: ApprovalRequirement): Entitled {
     const { audit, validity, votes, clock, others } = this.#options;
     const { id } = open.row;
     const quorum = petition.allowance.quorum!;
     const terms = validity.terms(petition);
     // In a cluster the row's origin is trusted, because only a listed broker's signed record can create a row.
     const origin = others === undefined ? audit.origin : open.act.origin;
-    const act = actOf(origin, terms, open.act);
+    const act = buildApprovalRequest(origin, terms, open.act);
     const doubtMs = validity.doubtMs(act);
     const withinMs = Date.parse(act.notAfter) - Date.parse(act.notBefore);
-    if (actDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
-      throw required(id, 'the request differs from the approved one');
+    if (approvalDocument(act) !== open.row.act || withinMs > quorum.withinMs + 1000)
+      throw approvalRequiredFailure(id, 'the request differs from the approved one');
     const counting = votes.counting(open, quorum);
-    if (!isQuorate(counting, quorum)) throw required(id, standing(open, counting));
+    if (!meetsQuorum(counting, quorum))
+      throw approvalRequiredFailure(id, describeQuorumProgress(open, counting));
     const { requester, operation, key, version, algorithm, content, allowance } = petition;
     const use = {
       approval: id,
@@ -93,9 +94,9 @@ export class Entitlement {
     { act, quorum, counting, use }: Entitled,
     number: number,
   ): EntryValue {
-    const difference = uncovered(act, { ...use, number });
+    const difference = findCoverageGap(act, { ...use, number });
     if (difference !== undefined)
-      throw required(row.id, `the request differs from the approved one: ${difference.part}`);
+      throw approvalRequiredFailure(row.id, `the request differs from the approved one: ${difference.part}`);
     const { at, doubtMs, authority, content } = use;
     return useRecord(
       {

@@ -6,7 +6,7 @@ import { AuditError } from '../audit/entry/entry.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { SqliteWriter, type Write } from '../state/tables/writes.ts';
 import type { ApprovalService } from './approval-service.ts';
-import type { ApprovalUse, Petition } from './request/petition.ts';
+import type { ApprovalRequirement, ApprovalUse } from './request/approval-requirement.ts';
 
 let fixture: ApprovalFixture;
 let others: ApprovalService[];
@@ -92,7 +92,7 @@ describe('two uses at once', () => {
 });
 
 describe('uses of an approval are not lost', () => {
-  const grant = (uses: number, more: Partial<Petition> = {}) =>
+  const grant = (uses: number, more: Partial<ApprovalRequirement> = {}) =>
     petition(undefined, more, { covers: 'rule', uses });
 
   it('when one comes back while the last one is taken', async () => {
@@ -154,8 +154,8 @@ describe('a use whose answer got lost', () => {
   async function lostUse(writes: readonly Write[]) {
     await approvedFor();
     await reach({ turns: () => 0, isLost: (method) => method === 'takeUses' });
-    const cited: Parameters<NonNullable<Petition['alongside']>>[] = [];
-    const alongside: Petition['alongside'] = (...one) => {
+    const cited: Parameters<NonNullable<ApprovalRequirement['alongside']>>[] = [];
+    const alongside: ApprovalRequirement['alongside'] = (...one) => {
       cited.push(one);
       return writes;
     };
@@ -167,7 +167,7 @@ describe('a use whose answer got lost', () => {
 
   it('can be rejected until the request made again has run', async () => {
     const taken = await lostUse(WRITTEN);
-    const again = await fixture.service.takenBefore(petition(), taken);
+    const again = await fixture.service.revalidateUse(petition(), taken);
     again.keep();
     expect((await failureOf(reject(taken.id))).message).toContain('already used');
     expect((await fixture.seen(taken.id)).state).toBe('used');
@@ -175,7 +175,7 @@ describe('a use whose answer got lost', () => {
 
   it('is rejected before that, and then the request made again does not run', async () => {
     const taken = await lostUse(WRITTEN);
-    const again = await fixture.service.takenBefore(petition(), taken);
+    const again = await fixture.service.revalidateUse(petition(), taken);
     expect((await reject(taken.id)).state).toBe('rejected');
     expect(again.objection()).toMatchObject({ message: expect.stringContaining('not our account') });
   });
@@ -347,7 +347,7 @@ it.each(MOMENTS)('a request made again finds a rejection that comes %s', async (
     during('find', isDone, () => fixture.service.reject(id, 'not our account', fixture.people[2].voter)),
   );
   const taken = await fixture.service.take(petition());
-  const failure = await failureOf(fixture.service.takenBefore(petition(), taken));
+  const failure = await failureOf(fixture.service.revalidateUse(petition(), taken));
   expect(failure.message).toContain('not our account');
 });
 

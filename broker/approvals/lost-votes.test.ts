@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it } from 'vitest';
 import { ApprovalFixture, failureOf, Person, petition } from '../../test/fakes/approval-fixture.ts';
-import { approvalDesk } from '../api/console/server/webauthn-desk.ts';
+import { createPageApprovals } from '../api/console/server/page-approvals.ts';
 
 let fixture: ApprovalFixture;
 let alice: Person;
@@ -53,7 +53,7 @@ it('every approval says once which vote it lost, keeps the others, and is comple
   ]);
   expect((await failureOf(fixture.service.take(petition()))).message).toContain('1 more no longer counts');
   const desk = () =>
-    approvalDesk({
+    createPageApprovals({
       service: fixture.service,
       policy: () => fixture.policy,
       isFrozen: () => false,

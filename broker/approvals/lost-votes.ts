@@ -5,14 +5,17 @@
 
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
+import type { ApprovalCloserOptions } from './approval-closer.ts';
 import { lostVoteDraft } from './audit/approval-entries.ts';
-import type { EndingOptions } from './ending.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import { answered, appended } from './refusals.ts';
-import { type CastVote, isEnrolled, isQuorate } from './signatures/tally.ts';
+import { appendApprovalEntry, awaitStore } from './refusals.ts';
+import { type CastVote, isEnrolled, meetsQuorum } from './signatures/tally.ts';
 import type { VoteCheck } from './vote-check.ts';
 
-type Options = EndingOptions & { readonly votes: VoteCheck; readonly audit: Pick<AuditLog, 'failure'> };
+type Options = ApprovalCloserOptions & {
+  readonly votes: VoteCheck;
+  readonly audit: Pick<AuditLog, 'failure'>;
+};
 
 export class LostVotes {
   readonly #options: Options;
@@ -31,14 +34,14 @@ export class LostVotes {
     const { approvals, validity, votes, store, notices, audit, clock } = this.#options;
     const lost = new Set<number>();
     const changed = [...approvals.values()].flatMap((open) => {
-      for (const { leafIndex } of lostBy(open, this.#options.policy())) lost.add(leafIndex);
+      for (const { leafIndex } of findLostVotes(open, this.#options.policy())) lost.add(leafIndex);
       // Votes lost since the last run, or restored by a vote with another key or by re-enrolment.
       const changedVotes = open.votes.filter(
         ({ leafIndex }) => lost.has(leafIndex) !== this.told.has(leafIndex),
       );
       if (changedVotes.length === 0 || !approvals.stands(open) || validity.due(open) !== undefined) return [];
       const counting = votes.counting(open, open.quorum);
-      const isApproved = isQuorate(counting, open.quorum);
+      const isApproved = meetsQuorum(counting, open.quorum);
       const gone = changedVotes.filter(({ leafIndex }) => lost.has(leafIndex));
       const kind = gone.length > 0 ? 'vote-lost' : isApproved && !open.isApproved ? 'approved' : undefined;
       // Clear the flag now: a vote that restores the quorum may arrive during the store write.
@@ -53,17 +56,19 @@ export class LostVotes {
     if (changed.length > 0) {
       // Otherwise every run would resend the notifications while the audit log is unwritable.
       if (audit.failure !== undefined) return;
-      await answered(store.recount(changed.map(({ recount }) => recount)));
+      await awaitStore(store.recount(changed.map(({ recount }) => recount)));
       for (const { open, recount } of changed) open.isApproved ||= recount.isApproved;
       notices.changed();
-      await Promise.all(changed.flatMap(({ drafts }) => drafts.map((draft) => appended(audit, draft))));
+      await Promise.all(
+        changed.flatMap(({ drafts }) => drafts.map((draft) => appendApprovalEntry(audit, draft))),
+      );
     }
     this.told = lost;
   }
 }
 
 /** Returns the last vote of each approver who has no vote with an enrolled key. */
-export function lostBy({ votes }: OpenApproval, policy: ApprovalPolicy): readonly CastVote[] {
+export function findLostVotes({ votes }: OpenApproval, policy: ApprovalPolicy): readonly CastVote[] {
   const hasEnrolledKey = ({ approver, key }: CastVote): boolean => isEnrolled(approver, key, policy);
   if (votes.every(hasEnrolledKey)) return [];
   const byPerson = Map.groupBy(votes, ({ approver }) => approver);

@@ -18,25 +18,29 @@ import type {
   NewApproval,
 } from '../state/tables/approval-rows.ts';
 import { numbersIn, type UseCount } from '../state/tables/approval-uses.ts';
-import { type AskingQuota, howEnded } from './asking-quota.ts';
-import { PUT_BACK } from './refusals.ts';
-import { type Act, parseAct, type VoteSignature } from './request/act.ts';
+import { REASON_STATE_RESTORED } from './refusals.ts';
+import {
+  type ApprovalRequest,
+  parseApprovalRequest,
+  type VoteSignature,
+} from './request/approval-request.ts';
+import { type ApprovalQuota, describeOutcome } from './request-quota.ts';
 import type { CastVote } from './signatures/tally.ts';
 
 export interface OpenApproval {
   readonly row: NewApproval & Pick<ApprovalRow, 'openedLeaf'>;
-  readonly act: Act;
+  readonly act: ApprovalRequest;
   readonly quorum: Quorum;
   /** True if the approval was announced as approved. Decisions never rely on this flag: they recount the votes. */
   isApproved: boolean;
   votes: readonly CastVote[];
   isReminded: boolean;
   /**
-   * Use numbers that are durably reserved but not yet assigned; a crash forfeits them. `isDrawnOut` is true if no
+   * Use numbers that are durably reserved but not yet assigned; a crash forfeits them. `isFullyReserved` is true if no
    * others remain.
    */
   readonly drawn: number[];
-  isDrawnOut: boolean;
+  isFullyReserved: boolean;
   /** The row's use counts when they were last read. */
   count: UseCount;
   /** Use numbers that may have been released. No other number below the highest reserved one can be free. */
@@ -44,18 +48,18 @@ export interface OpenApproval {
   /** In-flight uses: a request holds them, or may be retried with them. */
   readonly out: Set<number>;
   /** Set once the approval has ended, which is final. An ended approval stays in memory until its row is closed. */
-  ending: Ending | undefined;
+  ending: ApprovalOutcome | undefined;
   /** Rejections and withdrawals whose outcome is not yet known. The approval may already be closed. */
   readonly closings: Set<string>;
   /**
    * True if another broker opened the approval under a policy that has not been active here since. It is not voided,
    * because the local policy may be stale.
    */
-  isOfOtherPolicy: boolean;
+  isFromOtherPolicy: boolean;
 }
 
 /** The cluster operations that the request, vote, close and list paths need. */
-export interface Others {
+export interface ApprovalPeers {
   readonly isSteward: boolean;
   /** Updates the open approvals from the local replica. */
   refresh(): Promise<void>;
@@ -65,7 +69,7 @@ export interface Others {
    */
   catchUp(): Promise<void>;
   /** Returns how many milliseconds the local clock lags that of the broker that opened the request. */
-  lagMs(act: Pick<Act, 'origin' | 'notBefore'>): number;
+  lagMs(act: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number;
   /**
    * Opens the approval, unless an identical request already has one. Returns the id of the request's approval.
    * @throws Failure
@@ -86,7 +90,7 @@ export interface Others {
 }
 
 /** The final state and reason for an approval's row. */
-export interface Ending {
+export interface ApprovalOutcome {
   readonly state: 'rejected' | 'withdrawn' | 'expired';
   readonly reason: string;
 }
@@ -98,12 +102,12 @@ const HOUR_MS = 3_600_000;
 
 export class OpenApprovals {
   readonly #store: ApprovalStore;
-  readonly #quota: AskingQuota;
+  readonly #quota: ApprovalQuota;
   readonly #byId = new Map<string, OpenApproval>();
   readonly #byRequest = new Map<string, string>();
   readonly #spent = new Map<string, OpenApproval>();
 
-  constructor(store: ApprovalStore, quota: AskingQuota) {
+  constructor(store: ApprovalStore, quota: ApprovalQuota) {
     this.#store = store;
     this.#quota = quota;
   }
@@ -138,7 +142,7 @@ export class OpenApprovals {
   }
 
   /** Returns the approval that an identical request reuses. */
-  ofRequest(requestKey: string): OpenApproval | undefined {
+  findByRequest(requestKey: string): OpenApproval | undefined {
     return this.#byId.get(this.#byRequest.get(requestKey) ?? '');
   }
 
@@ -149,7 +153,7 @@ export class OpenApprovals {
   async load(now: number): Promise<void> {
     // End the old objects, so that releasing an in-flight use cannot reopen them.
     for (const open of [...this.#byId.values(), ...this.#spent.values()])
-      open.ending ??= { state: 'expired', reason: PUT_BACK };
+      open.ending ??= { state: 'expired', reason: REASON_STATE_RESTORED };
     this.#byId.clear();
     this.#byRequest.clear();
     this.#spent.clear();
@@ -157,7 +161,7 @@ export class OpenApprovals {
     const store = this.#store;
     const rows = (await store.inStates(OPEN_STATES)).filter(({ openedLeaf }) => openedLeaf !== null);
     // The broker crashed after pre-reserving the last uses. Close the approval, so that a new one can be requested.
-    const isEmpty = ({ used, act }: ApprovalRow): boolean => used >= parseAct(act).uses;
+    const isEmpty = ({ used, act }: ApprovalRow): boolean => used >= parseApprovalRequest(act).uses;
     const ending = { state: 'used', reason: '', by: '', at: now };
     await store.close(
       rows.filter(isEmpty).map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined })),
@@ -171,9 +175,9 @@ export class OpenApprovals {
       ...(await store.closedSince('withdrawn', since)),
     ];
     for (const { act, closedAt, state, reason } of ended.sort((a, b) => a.closedAt - b.closedAt))
-      this.#quota.countEnding(parseAct(act), closedAt, howEnded(state, reason));
+      this.#quota.countClosure(parseApprovalRequest(act), closedAt, describeOutcome(state, reason));
     for (const { act, openedAt } of await store.openedSince(since))
-      this.#quota.countAsking(parseAct(act), openedAt);
+      this.#quota.countRequest(parseApprovalRequest(act), openedAt);
   }
 
   /** Call only after the entry that opened the approval is durable. */
@@ -186,7 +190,7 @@ export class OpenApprovals {
    * Reopens an approval after a use was released. If an identical request has opened a newer one, this one is found
    * only by id.
    */
-  addAgain(open: OpenApproval): void {
+  reopenApproval(open: OpenApproval): void {
     const { id, requestKey } = open.row;
     this.#enter(open);
     if (!this.#byRequest.has(requestKey)) this.#byRequest.set(requestKey, id);
@@ -225,7 +229,7 @@ export function approvalOf(
   const { state, reason, used, taken, returned } = row;
   return {
     row,
-    act: parseAct(row.act),
+    act: parseApprovalRequest(row.act),
     quorum: JSON.parse(row.quorum) as Quorum,
     isApproved: state === 'approved',
     votes: votes.flatMap(({ approver, key, signature, leaf, origin }) =>
@@ -243,12 +247,12 @@ export function approvalOf(
     ),
     isReminded: false,
     drawn: [],
-    isDrawnOut: false,
+    isFullyReserved: false,
     count: { used, taken, returned },
     returned: new Set(numbersIn(returned)),
     out: new Set(),
     ending: state === 'rejected' || state === 'withdrawn' ? { state, reason } : undefined,
     closings: new Set(),
-    isOfOtherPolicy: false,
+    isFromOtherPolicy: false,
   };
 }

@@ -1,6 +1,6 @@
 /** Defines the failures that approvals return, and converts store and audit log errors into them. */
 
-import { visible } from '../../policy/names/visible.ts';
+import { escapeHidden } from '../../policy/names/display-text.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { AuditError, type AuditLog, type EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
@@ -8,15 +8,16 @@ import { isDiskFull, whyNotStored } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import { contentProof } from './request/act.ts';
+import { contentProof } from './request/approval-request.ts';
 
 /** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
-export const CHANGED = 'the rule or the key has changed';
-/** The message that a requester gets for `CHANGED`. */
-export const HAS_CHANGED = 'the rule or the key has changed since approval was requested: request it again';
-export const IS_OVER = 'its time is over';
-export const SET_BACK = 'somebody else has set its uses back';
-export const PUT_BACK = 'the state was put back';
+export const REASON_RULE_CHANGED = 'the rule or the key has changed';
+/** The message that a requester gets for `REASON_RULE_CHANGED`. */
+export const RULE_CHANGED_MESSAGE =
+  'the rule or the key has changed since approval was requested: request it again';
+export const REASON_EXPIRED = 'its time is over';
+export const REASON_USES_ROLLED_BACK = 'somebody else has set its uses back';
+export const REASON_STATE_RESTORED = 'the state was put back';
 
 /** The message for a caller that arrives while the approval is being closed, or just after. */
 export const JUST_CLOSED = 'the approval was closed during your request';
@@ -25,39 +26,42 @@ export const JUST_CLOSED = 'the approval was closed during your request';
 const NO_SUCH = 'the approval does not exist, or you may not see it';
 const MAX_REASON_BYTES = 500;
 
-export function required(id: string, message: string): Failure {
+export function approvalRequiredFailure(id: string, message: string): Failure {
   return new Failure('APPROVAL_REQUIRED', message, { metadata: { approval: id } });
 }
 
 /** The failure for a caller that is waiting for, or holds a use of, an approval that is no longer open. */
-export function requiredOfEnded(
+export function approvalEndedFailure(
   id: string,
   ending: { readonly state: string; readonly reason: string } | undefined,
 ): Failure {
-  if (ending === undefined) return required(id, 'the approval does not exist');
+  if (ending === undefined) return approvalRequiredFailure(id, 'the approval does not exist');
   const { state, reason } = ending;
-  return required(
+  return approvalRequiredFailure(
     id,
-    reason === '' ? `the approval is ${state}` : `the approval is ${state}: ${visible(reason)}`,
+    reason === '' ? `the approval is ${state}` : `the approval is ${state}: ${escapeHidden(reason)}`,
   );
 }
 
 /** Describes an approval's progress towards its quorum. */
-export function standing({ quorum, act, votes }: OpenApproval, counting: readonly unknown[]): string {
+export function describeQuorumProgress(
+  { quorum, act, votes }: OpenApproval,
+  counting: readonly unknown[],
+): string {
   const lost = new Set(votes.map(({ approver }) => approver)).size - counting.length;
   const more = lost === 0 ? '' : `; ${lost} more no longer ${lost === 1 ? 'counts' : 'count'}`;
   return `${counting.length} of ${quorum.approvals} approvals received${more}; expires at ${act.notAfter}`;
 }
 
-export function noSuch(): Failure {
+export function noSuchApproval(): Failure {
   return new Failure('REQUEST_INVALID', NO_SUCH);
 }
 
 /** The failure for a vote on a closed approval. */
-export function closedAlready({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
+export function alreadyClosedFailure({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
   return new Failure(
     'REQUEST_INVALID',
-    `the approval is already ${state}${reason === '' ? '' : `: ${visible(reason)}`}`,
+    `the approval is already ${state}${reason === '' ? '' : `: ${escapeHidden(reason)}`}`,
   );
 }
 
@@ -84,7 +88,7 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
  * find it.
  * @throws Failure REQUEST_INVALID
  */
-export function requireRoom({ detail }: EntryDraft): void {
+export function requireFitsInEntry({ detail }: EntryDraft): void {
   if (Buffer.byteLength(canonicalize(detail)) > BOUNDS.detail)
     throw new Failure(
       'REQUEST_INVALID',
@@ -96,7 +100,7 @@ export function requireRoom({ detail }: EntryDraft): void {
  * Awaits a call to the state store.
  * @throws Failure BUSY if the store is unavailable or its response was lost
  */
-export async function answered<T>(answer: Promise<T>): Promise<T> {
+export async function awaitStore<T>(answer: Promise<T>): Promise<T> {
   try {
     return await answer;
   } catch (cause) {
@@ -114,7 +118,10 @@ export function asFailure(cause: unknown): Failure {
  * Appends an audit entry and returns its leaf index.
  * @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT
  */
-export async function appended(audit: Pick<AuditLog, 'append'>, draft: EntryDraft): Promise<number> {
+export async function appendApprovalEntry(
+  audit: Pick<AuditLog, 'append'>,
+  draft: EntryDraft,
+): Promise<number> {
   try {
     return (await audit.append(draft)).leafIndex;
   } catch (cause) {

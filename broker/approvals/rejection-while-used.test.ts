@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { ApprovalFixture, failureOf, petition, SETTLE } from '../../test/fakes/approval-fixture.ts';
-import type { Petition } from './request/petition.ts';
+import type { ApprovalRequirement } from './request/approval-requirement.ts';
 
 let fixture: ApprovalFixture;
 beforeEach(async () => {
@@ -15,7 +15,7 @@ const later = (): void => {
 };
 
 /** All of its uses are out: nobody knows yet whether they ran. */
-async function allOut(asked: Petition, uses: number) {
+async function allOut(asked: ApprovalRequirement, uses: number) {
   const id = await fixture.ask(asked);
   await fixture.approve(id, 0, 1);
   const out = [];
@@ -93,34 +93,34 @@ describe('A15: a rejection while the only use is out', () => {
   it('ends the same request made again after it, whose first answer was lost', async () => {
     const { out } = await allOut(petition(), 1);
     const { id, use, record } = out[0]!;
-    const again = await fixture.service.takenBefore(petition(), { id, use, record });
+    const again = await fixture.service.revalidateUse(petition(), { id, use, record });
     expect(again.objection()).toBeUndefined();
     await reject(id);
     expect(again.objection()).toMatchObject({ message: expect.stringContaining('not our account') });
     // Nobody knows whether it ran: it is not given back, and nothing more is done under it.
     out[0]!.keep();
     expect(again.objection()).toMatchObject({ message: expect.stringContaining('not our account') });
-    const failure = await failureOf(fixture.service.takenBefore(petition(), { id, use, record }));
+    const failure = await failureOf(fixture.service.revalidateUse(petition(), { id, use, record }));
     expect(failure).toMatchObject({
       reason: 'APPROVAL_REQUIRED',
       message: expect.stringContaining('not our account'),
     });
     await fixture.restart();
-    expect((await failureOf(fixture.service.takenBefore(petition(), { id, use, record }))).message).toContain(
-      'not our account',
-    );
+    expect(
+      (await failureOf(fixture.service.revalidateUse(petition(), { id, use, record }))).message,
+    ).toContain('not our account');
   });
 
   it('is not the end of its time: what was taken in time is told with that time when it is made again', async () => {
     const { out } = await allOut(petition(), 1);
     const { id, use, record } = out[0]!;
     fixture.now += 20 * 60_000;
-    const again = await fixture.service.takenBefore(petition(), { id, use, record });
+    const again = await fixture.service.revalidateUse(petition(), { id, use, record });
     expect(again.record).toEqual(record);
     // A row that says another time is one that somebody wrote.
     const forged = { ...(record as object), at: fixture.now } as typeof record;
     expect(
-      (await failureOf(fixture.service.takenBefore(petition(), { id, use, record: forged }))).message,
+      (await failureOf(fixture.service.revalidateUse(petition(), { id, use, record: forged }))).message,
     ).toContain('notAfter');
   });
 

@@ -33,7 +33,7 @@ async function crash(): Promise<void> {
 }
 
 beforeEach(async () => {
-  fixture = await ApprovalFixture.start({ limits: { perRequesterAndRule: 500, askedPerHour: 500 } });
+  fixture = await ApprovalFixture.start({ limits: { perRequesterAndRule: 500, requestsPerHour: 500 } });
   id = await fixture.ask(grant);
   await fixture.approve(id, 0, 1);
   // Five are drawn at a time.

@@ -2,7 +2,7 @@
  * Reduces the fsync cost of approval uses. Concurrent reservations share one write, and approvals with many uses
  * reserve a block in advance. Neither optimisation affects authorisation.
  *
- * `Gathering` queues requests for the next store write. A `Draw` owns the use numbers that one write reserves until the
+ * `GroupCommitQueue` queues requests for the next store write. A `UseAllocation` owns the use numbers that one write reserves until the
  * store responds. Unassigned numbers then return to `OpenApproval.drawn`.
  */
 
@@ -17,7 +17,7 @@ const BATCH_INTERVAL_MS = 3;
 const MAX_BLOCK_USES = 256;
 const BLOCK_DIVISOR = 200;
 
-export class Gathering<T> {
+export class GroupCommitQueue<T> {
   readonly #serve: (all: readonly T[]) => Promise<void>;
   #waiting: T[] = [];
   #isServing = false;
@@ -56,7 +56,7 @@ export class Gathering<T> {
 }
 
 /** Tracks the use numbers that one store write reserves from one approval, and how many are assigned to requests. */
-export class Draw {
+export class UseAllocation {
   readonly #open: OpenApproval;
   readonly #before: readonly number[];
   /** Numbers that this write must reserve. */
@@ -72,7 +72,7 @@ export class Draw {
     this.#before = open.drawn.splice(0);
     this.#numbers = [...this.#before];
     this.#count = open.count;
-    this.#isDrawnOut = open.isDrawnOut;
+    this.#isDrawnOut = open.isFullyReserved;
   }
 
   /**
@@ -119,11 +119,11 @@ export class Draw {
     open.drawn.unshift(...this.#numbers);
     // Uses may have been released since the numbers were chosen.
     this.#isDrawnOut = open.count.used >= open.act.uses;
-    open.isDrawnOut = this.#isDrawnOut;
+    open.isFullyReserved = this.#isDrawnOut;
   }
 
   /** Rolls back after the store refused the reservation or was not called. */
-  notTaken(): void {
+  abandonReservation(): void {
     this.#open.drawn.unshift(...this.#before);
   }
 
@@ -138,7 +138,7 @@ export class Draw {
  * only for a standalone broker, which has exclusive access to its state. In a cluster, another broker's release would
  * look the same.
  */
-export function isSetBack({ count, returned }: OpenApproval, row: UseCount): boolean {
+export function isRowRolledBack({ count, returned }: OpenApproval, row: UseCount): boolean {
   return (
     row.taken < count.taken ||
     balance(row) !== balance(count) ||

@@ -6,23 +6,23 @@
 import type { ApprovalPolicy } from '../../policy/quorum.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
-import type { Ending, OpenApproval, Others } from './open-approvals.ts';
-import { CHANGED, IS_OVER } from './refusals.ts';
-import type { Act, Requesting } from './request/act.ts';
+import type { ApprovalOutcome, ApprovalPeers, OpenApproval } from './open-approvals.ts';
+import { REASON_EXPIRED, REASON_RULE_CHANGED } from './refusals.ts';
+import type { ApprovalRequest, RequesterChain } from './request/approval-request.ts';
+import type { ApprovalRequirement } from './request/approval-requirement.ts';
 import { isWithin } from './request/coverage.ts';
-import type { Petition } from './request/petition.ts';
-import { type ActTerms, authorityDigest, termsOf } from './request/terms.ts';
+import { type ApprovalTerms, authorityDigest, termsOf } from './request/terms.ts';
 
 export interface ValidityOptions {
   readonly policy: () => ApprovalPolicy & { readonly maxClockDoubtMs: number };
   /** The time in Unix milliseconds, and its uncertainty. */
   readonly clock: { now(): number; doubtMs(): number };
   /** Undefined on a standalone broker. */
-  readonly others?: Others | undefined;
+  readonly others?: ApprovalPeers | undefined;
 }
 
-export const OVER: Ending = { state: 'expired', reason: IS_OVER };
-export const VOID: Ending = { state: 'expired', reason: CHANGED };
+export const EXPIRED_OUTCOME: ApprovalOutcome = { state: 'expired', reason: REASON_EXPIRED };
+export const VOIDED_OUTCOME: ApprovalOutcome = { state: 'expired', reason: REASON_RULE_CHANGED };
 /** Maximum number of authority digests cached per policy. */
 const MAX_CACHED_AUTHORITIES = 10_000;
 
@@ -43,7 +43,7 @@ export class Validity {
   }
 
   /** True if the approval may have expired, or is certainly not yet valid. */
-  isOver({ act }: { readonly act: Pick<Act, 'origin' | 'notBefore' | 'notAfter'> }): boolean {
+  isOver({ act }: { readonly act: Pick<ApprovalRequest, 'origin' | 'notBefore' | 'notAfter'> }): boolean {
     const doubtMs = this.doubtMs(act);
     return !isWithin(act, this.#options.clock.now(), doubtMs);
   }
@@ -52,7 +52,7 @@ export class Validity {
    * Returns the clock uncertainty plus the lag behind the broker that opened the request. A slow local clock thus
    * neither ends nor extends the approval.
    */
-  doubtMs(act: Pick<Act, 'origin' | 'notBefore'>): number {
+  doubtMs(act: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     return this.#options.clock.doubtMs() + (this.#options.others?.lagMs(act) ?? 0);
   }
 
@@ -60,13 +60,13 @@ export class Validity {
    * True if the approval has expired even allowing for clock uncertainty. Only then is it closed; before that, uses are
    * just refused.
    */
-  isCertainlyOver({ row }: { readonly row: Pick<ApprovalRow, 'notAfter'> }): boolean {
+  isCertainlyExpired({ row }: { readonly row: Pick<ApprovalRow, 'notAfter'> }): boolean {
     return this.#options.clock.now() - this.#options.clock.doubtMs() >= row.notAfter;
   }
 
   /** True if a change to the rule's definition has voided the approval. */
-  isVoid(open: Pick<OpenApproval, 'act' | 'row' | 'isOfOtherPolicy'>): boolean {
-    return !open.isOfOtherPolicy && !this.fits(open);
+  isVoid(open: Pick<OpenApproval, 'act' | 'row' | 'isFromOtherPolicy'>): boolean {
+    return !open.isFromOtherPolicy && !this.fits(open);
   }
 
   /** True if the request's authority digest matches the active policy. */
@@ -80,20 +80,27 @@ export class Validity {
   }
 
   /** Returns how the approval has ended or must end now, or undefined if it is still valid. */
-  due(open: OpenApproval): Ending | undefined {
-    return open.ending ?? (this.isOver(open) ? OVER : this.isVoid(open) ? VOID : undefined);
+  due(open: OpenApproval): ApprovalOutcome | undefined {
+    return (
+      open.ending ?? (this.isOver(open) ? EXPIRED_OUTCOME : this.isVoid(open) ? VOIDED_OUTCOME : undefined)
+    );
   }
 
   /**
    * Returns the terms of `petition` under the active policy.
    * @throws Failure REQUEST_INVALID, POLICY_DENIED
    */
-  terms(petition: Petition): ActTerms {
+  terms(petition: ApprovalRequirement): ApprovalTerms {
     return termsOf(petition, (...of) => this.authority(...of));
   }
 
   /** @throws Failure POLICY_DENIED if the active policy has no such rule */
-  authority(rule: string, { requester, onBehalfOf }: Requesting, key: string, catalogEntry: string): string {
+  authority(
+    rule: string,
+    { requester, onBehalfOf }: RequesterChain,
+    key: string,
+    catalogEntry: string,
+  ): string {
     const policy = this.#options.policy();
     let known = this.#authorities.get(policy);
     if (known === undefined || known.size > MAX_CACHED_AUTHORITIES) {

@@ -8,16 +8,16 @@
 import type { ApprovalPolicy, ApproverKey, Quorum } from '../../policy/quorum.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { OpenApproval } from './open-approvals.ts';
-import type { VoteSignature } from './request/act.ts';
+import type { VoteSignature } from './request/approval-request.ts';
 import type { RelyingParty } from './signatures/passkey.ts';
 import {
-  approverObjection,
   type CastVote,
+  checkApproverEligibility,
+  checkApproverKey,
   countingVotes,
   type IsFrozen,
-  keyObjection,
-  placeOf,
   type TallyContext,
+  voteKeyOf,
 } from './signatures/tally.ts';
 import { voteFault } from './signatures/vote-fault.ts';
 import { spkiOf, type VerifiedVote, VoteFormatError, verifyVote } from './signatures/vote-signature.ts';
@@ -68,13 +68,14 @@ export class VoteCheck {
     return countingVotes(votes, quorum, act, this.context(), (vote) => this.#verified.get(vote));
   }
 
-  /** Maps each vote's `placeOf` key to the reason why it does not count, phrased with the approver as its subject. */
+  /** Maps each vote's `voteKeyOf` key to the reason why it does not count, phrased with the approver as its subject. */
   objections({ votes, act, quorum }: OpenApproval): ReadonlyMap<string, string | undefined> {
     const context = this.context();
     return new Map(
       votes.map(({ approver, key, ...vote }) => [
-        placeOf(vote),
-        approverObjection(approver, quorum, act, context) ?? keyObjection(approver, key, quorum, context),
+        voteKeyOf(vote),
+        checkApproverEligibility(approver, quorum, act, context) ??
+          checkApproverKey(approver, key, quorum, context),
       ]),
     );
   }
@@ -83,7 +84,7 @@ export class VoteCheck {
     return {
       policy: this.#options.policy(),
       isFrozen: this.#options.isFrozen,
-      isBrokersOwn: (key) => this.#isBrokersOwn(key),
+      isBrokerHeldKey: (key) => this.#isBrokersOwn(key),
     };
   }
 

@@ -46,7 +46,7 @@ export interface AuditLimits extends RefusalLimits {
   /** Requests for a fresh checkpoint within this window share one signature. */
   readonly freshDelayMs: number;
   /** Pending appends are rejected after this long without progress on disk. */
-  readonly giveUpMs: number;
+  readonly writeTimeoutMs: number;
   /** Limit on buffered entries that are not yet on disk. */
   readonly maxPendingBytes: number;
   /** Limit on durable, unpublished entries held in memory. Above it, new entries wait. */
@@ -66,7 +66,7 @@ export const DEFAULT_LIMITS: AuditLimits = {
   quotaBytesPerHour: 1024 * 1024,
   publishIntervalMs: 1000,
   freshDelayMs: 50,
-  giveUpMs: 5000,
+  writeTimeoutMs: 5000,
   maxPendingBytes: 64 * 1024 * 1024,
   maxUnpublishedBytes: 32 * 1024 * 1024,
   segmentBytes: 16 * 1024 * 1024,

@@ -11,22 +11,29 @@ import {
   TREE_HEAD,
 } from './publish/publisher.ts';
 import { Search } from './query/index/search.ts';
-import type { LeafRange } from './query/questions.ts';
+import type { LeafRange } from './query/queries.ts';
 import type { LogIndex } from './reader/log-index.ts';
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from './tlog/checkpoint.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from './tlog/hash.ts';
-import { KEY_LIST_OPERATION, keyListIn, namesAny, TrustedKeys } from './tlog/key-list.ts';
+import { hasSignatureLineFor, KEY_LIST_OPERATION, keyListIn, TrustedKeys } from './tlog/key-list.ts';
 import { parseNote, parseVerifierKey } from './tlog/note.ts';
 import { treeRoot } from './tlog/proof.ts';
-import { keptOf, PRUNED, type Pruned, readPruned, recordOf, requireOnRecord } from './tlog/pruned.ts';
+import {
+  PRUNED,
+  type Pruned,
+  readPruned,
+  readPruneEntry,
+  retainedEntriesOf,
+  verifyPruneEntry,
+} from './tlog/pruned.ts';
 import { MissingError, requireTile } from './tlog/published.ts';
 import { nodesFromTiles, splitBundle, TILE_WIDTH, tileWidth } from './tlog/tile.ts';
 import { TreeEdge } from './tlog/tree-edge.ts';
+import { removeIncoming } from './write/atomic-files.ts';
 import { type Batch, type EntryRow, rowOf } from './write/batch.ts';
 import { RESCUED } from './write/rescued.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from './write/storage.ts';
-import { removeIncoming } from './write/whole-files.ts';
 
 /** The on-disk state of the log at startup. */
 export interface Recovered {
@@ -88,9 +95,9 @@ export async function recover({
   for (const signed of [checkpoint?.head, signedTree])
     if (signed !== undefined) await checkPrefix(storage, treeSize, edge, signed);
   if (pruned !== undefined) {
-    requireOnRecord(
+    verifyPruneEntry(
       pruned,
-      pruned.recordedAt < treeSize ? await recordOf(pruned, filesIn(storage)) : undefined,
+      pruned.recordedAt < treeSize ? await readPruneEntry(pruned, filesIn(storage)) : undefined,
     );
     // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
     // entries.
@@ -144,10 +151,10 @@ async function readCheckpoint(
   try {
     const trusted = new TrustedKeys(verifierKeys.map(parseVerifierKey));
     // State from before a key rotation does not know the current key. Follow the later key lists to reach it.
-    const isKnown = (): boolean => verifierKeys.length === 0 || namesAny(text, trusted.current);
+    const isKnown = (): boolean => verifierKeys.length === 0 || hasSignatureLineFor(text, trusted.current);
     for (let at = Math.floor(knownSize / TILE_WIDTH); at * TILE_WIDTH < head.treeSize && !isKnown(); at++) {
       const entries =
-        keptOf(pruned, at)?.filter((entry) => entry !== undefined) ??
+        retainedEntriesOf(pruned, at)?.filter((entry) => entry !== undefined) ??
         splitBundle(await readTileOf(storage, head.treeSize, 'entries', at));
       for (const list of entries.flatMap((entry) => keyListIn(entry) ?? [])) trusted.follow(list);
     }
@@ -298,7 +305,7 @@ function rowAt(leaf: number, bytes: Uint8Array): EntryRow {
  *
  * @throws TlogError if the index has entries that are missing or different in the log, since those were acknowledged
  */
-export async function catchUp(
+export async function catchUpIndex(
   index: LogIndex,
   { published, batches }: Recovered,
   storage: Storage,
@@ -330,7 +337,7 @@ export async function catchUp(
 
 /**
  * Checks the checkpoint against the log's key lists, as `audit verify` does. `verifierKeys` includes retired keys,
- * which are not valid for trees after their retirement. Call this after `catchUp`, because it uses the index to find
+ * which are not valid for trees after their retirement. Call this after `catchUpIndex`, because it uses the index to find
  * the lists.
  *
  * @param verifierKeys oldest first
@@ -349,7 +356,7 @@ export async function requireUnretiredSigner(
     size: () => edge.size,
     prunedBefore: () => pruned?.size ?? 0,
     readBundle: async (at) =>
-      keptOf(pruned, at) ?? splitBundle(await readTileOf(storage, edge.size, 'entries', at)),
+      retainedEntriesOf(pruned, at) ?? splitBundle(await readTileOf(storage, edge.size, 'entries', at)),
   });
   try {
     for (let range: LeafRange | undefined = {}; range !== undefined; ) {
@@ -362,7 +369,7 @@ export async function requireUnretiredSigner(
     }
   } catch (error) {
     // A damaged old bundle stops the broker only if it could hide the retirement of the signing key.
-    if (!namesAny(checkpoint.note, keys.slice(-1))) throw error;
+    if (!hasSignatureLineFor(checkpoint.note, keys.slice(-1))) throw error;
   }
   try {
     verifyCheckpoint(checkpoint.note, trusted.keysFor(checkpoint.note));

@@ -2,8 +2,8 @@
 
 import { type Appended, AuditError, type AuditLog, type EntryDraft } from './entry/entry.ts';
 import type { EntryView } from './entry/entry-format.ts';
-import { type FoundLog, findLog } from './found-log.ts';
 import { LogHeads } from './heads/log-heads.ts';
+import { type LoadedLog, loadAuditLog } from './load-log.ts';
 import { type AuditLimits, type AuditLogOptions, type AuditStatus, DEFAULT_LIMITS } from './options.ts';
 import { DirectoryWatch } from './publish/directory-watch.ts';
 import { PublishSchedule } from './publish/publish-schedule.ts';
@@ -29,7 +29,7 @@ export const LOG_SUBJECT = 'lastmile';
  * @throws AuditError if the directory cannot be read, or another broker has the log open
  */
 export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer> {
-  const found = await findLog(options);
+  const found = await loadAuditLog(options);
   const log = new Sequencer(options, found);
   if (found.inconsistency === undefined) await log.announce(found.opening);
   return log;
@@ -46,7 +46,7 @@ export class Sequencer implements AuditLog {
   readonly reader: LogReader;
   readonly heads: LogHeads;
   /** Called for each entry once it has a leaf index, before it is durable. */
-  onPlaced: ((draft: EntryDraft) => void) | undefined;
+  onSequenced: ((draft: EntryDraft) => void) | undefined;
   /** In a cluster, supplies the replica state that each entry records. */
   view: (() => EntryView) | undefined;
   readonly retention: Retention;
@@ -72,7 +72,7 @@ export class Sequencer implements AuditLog {
   #hasSigner: boolean;
 
   /** Use `openAuditLog` instead. */
-  constructor(options: AuditLogOptions, { index, recovered, heads, history, inconsistency }: FoundLog) {
+  constructor(options: AuditLogOptions, { index, recovered, heads, history, inconsistency }: LoadedLog) {
     this.origin = options.origin;
     this.#clock = options.clock ?? systemClock;
     this.#limits = { ...DEFAULT_LIMITS, ...options.limits };
@@ -119,16 +119,16 @@ export class Sequencer implements AuditLog {
       clock: this.#clock,
       firstGeneration: nextGeneration,
       segmentBytes: this.#limits.segmentBytes,
-      giveUpMs: this.#limits.giveUpMs,
+      writeTimeoutMs: this.#limits.writeTimeoutMs,
       take: () => this.#builder.seal(),
       room: () =>
         this.#publisher.waitingBytes < this.#limits.maxUnpublishedBytes
           ? undefined
-          : this.#publisher.whenTaken(),
+          : this.#publisher.whenPublished(),
       checkDirectory: () => this.#watch.check(),
       onDurable: (durable) => this.#acknowledge(durable),
       onFailure: (error) => this.#fail('the audit log cannot be written', error),
-      onGivingUp: (pending) => this.#onWriteTimeout(pending),
+      onStalled: (pending) => this.#onWriteTimeout(pending),
       onWarning: this.#warn,
     });
     this.#writer.recover(batches, segments);
@@ -139,7 +139,7 @@ export class Sequencer implements AuditLog {
       ...shared,
       limits: this.#limits,
       writer: this.#writer,
-      onDisturbed: (finding) => this.halt(finding),
+      onModified: (finding) => this.halt(finding),
     });
     this.#refusals = new RefusalCounter({
       limits: this.#limits,
@@ -192,7 +192,7 @@ export class Sequencer implements AuditLog {
   }
 
   /**
-   * See `AuditLog.append`. While writes fail, appends wait up to `giveUpMs` for recovery. A rejected entry may still
+   * See `AuditLog.append`. While writes fail, appends wait up to `writeTimeoutMs` for recovery. A rejected entry may still
    * reach the log later; the result of its operation was then withheld.
    */
   append(draft: EntryDraft, mayWaitMs = 0): Promise<Appended> {
@@ -253,7 +253,7 @@ export class Sequencer implements AuditLog {
     this.retention.stop();
     this.heads.history.stop();
     this.#schedule.stop();
-    const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.giveUpMs)]);
+    const published = Promise.race([this.#publisher.stop(), sleep(this.#clock, this.#limits.writeTimeoutMs)]);
     await Promise.all([this.#writer.stop(), published]);
   }
 
@@ -279,7 +279,7 @@ export class Sequencer implements AuditLog {
   }
 
   /** Appends `log.open`. This write also makes the recovered entries durable again. */
-  async announce(detail: FoundLog['opening']): Promise<void> {
+  async announce(detail: LoadedLog['opening']): Promise<void> {
     this.#watch.start();
     await this.#schedule.measureSpace();
     try {
@@ -308,7 +308,7 @@ export class Sequencer implements AuditLog {
       };
       try {
         bytes = this.#builder.add(draft, this.#clock.now(), resolve, reject, this.view?.());
-        this.onPlaced?.(draft);
+        this.onSequenced?.(draft);
       } catch (cause) {
         reject(new AuditError('AUDIT_UNAVAILABLE', 'the entry cannot be written', cause));
       }

@@ -9,11 +9,11 @@ import { refusal } from '../../test/fakes/fake-broker.ts';
 import { textForms } from '../../test/fakes/text-forms.ts';
 import { CLIENT_REASONS, LastmileError } from '../client/transport/errors.ts';
 import { REASONS } from '../proto/reasons.ts';
+import { TOP_LEVEL_COMMANDS } from './commands.ts';
 import { buildProgram } from './program.ts';
 import type { CliContext } from './shared/context.ts';
-import { formatReport, reportOf } from './shared/failure.ts';
+import { failureReportOf, formatReport } from './shared/failure.ts';
 import { fields, printable, table } from './shared/output.ts';
-import { VERBS } from './verbs.ts';
 
 let shell: CommandLine;
 beforeAll(async () => {
@@ -33,7 +33,7 @@ const programFor = (verb?: string) => buildProgram({ env: {}, cwd: '/' } as unkn
 const loadedFor = async (verb: string) =>
   (await programFor(verb)).commands.filter((c) => c.description() !== '').map((c) => c.name());
 
-it.each(VERBS.map(({ summaries }) => [Object.keys(summaries)]))(
+it.each(TOP_LEVEL_COMMANDS.map(({ summaries }) => [Object.keys(summaries)]))(
   'loads %j and no other command',
   async (names) => {
     for (const name of names) expect(await loadedFor(name)).toEqual(names);
@@ -355,7 +355,7 @@ describe('usage errors end with 2 and say what is right', () => {
 
 describe('failures', () => {
   it.each([...REASONS, ...CLIENT_REASONS])('%s is said with advice', (reason) => {
-    const report = reportOf(new LastmileError(reason, 'what happened', { performed: 'no' }));
+    const report = failureReportOf(new LastmileError(reason, 'what happened', { performed: 'no' }));
     expect(report?.advice).not.toBe('');
     const text = formatReport(report!);
     expect(text).toMatch(new RegExp(`^error: ${reason}: what happened\\nnext: .+\\n$`));
@@ -364,21 +364,21 @@ describe('failures', () => {
 
   it('tell what was performed, and obey retry_after', () => {
     expect(
-      formatReport(reportOf(new LastmileError('CONNECTION_LOST', 'x', { performed: 'unknown' }))!),
+      formatReport(failureReportOf(new LastmileError('CONNECTION_LOST', 'x', { performed: 'unknown' }))!),
     ).toContain('the key may or may not have been used\n');
     expect(
-      formatReport(reportOf(new LastmileError('AUDIT_UNAVAILABLE', 'x', { performed: 'yes' }))!),
+      formatReport(failureReportOf(new LastmileError('AUDIT_UNAVAILABLE', 'x', { performed: 'yes' }))!),
     ).toContain('the key was used, and the result was withheld\n');
     const limited = new LastmileError('RATE_LIMITED', 'x', {
       performed: 'no',
       metadata: { retry_after: '3s' },
     });
-    expect(formatReport(reportOf(limited)!)).toContain('next: try again in 3s\n');
+    expect(formatReport(failureReportOf(limited)!)).toContain('next: try again in 3s\n');
   });
 
   it('F5: of a certificate profile do not send anybody to look at the key', () => {
     const failure = new LastmileError('KEY_UNUSABLE', 'x', { performed: 'no', metadata: { profile: 'web' } });
-    const report = formatReport(reportOf(failure)!);
+    const report = formatReport(failureReportOf(failure)!);
     expect(report).toContain('next: the problem is in the certificate profile');
     expect(report).not.toContain('keys show');
   });
@@ -406,7 +406,7 @@ describe('failures', () => {
   });
 
   it('that are bugs are not dressed up', async () => {
-    expect(reportOf(new TypeError('x'))).toBeUndefined();
+    expect(failureReportOf(new TypeError('x'))).toBeUndefined();
   });
 });
 

@@ -4,12 +4,12 @@ import { Command, CommanderError } from 'commander';
 import { OPERATIONS } from '../../policy/operations.ts';
 import { EXIT } from '../common/errors/cli-error.ts';
 import { VERSION } from '../common/telemetry/version.ts';
+import { TOP_LEVEL_COMMANDS } from './commands.ts';
 import { Confirmations } from './shared/confirmations.ts';
 import type { CliContext } from './shared/context.ts';
 import { deniedAs } from './shared/denied-request.ts';
-import { onIgnoredOptions } from './shared/dropped.ts';
 import { json, printable, printableLines, write } from './shared/output.ts';
-import { VERBS } from './verbs.ts';
+import { onIgnoredOptions } from './shared/unused-options.ts';
 
 export const EXIT_CODES = `
 Exit codes:
@@ -50,7 +50,7 @@ export async function buildProgram(
     })
     .addHelpText('after', EXIT_CODES);
   if (context.warn !== undefined) onIgnoredOptions(program, context.warn);
-  for (const { group, summaries, load } of VERBS) {
+  for (const { group, summaries, load } of TOP_LEVEL_COMMANDS) {
     program.commandsGroup(group);
     if (verb === undefined || Object.hasOwn(summaries, verb))
       (await load())(program, context, () => buildProgram(context));
@@ -147,8 +147,8 @@ export async function runCli(context: CliContext, argv: readonly string[]): Prom
     // The reader closed the pipe, as `head` does.
     if ((error as NodeJS.ErrnoException).code === 'EPIPE') return EXIT.failed;
     // Imported here because it loads the protobuf definitions, which `--help` does not need.
-    const { formatReport, reportJson, reportOf } = await import('./shared/failure.ts');
-    const report = reportOf(error);
+    const { formatReport, reportJson, failureReportOf } = await import('./shared/failure.ts');
+    const report = failureReportOf(error);
     if (report === undefined) throw error;
     await end({ json: reportJson(report), text: formatReport(report) });
     return report.exitCode;

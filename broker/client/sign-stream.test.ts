@@ -9,7 +9,7 @@ import { SvidIssuer, writeSvidFiles } from '../../test/fakes/svid-files.ts';
 import { openTransport } from './identity/open.ts';
 import { SignStream } from './sign-stream.ts';
 import type { SvidFiles } from './transport/svid.ts';
-import type { Transport, TransportSeams } from './transport/transport.ts';
+import type { Transport, TransportTestHooks } from './transport/transport.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';
 const PAYMENTS = 'spiffe://example.org/ns/payments/sa/api';
@@ -55,7 +55,7 @@ afterEach(async () => {
   rmSync(directory, { recursive: true });
 });
 
-async function open(maxInFlight: number = 256, seams: TransportSeams = {}): Promise<SignStream> {
+async function open(maxInFlight: number = 256, seams: TransportTestHooks = {}): Promise<SignStream> {
   transport = await openTransport({ target: broker.target, brokerId: BROKER, svid: files }, 4 << 20, {
     backoff: () => 1,
     ...seams,

@@ -36,7 +36,7 @@ interface UnauthenticatedPeer extends Connection {
   readonly identity?: undefined;
 }
 
-export type Connected = Caller | UnauthenticatedPeer;
+export type ConnectedPeer = Caller | UnauthenticatedPeer;
 
 /**
  * The audit subject for unauthenticated peers. They all share it, and with it one audit log quota and one slot in each
@@ -45,6 +45,6 @@ export type Connected = Caller | UnauthenticatedPeer;
 export const UNAUTHENTICATED = 'unauthenticated';
 
 /** Returns the name under which the caller is queued, counted and audited. */
-export function nameOf({ identity }: Connected): string {
+export function callerName({ identity }: ConnectedPeer): string {
   return identity?.spiffeId.id ?? UNAUTHENTICATED;
 }

@@ -36,7 +36,7 @@ export type KeyRestriction = Readonly<Parameters<KeyRows['restrict']>>;
  * Returns the version with the pending restrictions applied. The broker that received them enforces them before they
  * are stored.
  */
-export function restricted(version: KeyVersion, pending: readonly KeyRestriction[]): KeyVersion {
+export function withRestrictions(version: KeyVersion, pending: readonly KeyRestriction[]): KeyVersion {
   let now = version;
   for (const [name, number, wanted, at] of pending) {
     if (name !== version.name || number !== version.version) continue;

@@ -3,9 +3,9 @@
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../common/telemetry/log.ts';
-import { differenceFrom, kindOf } from './expected-attributes.ts';
+import { catalogMismatch, kindOf } from './expected-attributes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
-import { isPassing, type Proving, prove } from './key-proof.ts';
+import { isTransientTokenError, type SelfTestOptions, selfTestKey } from './key-self-test.ts';
 import type { Binding } from './token-keys.ts';
 
 export type Examined =
@@ -26,7 +26,7 @@ export async function examineObject(
   token: TokenAdapter,
   version: KeyVersion,
   object: TokenObject,
-  options: Proving & { readonly log: Log },
+  options: SelfTestOptions & { readonly log: Log },
   round?: number,
   ref: number = nextRef++,
 ): Promise<Examined> {
@@ -39,8 +39,8 @@ export async function examineObject(
     );
     const bound = { object: ref, permitted: attributes.permitted };
     const finding =
-      differenceFrom(version, object, attributes) ??
-      (await prove({ token, ...bound }, version, object, options));
+      catalogMismatch(version, object, attributes) ??
+      (await selfTestKey({ token, ...bound }, version, object, options));
     if (finding !== undefined) {
       token.administration.release(ref);
       return { finding, isTrouble: false, isMissing: false };
@@ -58,14 +58,14 @@ export async function examineObject(
     const { message, ckr, reason } = error;
     return {
       finding: ckr === undefined || message.includes(ckr) ? message : `${message} (${ckr})`,
-      isTrouble: isPassing(error),
+      isTrouble: isTransientTokenError(error),
       isMissing: reason === 'KEY_MISSING_ON_TOKEN',
     };
   }
 }
 
 /** Writes the `key-proof` audit entry. A failure to write it goes to the operational log. */
-export async function recordProof(
+export async function auditSelfTest(
   token: TokenAdapter,
   version: KeyVersion,
   finding: string | undefined,

@@ -125,7 +125,7 @@ function rethrowWithHint(error: unknown): never {
 }
 
 /** Returns a hint for an object that has excess usages or is readable. */
-export function wayOut(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
+export function narrowingHint(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
   if (provenance !== 'bound' || !canBeNarrowed(attributes, purpose)) return '';
   return attributes.modifiable
     ? '; `--narrow` removes that permanently'

@@ -3,7 +3,7 @@
 import { createPublicKey } from 'node:crypto';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import type { KeySpec } from '../../hsm-adapters/algorithms.ts';
-import { rsaProblem } from '../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../policy/names/rsa-limits.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 
@@ -13,7 +13,7 @@ export function kindOf({ purpose, spec }: Pick<KeyVersion, 'purpose' | 'spec'>):
 }
 
 /** Describes how the object differs from the catalog and the templates. Returns undefined if it matches. */
-export function differenceFrom(
+export function catalogMismatch(
   version: KeyVersion,
   object: TokenObject,
   found: ObjectAttributes,
@@ -28,11 +28,11 @@ export function differenceFrom(
   ) {
     return 'its public key does not match the catalog: it is another key';
   }
-  return objectionTo(version, found);
+  return attributeProblem(version, found);
 }
 
 /** Returns the reason that the object is unsuitable for this kind of key, or undefined. Does not check its identity. */
-export function objectionTo(
+export function attributeProblem(
   key: Pick<KeyVersion, 'provenance' | 'purpose' | 'algorithms'>,
   found: ObjectAttributes,
 ): string | undefined {

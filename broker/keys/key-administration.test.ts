@@ -3,7 +3,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { NewObject, ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { makeMaterial } from '../../test/fakes/fake-token-crypto.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
-import type { Content } from '../keyuse/request-form.ts';
+import type { Content } from '../keyuse/request-validation.ts';
 import type { ImportKeyOptions } from './new-key-request.ts';
 
 let fixture: KeyUseFixture;

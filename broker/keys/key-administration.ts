@@ -7,30 +7,30 @@ import {
   type ObjectAttributes,
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
-import { isOnePerToken, specFor } from '../../hsm-adapters/algorithms.ts';
+import { needsKeyPerToken, specFor } from '../../hsm-adapters/algorithms.ts';
 import { toOperatorFailure } from '../common/errors/adapter-failure.ts';
 import { Failure } from '../common/errors/failure.ts';
-import { findExisting, publicKeyOf, refuseOwned, wayOut } from './existing-object.ts';
-import { kindOf, objectionTo, specText } from './expected-attributes.ts';
-import type { EncryptionCounter } from './gcm-uses.ts';
-import type { KeyCatalog, KeyVersion, TakenOff, TokenObject } from './key-catalog.ts';
-import { makeProof } from './key-proof.ts';
+import { findExisting, narrowingHint, publicKeyOf, refuseOwned } from './existing-object.ts';
+import { attributeProblem, kindOf, specText } from './expected-attributes.ts';
+import type { EncryptionCounter } from './gcm-limits.ts';
+import type { KeyCatalog, KeyVersion, ReplicaRemoval, TokenObject } from './key-catalog.ts';
+import { createSelfTestValue } from './key-self-test.ts';
 import { isInService } from './key-state.ts';
 import {
   type CreateKeyOptions,
   checkImportedNext,
   checkNewKey,
-  fits,
   type ImportKeyOptions,
-  type KeyPlace,
+  type NewKeyContext,
   type NewKeyRequest,
   nextKey,
-  refuseLacking,
-  replaceable,
+  requireAlgorithmSupport,
+  requireRotatable,
+  specSatisfies,
 } from './new-key-request.ts';
 import { tokensFor } from './regions/tokens-for-key.ts';
 import { holdersOf, isLost, type OtherBrokers } from './replicas.ts';
-import { makeObjects, type ObjectOnToken, removeObjects } from './replication.ts';
+import { createReplicas, type ObjectOnToken, removeObjects } from './replication.ts';
 import type { TokenKeys } from './token-keys.ts';
 import type { UnfinishedObjects } from './unfinished-objects.ts';
 
@@ -44,7 +44,7 @@ const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'
  */
 export class KeyAdministration {
   readonly #catalog: KeyCatalog;
-  readonly #place: KeyPlace;
+  readonly #place: NewKeyContext;
   readonly #keys: TokenKeys;
   readonly #encryptions: EncryptionCounter;
   readonly #onLogKey: () => Promise<void>;
@@ -134,18 +134,18 @@ export class KeyAdministration {
     tokens: readonly string[],
     algorithm = '',
   ): { readonly next: NewKeyRequest; readonly holders: readonly TokenAdapter[] } {
-    const newest = replaceable(this.#catalog, name, algorithm);
+    const newest = requireRotatable(this.#catalog, name, algorithm);
     const holders = tokensFor(name, this.#keys, tokens, () => holdersOf(newest, this.#keys));
     const next = nextKey(newest, algorithm);
-    refuseLacking(next, holders);
+    requireAlgorithmSupport(next, holders);
     return { next, holders };
   }
 
   /** Like `checkNext`, for the log key, which must exist. */
-  checkNextOfLog(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
+  checkNextLogKey(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
     const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
     const tokens = tokensFor(next.name, this.#keys, [token]);
-    refuseLacking(next, tokens);
+    requireAlgorithmSupport(next, tokens);
     return [next, tokens];
   }
 
@@ -153,8 +153,8 @@ export class KeyAdministration {
    * Like `prepareNext`, for the log key. Only log key rotation may call it, because that also signs a key list for the
    * new version.
    */
-  prepareNextOfLog(token: string): Promise<KeyVersion> {
-    return this.#serialize(() => this.#generate(...this.checkNextOfLog(token), 'pre-activation'));
+  prepareNextLogKey(token: string): Promise<KeyVersion> {
+    return this.#serialize(() => this.#generate(...this.checkNextLogKey(token), 'pre-activation'));
   }
 
   /**
@@ -173,7 +173,7 @@ export class KeyAdministration {
    *
    * @throws Failure REQUEST_INVALID if a configured token has that serial, or a key has no replica on it
    */
-  takeOff(tokenSerial: string, names: readonly string[]): Promise<TakenOff> {
+  takeOff(tokenSerial: string, names: readonly string[]): Promise<ReplicaRemoval> {
     return this.#serialize(async () => {
       const holder = this.#keys.tokenOf(tokenSerial);
       if (holder !== undefined)
@@ -223,7 +223,7 @@ export class KeyAdministration {
       request.name === this.#place.logKey
         ? [this.#logKeyToken(options.tokens)]
         : tokensFor(request.name, this.#keys, options.tokens);
-    refuseLacking(request, tokens);
+    requireAlgorithmSupport(request, tokens);
     return this.#generate(request, tokens, 'active');
   }
 
@@ -245,12 +245,12 @@ export class KeyAdministration {
     const made: TokenAdapter[] = [];
     let isMade = false;
     try {
-      const objects = await makeObjects(named, tokens, made);
+      const objects = await createReplicas(named, tokens, made);
       isMade = true;
       const version = await this.#adopt(
         { ...request, number },
         objects,
-        tokens.length > 1 && !isOnePerToken(request.spec) ? 'replicated' : 'created',
+        tokens.length > 1 && !needsKeyPerToken(request.spec) ? 'replicated' : 'created',
         state,
       );
       await this.#unfinished?.end(named);
@@ -314,7 +314,7 @@ export class KeyAdministration {
       refuseOwned(this.#catalog, token, attributes);
       const bits = attributes.spec.type === 'rsa' ? attributes.spec.modulusBits : 2048;
       const exact = { ...check(this.#place, options, bits), spec: attributes.spec };
-      if (!exact.algorithms.every((algorithm) => fits(attributes.spec, specFor(algorithm, bits))))
+      if (!exact.algorithms.every((algorithm) => specSatisfies(attributes.spec, specFor(algorithm, bits))))
         throw new Failure(
           'REQUEST_INVALID',
           `the object is ${specText(attributes.spec)}: ${exact.algorithms.join(', ')} does not fit it`,
@@ -345,11 +345,11 @@ export class KeyAdministration {
     const asIfFrom = request.name === this.#place.logKey ? 'created' : provenance;
     // Check the attributes of every object before using any of them.
     for (const { token, attributes } of made) {
-      const difference = objectionTo({ ...request, provenance: asIfFrom }, attributes);
+      const difference = attributeProblem({ ...request, provenance: asIfFrom }, attributes);
       if (difference !== undefined)
         throw new Failure(
           'KEY_UNUSABLE',
-          `${token.name}: ${difference}${wayOut(provenance, attributes, request.purpose)}`,
+          `${token.name}: ${difference}${narrowingHint(provenance, attributes, request.purpose)}`,
         );
     }
     const objects: TokenObject[] = [];
@@ -358,7 +358,7 @@ export class KeyAdministration {
         tokenSerial: token.info!.serial,
         ckaId: attributes.ckaId,
         publicKey: attributes.publicKey,
-        proof: await makeProof({ ...request, ...identity }, token, attributes, this.#encryptions),
+        proof: await createSelfTestValue({ ...request, ...identity }, token, attributes, this.#encryptions),
       });
     }
     const createdAt = new Date().toISOString();
@@ -389,7 +389,7 @@ export class KeyAdministration {
       this.#keys.forget(version);
       throw error;
     }
-    await this.#keys.bindVoided(version);
+    await this.#keys.bindIfMissing(version);
     return version;
   }
 

@@ -9,7 +9,7 @@ import type { Cluster } from '../state/cluster/cluster.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { KeyRows, type KeyStore, type KeyVersionRow, type RotationStep } from '../state/tables/key-rows.ts';
 import { sha256Text } from './algorithms.ts';
-import { fromRow, type KeyRestriction, keysNamedIn, restricted } from './catalog-rows.ts';
+import { fromRow, type KeyRestriction, keysNamedIn, withRestrictions } from './catalog-rows.ts';
 import { isCompromised, isInService, type KeyState } from './key-state.ts';
 
 export type Verification = 'always' | 'sampled' | 'never';
@@ -108,7 +108,7 @@ export class KeyCatalog {
         ...unsent.flatMap((call) => (call.method === 'restrict' ? [call.parameters] : [])),
         ...this.#unstored,
       ];
-      versions = (await this.#store.all(name)).map((row) => restricted(fromRow(row), pending));
+      versions = (await this.#store.all(name)).map((row) => withRestrictions(fromRow(row), pending));
       // Reread after a concurrent local change. A stale read could reactivate a compromised key.
     } while (this.#changes !== before);
     if (name === undefined) this.#byName.clear();
@@ -279,7 +279,7 @@ export class KeyCatalog {
   async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
     const { name, version, id } = current;
     const restriction = [name, version, to, new Date().toISOString()] as const;
-    const applied = restricted(this.find(name, version) ?? current, [restriction]);
+    const applied = withRestrictions(this.find(name, version) ?? current, [restriction]);
     await this.#writes.restrict({
       about: `key ${id} ${to}`,
       outcome: `${id} is ${to}`,
@@ -318,7 +318,7 @@ export class KeyCatalog {
    *
    * @param names key names; empty for all keys with a replica on the token
    */
-  async takeOff(tokenSerial: string, names: readonly string[]): Promise<TakenOff> {
+  async takeOff(tokenSerial: string, names: readonly string[]): Promise<ReplicaRemoval> {
     const isThere = ({ objects }: KeyVersion): boolean =>
       objects.some((object) => object.tokenSerial === tokenSerial);
     const concerned = this.all().filter(
@@ -332,7 +332,7 @@ export class KeyCatalog {
   }
 }
 
-export interface TakenOff {
+export interface ReplicaRemoval {
   readonly taken: readonly KeyVersion[];
   /** Versions whose last replica is on the token. */
   readonly kept: readonly KeyVersion[];

@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
-import { isOnePerToken } from '../../hsm-adapters/algorithms.ts';
+import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import type { CallKind, TokenFault } from '../../test/fakes/fake-token.ts';
 import { callerOf, callFor, failureOf, KeyUseFixture } from '../../test/fakes/key-use-fixture.ts';
 import { AuditError } from '../audit/entry/entry.ts';
@@ -56,13 +56,13 @@ describe('a key that is made', () => {
         state: 'active',
         verify: 'always',
         decryptOnly: false,
-        provenance: isOnePerToken(version.spec) ? 'created' : 'replicated',
+        provenance: needsKeyPerToken(version.spec) ? 'created' : 'replicated',
       });
       expect(fixture.keys.bindings(version.id)).toHaveLength(2);
       expect(new KeyRows(fixture.store).all()).toHaveLength(1);
       expect(fixture.tokens.map((token) => token.openTransports)).toEqual([0, 0]);
       const keys = new Set(version.objects.map(({ publicKey }) => Buffer.from(publicKey).toString('hex')));
-      expect(keys.size).toBe(isOnePerToken(version.spec) ? 2 : 1);
+      expect(keys.size).toBe(needsKeyPerToken(version.spec) ? 2 : 1);
     },
   );
 

@@ -42,13 +42,13 @@ export function isInService(state: KeyState): boolean {
 }
 
 /** True if the version is permanently out of use. Tokens are searched for it only to destroy it. */
-export function isGivenUp(state: KeyState): boolean {
+export function isDestroyedOrDestroying(state: KeyState): boolean {
   return state === 'destroying' || state === 'destroyed';
 }
 
 /** True if verifiers must drop the version's public key. */
 export function isWithdrawn(state: KeyState): boolean {
-  return isCompromised(state) || state === 'destroy-scheduled' || isGivenUp(state);
+  return isCompromised(state) || state === 'destroy-scheduled' || isDestroyedOrDestroying(state);
 }
 
 export function isCompromised(state: KeyState): boolean {

@@ -3,7 +3,7 @@
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import {
   type Algorithm,
-  currentName,
+  canonicalAlgorithmName,
   type KeyPurpose,
   type KeySpec,
   parseAlgorithm,
@@ -74,7 +74,7 @@ export interface NewKeyRequest {
 const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
 
 /** The existing keys that a request is validated against. */
-export interface KeyPlace {
+export interface NewKeyContext {
   readonly catalog: Pick<KeyCatalog, 'versions'>;
   /** The name of the key that signs checkpoints. It is the only reserved name that an operator may create. */
   readonly logKey: string;
@@ -88,7 +88,7 @@ export interface KeyPlace {
  * @throws Failure REQUEST_INVALID
  */
 export function checkNewKey(
-  { catalog, logKey, isLogKeyLost }: KeyPlace,
+  { catalog, logKey, isLogKeyLost }: NewKeyContext,
   options: KeyOptions,
   modulusBits: number,
 ): NewKeyRequest {
@@ -114,12 +114,16 @@ export function checkNewKey(
 }
 
 /**
- * Returns the version to copy settings from (see `modelOf`), after checking that the key can have a next version.
+ * Returns the version to copy settings from (see `templateVersion`), after checking that the key can have a next version.
  *
  * @throws Failure REQUEST_INVALID if the key does not exist or is reserved; CONFLICT if it already has a next version
  */
-export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string, algorithm = ''): KeyVersion {
-  const newest = modelOf(catalog.versions(name), algorithm);
+export function requireRotatable(
+  catalog: Pick<KeyCatalog, 'versions'>,
+  name: string,
+  algorithm = '',
+): KeyVersion {
+  const newest = templateVersion(catalog.versions(name), algorithm);
   if (newest === undefined || isReservedKeyName(name)) throw invalid('there is no such workload key');
   if (newest.state === 'pre-activation')
     throw new Failure('CONFLICT', `${newest.id} is prepared already, and not active yet`);
@@ -131,7 +135,7 @@ export function replaceable(catalog: Pick<KeyCatalog, 'versions'>, name: string,
  * was rolled back or abandoned, it returns the active version instead, so the other algorithm is used again only if
  * `algorithm` names it. With no active version, it uses the last one that had `algorithm`.
  */
-export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
+export function templateVersion(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
   const newest = versions.at(-1);
   const inUse =
     versions.findLast(({ state }) => state === 'active') ??
@@ -145,14 +149,14 @@ export function modelOf(versions: readonly KeyVersion[], algorithm = ''): KeyVer
 /**
  * Validates importing an existing object or a wrapped key as a key's next version.
  *
- * @throws Failure see `replaceable`; REQUEST_INVALID if its algorithms differ from the key's
+ * @throws Failure see `requireRotatable`; REQUEST_INVALID if its algorithms differ from the key's
  */
 export function checkImportedNext(
-  { catalog }: Pick<KeyPlace, 'catalog'>,
+  { catalog }: Pick<NewKeyContext, 'catalog'>,
   options: KeyOptions,
   modulusBits: number,
 ): NewKeyRequest {
-  const { id, name, algorithms, verify, rawSigning, decryptOnly } = replaceable(catalog, options.key);
+  const { id, name, algorithms, verify, rawSigning, decryptOnly } = requireRotatable(catalog, options.key);
   const settings = settingsFrom({ ...options, verify: options.verify || verify, rawSigning }, modulusBits);
   // An imported AES key is decrypt-only. That is acceptable if the key already is, as after a restore.
   if (settings.spec.type === 'aes' && !decryptOnly)
@@ -171,7 +175,7 @@ export function checkImportedNext(
 export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
   const { name, purpose, algorithms, spec, verify, rawSigning } = newest;
   const same = { name, purpose, algorithms, spec, verify, rawSigning };
-  if (algorithm === '' || algorithms.some((one) => one === currentName(algorithm))) return same;
+  if (algorithm === '' || algorithms.some((one) => one === canonicalAlgorithmName(algorithm))) return same;
   if (purpose !== 'sign') throw invalid('only a signing key can switch to another algorithm');
   const modulusBits = spec.type === 'rsa' ? spec.modulusBits : 2048;
   // Reset `verify`, because the new algorithm may not allow `sampled` or `never`.
@@ -226,7 +230,7 @@ function settingsFrom(options: Omit<KeyOptions, 'key'>, modulusBits: number): Om
 }
 
 /** True if an existing object suits the algorithm. A MAC key may be longer than the hash, but not shorter. */
-export function fits(found: KeySpec, needed: KeySpec): boolean {
+export function specSatisfies(found: KeySpec, needed: KeySpec): boolean {
   switch (needed.type) {
     case 'hmac':
       return found.type === 'hmac' && found.bytes >= needed.bytes;
@@ -246,7 +250,7 @@ export function fits(found: KeySpec, needed: KeySpec): boolean {
 }
 
 /** @throws Failure OPERATION_UNSUPPORTED if a token lacks one of the key's algorithms */
-export function refuseLacking(
+export function requireAlgorithmSupport(
   { algorithms }: Pick<NewKeyRequest, 'algorithms'>,
   tokens: readonly TokenAdapter[],
 ): void {

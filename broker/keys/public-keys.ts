@@ -2,7 +2,7 @@
 
 import { everyObject, type KeyCatalog, type KeyVersion, type TokenObject } from './key-catalog.ts';
 
-export interface SeveralKeys {
+export interface PerTokenKeys {
   /** `name#version`. */
   readonly id: string;
   /** SubjectPublicKeyInfo, DER. */
@@ -15,7 +15,7 @@ export function distinctPublicKeys(version: KeyVersion): readonly Uint8Array[] {
 }
 
 /** Returns the versions that have a different key pair on each token. */
-export function severalKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly SeveralKeys[] {
+export function perTokenKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly PerTokenKeys[] {
   return catalog.all().flatMap((version) => {
     const publicKeys = distinctPublicKeys(version);
     return publicKeys.length < 2 ? [] : [{ id: version.id, publicKeys }];

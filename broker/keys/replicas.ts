@@ -3,7 +3,7 @@
 import { isServing, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { everyObject, type KeyVersion } from './key-catalog.ts';
-import { isGivenUp } from './key-state.ts';
+import { isDestroyedOrDestroying } from './key-state.ts';
 import type { TokenKeys } from './token-keys.ts';
 
 type ReplicaState =
@@ -50,7 +50,7 @@ export function replicasOf(version: KeyVersion, keys: ProvenKeys): readonly Repl
         return { ...object, state: 'gone', why: 'no configured token has this serial' };
       if (!isServing(token)) return { ...object, state: 'away', why: whyAway(token) };
       if (bindings.some((binding) => binding.token === token)) return { ...object, state: 'live', why: '' };
-      const why = isGivenUp(version.state)
+      const why = isDestroyedOrDestroying(version.state)
         ? `the version is ${version.state}`
         : (keys.report(token).unusable.get(version.id) ?? 'it has not passed its self-test there yet');
       return { ...object, state: 'unusable', why };
@@ -73,7 +73,7 @@ export function isLost(
   keys: ProvenKeys & Pick<TokenKeys, 'isRefuted' | 'tokens'>,
 ): boolean {
   // Tokens are no longer searched for a destroyed version.
-  if (isGivenUp(version.state)) return true;
+  if (isDestroyedOrDestroying(version.state)) return true;
   // A token never logged in to under its current name and label has an unknown serial, so it might hold the key.
   if (keys.tokens.some(({ knownSerial }) => knownSerial === undefined)) return false;
   return replicasOf(version, keys).every(
@@ -100,21 +100,21 @@ function tokenInPlaceOf(serial: string, keys: Tokens): TokenAdapter | undefined 
 }
 
 /** Returns the configured tokens that hold the version, or that replaced a device that held it. */
-export function placesOf(version: KeyVersion, keys: Tokens): readonly TokenAdapter[] {
+export function tokensOfVersion(version: KeyVersion, keys: Tokens): readonly TokenAdapter[] {
   return [
     ...new Set(everyObject(version).flatMap(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) ?? [])),
   ];
 }
 
 /**
- * Returns the tokens from `placesOf` that are known to lack the version: the device was replaced, or the object is
+ * Returns the tokens from `tokensOfVersion` that are known to lack the version: the device was replaced, or the object is
  * missing or wrong.
  */
-export function lostOn(
+export function tokensMissingVersion(
   version: KeyVersion,
   keys: Tokens & Pick<TokenKeys, 'isRefuted'>,
 ): readonly TokenAdapter[] {
-  return placesOf(version, keys).filter(
+  return tokensOfVersion(version, keys).filter(
     (token) =>
       keys.isRefuted(token, version.id) ||
       !version.objects.some(({ tokenSerial }) => tokenSerial === token.knownSerial),
@@ -128,7 +128,7 @@ export function lostOn(
  */
 export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
   const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
-  if (gone === undefined) return placesOf(version, keys).map(({ name }) => name);
+  if (gone === undefined) return tokensOfVersion(version, keys).map(({ name }) => name);
   throw new Failure(
     'CONFLICT',
     `${version.id} has a replica on a token with serial ${gone.tokenSerial}, which is not configured: remove that token's replicas, or name the tokens`,

@@ -11,7 +11,7 @@ import {
   type ObjectAttributes,
   type TokenAdapter,
 } from '../../hsm-adapters/adapter.ts';
-import { isOnePerToken } from '../../hsm-adapters/algorithms.ts';
+import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { kindOf } from './expected-attributes.ts';
 
 /** An object's attributes, as read back from its token. */
@@ -24,13 +24,13 @@ export interface ObjectOnToken {
  * Creates the object on every token, in order. Appends each token to `touched` first, so that the caller can clean up
  * after a failure.
  */
-export async function makeObjects(
+export async function createReplicas(
   object: NewObject,
   tokens: readonly TokenAdapter[],
   touched: TokenAdapter[],
 ): Promise<readonly ObjectOnToken[]> {
   const [source, ...others] = tokens as [TokenAdapter, ...TokenAdapter[]];
-  if (others.length === 0 || isOnePerToken(object.spec)) {
+  if (others.length === 0 || needsKeyPerToken(object.spec)) {
     const objects = [];
     for (const token of tokens) {
       touched.push(token);

@@ -9,10 +9,10 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
 import type { Log } from '../common/telemetry/log.ts';
-import { type Examined, examineObject, recordProof } from './examine-object.ts';
-import type { EncryptionCounter } from './gcm-uses.ts';
+import { auditSelfTest, type Examined, examineObject } from './examine-object.ts';
+import type { EncryptionCounter } from './gcm-limits.ts';
 import type { KeyCatalog, KeyVersion, TokenObject } from './key-catalog.ts';
-import { isGivenUp } from './key-state.ts';
+import { isDestroyedOrDestroying } from './key-state.ts';
 import { Regions } from './regions/regions.ts';
 
 /** A key version on one token, verified since the last login. */
@@ -33,13 +33,13 @@ interface TokenKeysState {
   generation: number;
   /** Serializes binding. Work for a new login waits until the previous login's work has stopped. */
   work: Promise<void>;
-  /** The number of `proveAll` runs in progress. */
+  /** The number of `selfTestAll` runs in progress. */
   rounds: number;
   readonly refs: Map<string, Omit<Binding, 'token'>>;
   readonly unusable: Map<string, string>;
   /** The unusable keys whose self-test hit a transient token error, and so had no result. */
   readonly unproven: Set<string>;
-  /** The key at which the last `proveAgain` stopped. The next run starts after it. */
+  /** The key at which the last `retrySelfTests` stopped. The next run starts after it. */
   endedWith: string | undefined;
 }
 
@@ -54,8 +54,8 @@ interface TokenKeysOptions {
   readonly onChange: () => void;
 }
 
-/** How often to call `proveAgain`. */
-export const PROVE_AGAIN_MS = 5000;
+/** How often to call `retrySelfTests`. */
+export const SELF_TEST_RETRY_MS = 5000;
 let nextRound = 1;
 
 /**
@@ -133,7 +133,7 @@ export class TokenKeys {
    * Retries self-tests that hit a transient token error, which would otherwise leave those keys unusable until the next
    * login. Another such error ends the token's run, and the next run starts with the remaining keys.
    */
-  proveAgain(): void {
+  retrySelfTests(): void {
     for (const [token, state] of this.#states) {
       if (state.unproven.size === 0 || !isServing(token)) continue;
       const { generation } = state;
@@ -155,7 +155,7 @@ export class TokenKeys {
   }
 
   /** Finds and self-tests every key on a logged-in token. Keys that are already verified stay in use meanwhile. */
-  proveAll(token: TokenAdapter): Promise<void> {
+  selfTestAll(token: TokenAdapter): Promise<void> {
     const state = this.#states.get(token);
     if (state === undefined) return Promise.resolve();
     const { generation } = state;
@@ -171,7 +171,11 @@ export class TokenKeys {
    * @param has references to skip; each one that passes is added
    * @returns the first failure, if any
    */
-  async proveIn(token: TokenAdapter, worker: TokenAdapter, has: Set<number>): Promise<string | undefined> {
+  async selfTestInWorker(
+    token: TokenAdapter,
+    worker: TokenAdapter,
+    has: Set<number>,
+  ): Promise<string | undefined> {
     const refs = this.#states.get(token)?.refs;
     const round = nextRound++;
     for (const [key, bound] of [...(refs ?? [])]) {
@@ -183,7 +187,7 @@ export class TokenKeys {
         examined.finding !== undefined || isDeepStrictEqual(examined.bound, bound)
           ? examined.finding
           : 'it permits other mechanisms than before';
-      await recordProof(worker, version, finding, this.#options);
+      await auditSelfTest(worker, version, finding, this.#options);
       if (finding === undefined) has.add(bound.object);
       // Ignore a key that was destroyed meanwhile.
       else if (refs?.has(key) === true) return `${key}: ${finding}`;
@@ -199,7 +203,7 @@ export class TokenKeys {
    * Finds and self-tests one catalog object now, ignoring earlier results. Returns false if it fails or the token does
    * not respond.
    */
-  async proveNow(version: KeyVersion, object: TokenObject): Promise<boolean> {
+  async selfTestNow(version: KeyVersion, object: TokenObject): Promise<boolean> {
     const token = this.tokenOf(object.tokenSerial);
     if (token === undefined || !isLoggedIn(token)) return false;
     const isProven = await this.#bindOne(token, this.#states.get(token)!, version, object);
@@ -211,7 +215,7 @@ export class TokenKeys {
   async examine(token: TokenAdapter, version: KeyVersion, object: TokenObject): Promise<Examined> {
     const examined = await examineObject(token, version, object, this.#options);
     if (examined.finding === undefined) token.administration.release(examined.bound.object);
-    await recordProof(token, version, examined.finding, this.#options);
+    await auditSelfTest(token, version, examined.finding, this.#options);
     return examined;
   }
 
@@ -266,7 +270,7 @@ export class TokenKeys {
    * Rebinds a newly cataloged version on tokens that logged in during the catalog write. Such a login dropped the
    * binding and could not find the version.
    */
-  async bindVoided(version: KeyVersion): Promise<void> {
+  async bindIfMissing(version: KeyVersion): Promise<void> {
     for (const object of version.objects) {
       const token = this.tokenOf(object.tokenSerial);
       const state = token === undefined ? undefined : this.#states.get(token);
@@ -300,7 +304,7 @@ export class TokenKeys {
       state.unusable.clear();
       state.unproven.clear();
       this.#rebuild();
-      void this.proveAll(token);
+      void this.selfTestAll(token);
       return;
     }
     this.#options.onChange();
@@ -325,7 +329,7 @@ export class TokenKeys {
     for (const version of this.#options.catalog.all()) {
       if (state.generation !== generation || token.loginGeneration !== generation) return;
       const object = version.objects.find((candidate) => candidate.tokenSerial === serial);
-      if (object === undefined || isGivenUp(version.state)) continue;
+      if (object === undefined || isDestroyedOrDestroying(version.state)) continue;
       await this.#bindOne(token, state, version, object, round);
       this.#rebuild();
     }
@@ -344,7 +348,7 @@ export class TokenKeys {
     // A result from an earlier login does not apply to this one.
     const isCurrent = state.generation === generation;
     if (isCurrent) this.#applyResult(token, state, version.id, examined);
-    await recordProof(token, version, examined.finding, this.#options);
+    await auditSelfTest(token, version, examined.finding, this.#options);
     return isCurrent && examined.finding === undefined;
   }
 

@@ -9,8 +9,8 @@
 import { readFile, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
+import { auditedChange } from '../audit/entry/audited-change.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
-import { recordedChange } from '../audit/entry/recorded-change.ts';
 import { namingFullDisk } from '../common/errors/disk-full.ts';
 import { asFailure } from '../common/errors/failure.ts';
 import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
@@ -133,7 +133,7 @@ export class UnfinishedObjects {
     if (catalog.find(key, version) === undefined && (await catalog.nextNumber(key)) > version)
       return `the audit log knows that version, so it may have been used; ${BY_HAND}`;
     const detail = { token: serial, version, ckaId };
-    await recordedChange(
+    await auditedChange(
       audit,
       { kind: 'token', subject: 'lastmile', operation: 'remove-unfinished', key, decision: 'allow', detail },
       () => token.administration.destroy({ ckaId, kind }),

@@ -1,13 +1,13 @@
 /** Prepares a request's content for approvers, who must see all of it in a form that cannot mislead them. */
 
-import type { ActContent } from '../approvals/request/act.ts';
-import { timelessFacts } from '../approvals/request/facts-for-approvers.ts';
-import type { Petition } from '../approvals/request/petition.ts';
+import type { ApprovalContent } from '../approvals/request/approval-request.ts';
+import type { ApprovalRequirement } from '../approvals/request/approval-requirement.ts';
+import { factsWithoutTimestamps } from '../approvals/request/facts-for-approvers.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { sha256Text } from '../keys/algorithms.ts';
-import type { Content } from './request-form.ts';
+import type { Content } from './request-validation.ts';
 
-export type ContentForApprovers = Pick<Petition, 'content' | 'attachment'>;
+export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'attachment'>;
 
 /** For operations that have no content to show. */
 export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
@@ -22,8 +22,8 @@ const MAX_SHOWN_BYTES = 16 * 1024;
 export function contentForApprovers({ kind, bytes }: Content): ContentForApprovers {
   const sha256 = sha256Text(bytes);
   if (kind === 'digest') return { content: { kind: 'not-shown', sha256, bytes: bytes.length } };
-  const text = readable(bytes);
-  const content: ActContent | undefined =
+  const text = asDisplayableText(bytes);
+  const content: ApprovalContent | undefined =
     text === undefined ? undefined : { kind: 'message', text, sha256, bytes: bytes.length };
   if (content !== undefined && Buffer.byteLength(JSON.stringify(content)) <= MAX_SHOWN_BYTES)
     return { content };
@@ -32,9 +32,9 @@ export function contentForApprovers({ kind, bytes }: Content): ContentForApprove
 
 /** Shows the content of a typed request without its timestamps. The lifetime is included but the start time is not. */
 export function factsForApprovers(type: string, content: object): ContentForApprovers {
-  const text = canonicalize(timelessFacts(type, content));
+  const text = canonicalize(factsWithoutTimestamps(type, content));
   const sha256 = sha256Text(Buffer.from(text));
-  const shown: ActContent = { kind: 'shown', type, text, sha256 };
+  const shown: ApprovalContent = { kind: 'shown', type, text, sha256 };
   if (Buffer.byteLength(JSON.stringify(shown)) <= MAX_SHOWN_BYTES) return { content: shown };
   const attachment = Buffer.from(text);
   return { content: { kind: 'attached', sha256, bytes: attachment.length }, attachment };
@@ -44,7 +44,7 @@ export function factsForApprovers(type: string, content: object): ContentForAppr
  * Decodes UTF-8. Returns undefined if the bytes are invalid, or if a terminal or browser could display them
  * misleadingly.
  */
-export function readable(bytes: Uint8Array): string | undefined {
+export function asDisplayableText(bytes: Uint8Array): string | undefined {
   try {
     const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
     // Matches control and format characters, including bidirectional overrides, except line endings and tabs.

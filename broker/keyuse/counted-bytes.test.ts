@@ -1,5 +1,5 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
-import type { KeyUseQuestion, PolicySet } from '../../policy/decision.ts';
+import type { KeyUseQuery, PolicySet } from '../../policy/decision.ts';
 import { OPERATIONS, type Operation } from '../../policy/operations.ts';
 import { CertificateFixture, NONE, NOW, ROOT, SELF } from '../../test/fakes/certificate-fixture.ts';
 import {
@@ -24,7 +24,7 @@ const PAYLOAD = Buffer.from('any payload');
 
 let fixture: KeyUseFixture;
 /** What policy was asked, in turn. */
-let asked: KeyUseQuestion[];
+let asked: KeyUseQuery[];
 beforeEach(() => {
   fixture = new KeyUseFixture();
   asked = [];
@@ -33,7 +33,7 @@ rules:
   - { id: all, workloads: ["${API}"], keys: ["app/**"], operations: [${OPERATIONS.filter((one) => one !== 'random').join(', ')}] }
   - { id: random, workloads: ["${API}"], operations: [random] }
 `);
-  const decide = (question: KeyUseQuestion) => {
+  const decide = (question: KeyUseQuery) => {
     asked.push(question);
     return policy.decide(question);
   };

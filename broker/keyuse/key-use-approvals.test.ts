@@ -9,7 +9,7 @@ import {
   policyOf,
 } from '../../test/fakes/key-use-fixture.ts';
 import { ANNA, BEN, PEOPLE } from '../../test/fakes/quorum-policy.ts';
-import type { Approvals, ApprovalUse } from '../approvals/request/petition.ts';
+import type { Approvals, ApprovalUse } from '../approvals/request/approval-requirement.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { Call } from './idempotency/call.ts';
 
@@ -46,7 +46,7 @@ class OneUse implements Approvals {
     });
   }
 
-  takenBefore(): Promise<never> {
+  revalidateUse(): Promise<never> {
     return Promise.reject(new Failure('APPROVAL_REQUIRED', 'nothing was taken before'));
   }
 
@@ -116,7 +116,7 @@ class NobodyVotes implements Approvals {
     );
   }
 
-  takenBefore(): Promise<never> {
+  revalidateUse(): Promise<never> {
     return Promise.reject(new Failure('APPROVAL_REQUIRED', 'nothing was taken before'));
   }
 

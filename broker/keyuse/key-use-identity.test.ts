@@ -1,6 +1,6 @@
 import { decodeJwt } from 'jose';
 import { afterEach, beforeEach, expect, it } from 'vitest';
-import { questionOf } from '../../policy/decide/explain-question.ts';
+import { buildExplainQuery } from '../../policy/decide/explain-query.ts';
 import { diffPolicies } from '../../policy/diff/diff.ts';
 import { loadCases, runCases } from '../../policy/replay/cases.ts';
 import { Simulation } from '../../policy/replay/replay.ts';
@@ -9,9 +9,9 @@ import { type Person, SETTLE } from '../../test/fakes/approval-fixture.ts';
 import { ANNA, actingFor, appraised, BEN, withCredential } from '../../test/fakes/attested.ts';
 import { callerOf, failureOf, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { RepeatFixture } from '../../test/fakes/repeat-fixture.ts';
-import { checkUse } from '../approvals/audit/logged-use.ts';
-import { parseAct, renderAct } from '../approvals/request/act.ts';
-import { noticeOf } from '../approvals/views/approval-view.ts';
+import { verifyApprovalUse } from '../approvals/audit/logged-use.ts';
+import { parseApprovalRequest, renderApprovalRequest } from '../approvals/request/approval-request.ts';
+import { approvalNotificationOf } from '../approvals/views/approval-view.ts';
 import type { Caller } from '../identity/caller.ts';
 import { Call } from './idempotency/call.ts';
 
@@ -110,7 +110,9 @@ it('approvers see and sign subject and prior actors, and their approval serves f
   const agent = agentOf(ANNA, ['planner']);
   const id = await approvalFor(agent);
   const { document } = (await fixture.approvals.get(id, { approver: 'alice' }))!;
-  expect(renderAct(parseAct(document))).toContain(`acting for: ${ANNA}\nvia:        planner\n`);
+  expect(renderApprovalRequest(parseApprovalRequest(document))).toContain(
+    `acting for: ${ANNA}\nvia:        planner\n`,
+  );
   await fixture.approve(id);
   for (const other of [agentOf(BEN, ['planner']), agentOf(ANNA)])
     expect(await approvalFor(other)).not.toBe(id);
@@ -121,7 +123,7 @@ it('approvers see and sign subject and prior actors, and their approval serves f
   const votes = entries.filter(({ entry }) => entry.operation === 'Approvals.Approve');
   const problems = async (attested: unknown) =>
     (
-      await checkUse({
+      await verifyApprovalUse({
         use: { ...use, entry: { ...use.entry, attested } },
         votes,
         origin: fixture.log.origin,
@@ -145,7 +147,9 @@ it('a rejection for one subject neither pauses another nor tells them why', asyn
 it('a notice of an approval names the subject', async () => {
   const approval = await approvalFor(agentOf(ANNA));
   const view = (await fixture.approvals.get(approval, { approver: 'alice' }))!;
-  expect(noticeOf({ approval, kind: 'opened', at: 0 }, view)).toMatchObject({ onBehalfOf: ANNA });
+  expect(approvalNotificationOf({ approval, kind: 'opened', at: 0 }, view)).toMatchObject({
+    onBehalfOf: ANNA,
+  });
 });
 
 it("a JWT gets the `nbf` that the subject's rule asks for", async () => {
@@ -200,8 +204,9 @@ it("explain and test take a described identity, and the broker's explain knows t
       facts: '',
       identity,
     };
-    return (await fixture.keyUse.foresight.foresee(questionOf(asked, { nowMs: Date.now(), doubtMs: 0 })))
-      .refusals;
+    return (
+      await fixture.keyUse.foresight.foresee(buildExplainQuery(asked, { nowMs: Date.now(), doubtMs: 0 }))
+    ).refusals;
   };
   await sign(agentOf(ANNA), 'mail');
   expect(await explain(`subject: {id: "${BEN}"}`)).toEqual([]);

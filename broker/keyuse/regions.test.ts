@@ -5,7 +5,7 @@ import { diffPolicies } from '../../policy/diff/diff.ts';
 import type { FakeToken } from '../../test/fakes/fake-token.ts';
 import { API, callerOf, callFor, KeyUseFixture, policyOf } from '../../test/fakes/key-use-fixture.ts';
 import { Regions } from '../keys/regions/regions.ts';
-import { lossesOf } from '../keys/tokens/loss-of-token.ts';
+import { tokenLossImpact } from '../keys/tokens/token-loss-impact.ts';
 import { residencyWarnings } from '../server/status/token-warnings.ts';
 
 let fixture: KeyUseFixture;
@@ -100,9 +100,9 @@ describe('of a key that is everywhere', () => {
 
   test('a token outside its residency does not make up for the last one within', () => {
     const sources = { ...fixture, tokenLoad: () => ({ serviceMs: 1 }) };
-    expect(lossesOf(sources).get(us)!.soleKeys).toEqual([]);
+    expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual([]);
     inForce('', 'us');
-    expect(lossesOf(sources).get(us)!.soleKeys).toEqual(['app/k#1']);
+    expect(tokenLossImpact(sources).get(us)!.soleKeys).toEqual(['app/k#1']);
   });
 
   test('its next version is made at home', async () => {

@@ -3,7 +3,7 @@
  * and calls these steps in this order:
  *
  *     use         captures the caller, the operation and the time
- *     wellFormed  validates the request and revalidates the caller
+ *     validateRequest  validates the request and revalidates the caller
  *     permit      evaluates the policy, then checks the key (`admit` does the same and handles retries)
  *     consume     reserves limits and approvals (called by `perform`)
  *     perform     runs the operation on a token, calling `recheck` before each send, and checks the result
@@ -29,12 +29,17 @@
  */
 
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
-import { currentName } from '../../hsm-adapters/algorithms.ts';
-import { type Circumstances, type Decision, type PolicySet, RAW_REFUSED } from '../../policy/decision.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
+import {
+  type Decision,
+  type DecisionInputs,
+  type PolicySet,
+  RAW_SIGNING_DENIED,
+} from '../../policy/decision.ts';
 import { MIN_FRESHNESS_MS } from '../../policy/load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../../policy/names/key-name.ts';
 import { hostOfPeer } from '../../policy/names/peer-address.ts';
-import { deniedWords } from '../../policy/replay/explained.ts';
+import { describeRuleDenial } from '../../policy/replay/explain.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
 import { isWorthAnotherAttempt, toFailure } from '../common/errors/adapter-failure.ts';
@@ -42,7 +47,7 @@ import { ciphertextRejected, denied, Failure } from '../common/errors/failure.ts
 import type { Log } from '../common/telemetry/log.ts';
 import type { Caller } from '../identity/caller.ts';
 import { actsFor, identityFacts } from '../identity/caller-facts.ts';
-import type { Standing } from '../identity/standing.ts';
+import type { CallerValidator } from '../identity/caller-validator.ts';
 import type { KeyConsumers } from '../keys/consumers/key-consumers.ts';
 import { catalogEntryOf, type KeyCatalog } from '../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.ts';
@@ -51,36 +56,50 @@ import { Quarantine } from '../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../keys/tokens/token-pool.ts';
 import { type Freshness, staleView } from '../state/cluster/freshness.ts';
 import type { Freezes } from '../state/freezes.ts';
+import { type AuthoriseRetry, CachedUse, UseSnapshots } from './cached-use.ts';
 import { type ContentForApprovers, nothingToShow } from './content-for-approvers.ts';
-import { type Consumed, NothingConsumed } from './enforcement/consumed.ts';
-import type { Consumption, Costs } from './enforcement/consumption.ts';
+import type { Enforcer, ReservationRequest } from './enforcement/enforcer.ts';
+import { EmptyReservation, type UseReservation } from './enforcement/reservation.ts';
 import { GuardedToken } from './guarded-token.ts';
 import type { Call } from './idempotency/call.ts';
-import type { Released, RequestUse } from './idempotency/request-use.ts';
-import { fittingAlgorithm, isNamed, isOpening, noneInUse, stateObjection } from './key-fitness.ts';
-import { type HandOut, Release, SharedGrounds } from './release.ts';
+import type { RepeatableResult, RetryState } from './idempotency/retry-state.ts';
+import {
+  checkKeyState,
+  isDecrypting,
+  isVersionPinned,
+  noActiveVersion,
+  resolveKeyAlgorithm,
+} from './key-checks.ts';
 import { SuccessorWait } from './successor-wait.ts';
-import { TokenReach } from './token-reach.ts';
+import { TokenRegionFilter } from './token-region-filter.ts';
 import {
   type Intent,
-  isPlain,
   type KeyPermitted,
-  type Objecting,
+  needsNoEnforcement,
   type Performed,
   type Permitted,
+  type RefusalHandler,
   Refused,
-  type Run,
+  type ReservedUse,
+  type TokenOperation,
   type Use,
-  type Work,
 } from './use.ts';
-import { attempt, DENIALS, entryOf, performedOf, seen, subjectOf, withHistory } from './use-entry.ts';
+import {
+  baseUseEntry,
+  DENIALS,
+  decisionInputs,
+  describeAttempt,
+  performedOf,
+  permittedUseEntry,
+  withEarlierAttempts,
+} from './use-entry.ts';
 
 /** Operations that take no key name, because they cover every key that the caller may use. */
 const KEYLESS_OPERATIONS: ReadonlySet<string | undefined> = new Set(['list-keys', 'watch-keys']);
 
-export interface StepsOptions {
+export interface KeyUseStepsOptions {
   readonly policy: () => PolicySet;
-  readonly standing: Standing;
+  readonly standing: CallerValidator;
   readonly catalog: KeyCatalog;
   readonly minDecrypt: Pick<MinDecryptVersions, 'objection'>;
   readonly keys: TokenKeys;
@@ -90,7 +109,7 @@ export interface StepsOptions {
   readonly freshness?: Freshness | undefined;
   readonly audit: AuditLog;
   readonly sinks?: { readonly isStoppingKeyUse: boolean };
-  readonly consumption: Consumption;
+  readonly consumption: Enforcer;
   readonly consumers: KeyConsumers;
   /** The broker's wall-clock time and its uncertainty, both in milliseconds. */
   readonly clock: { now(): number; doubtMs(): number };
@@ -99,17 +118,17 @@ export interface StepsOptions {
   readonly log: Log;
 }
 
-export class Steps {
-  readonly #options: StepsOptions;
+export class KeyUseSteps {
+  readonly #options: KeyUseStepsOptions;
   readonly #quarantine: Quarantine;
   readonly #successors: SuccessorWait;
-  readonly #regions: TokenReach;
-  readonly #snapshots = new SharedGrounds();
+  readonly #regions: TokenRegionFilter;
+  readonly #snapshots = new UseSnapshots();
 
-  constructor(options: StepsOptions) {
+  constructor(options: KeyUseStepsOptions) {
     this.#options = options;
     this.#quarantine = new Quarantine(options.audit, options.log);
-    this.#regions = new TokenReach(options.keys, options.policy);
+    this.#regions = new TokenRegionFilter(options.keys, options.policy);
     this.#successors = new SuccessorWait(options.catalog);
   }
 
@@ -128,18 +147,18 @@ export class Steps {
     use.call.trace?.enter('entry');
     try {
       await audit.appendRefusal({
-        ...subjectOf(use, generation(), 'deny'),
+        ...baseUseEntry(use, generation(), 'deny'),
         reason: failure.reason,
         performed: 'no',
         rule: decision?.rule ?? '',
         policy: decision?.policyHash ?? policy().hash,
-        inputs: { ...seen(use), ...notes },
+        inputs: { ...decisionInputs(use), ...notes },
       });
     } catch (error) {
       return auditFailure(error, 'no');
     }
     use.call.trace?.recorded();
-    return this.#successors.whenDue(use, failure);
+    return this.#successors.delayUntilActive(use, failure);
   }
 
   /** Creates the `Use` for a request, which fixes the caller, the operation and the time that the policy sees. */
@@ -181,7 +200,11 @@ export class Steps {
    * @param onRefusal receives each refusal. The default throws it; a dry run collects it and continues.
    * @throws Refused, or Failure if the audit log cannot be written
    */
-  wellFormed(use: Use, problem: () => string | undefined, onRefusal: Objecting = throwRefusal): void {
+  validateRequest(
+    use: Use,
+    problem: () => string | undefined,
+    onRefusal: RefusalHandler = throwRefusal,
+  ): void {
     const text =
       use.key === '' && use.operation !== 'random' && !KEYLESS_OPERATIONS.has(use.recordedAs)
         ? 'key name is missing'
@@ -201,7 +224,7 @@ export class Steps {
    *
    * @throws Refused
    */
-  decide(use: Use, onRefusal: Objecting = throwRefusal): Decision {
+  decide(use: Use, onRefusal: RefusalHandler = throwRefusal): Decision {
     const decision = this.#evaluate(use, use.circumstances, this.viewAgeMs);
     if (decision.effect === 'deny') {
       const ifFresh = this.#decisionIfFresh(use, use.circumstances);
@@ -210,7 +233,7 @@ export class Steps {
         return decision;
       }
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
-      const operatorDetail = deniedWords(decision.rule, decision.missing);
+      const operatorDetail = describeRuleDenial(decision.rule, decision.missing);
       onRefusal(
         new Refused(use, denied({ ...decision, missing }), decision, missing && { missing }, operatorDetail),
       );
@@ -226,21 +249,21 @@ export class Steps {
    * @throws Refused
    */
   permit(use: Use, wanted: number): KeyPermitted;
-  permit(use: Use, wanted: number, onRefusal: Objecting): KeyPermitted | undefined;
-  permit(use: Use, wanted: number, onRefusal: Objecting = throwRefusal): KeyPermitted | undefined {
+  permit(use: Use, wanted: number, onRefusal: RefusalHandler): KeyPermitted | undefined;
+  permit(use: Use, wanted: number, onRefusal: RefusalHandler = throwRefusal): KeyPermitted | undefined {
     const { catalog, freezes, minDecrypt } = this.#options;
     const { key, operation } = use;
     const decision = this.decide(this.withOnlyAlgorithm(use, wanted), onRefusal);
     const isReserved = isReservedKeyName(key);
-    const version = isReserved ? undefined : catalog.find(key, wanted, currentName(use.algorithm));
+    const version = isReserved ? undefined : catalog.find(key, wanted, canonicalAlgorithmName(use.algorithm));
     if (version === undefined) {
       const exists = !isReserved && catalog.versions(key).length > 0;
-      if (exists && wanted === 0 && !isOpening(use)) {
-        onRefusal(new Refused(use, noneInUse(key, catalog), decision));
+      if (exists && wanted === 0 && !isDecrypting(use)) {
+        onRefusal(new Refused(use, noActiveVersion(key, catalog), decision));
         return undefined;
       }
       const operatorDetail = exists ? 'the key has no such version' : 'there is no such key';
-      if (exists && isOpening(use))
+      if (exists && isDecrypting(use))
         onRefusal(new Refused(use, ciphertextRejected(), decision, {}, operatorDetail));
       else onRefusal(new Refused(use, denied(), { ...decision, rule: '' }, { absent: true }, operatorDetail));
       return undefined;
@@ -248,13 +271,13 @@ export class Steps {
     if (freezes.isFrozen('key', key)) onRefusal(new Refused(use, keyFrozen(), decision));
     const tooOld = minDecrypt.objection(version);
     if (tooOld !== undefined) onRefusal(new Refused(use, tooOld, decision));
-    const jose = fittingAlgorithm(use, version, decision, onRefusal);
+    const jose = resolveKeyAlgorithm(use, version, decision, onRefusal);
     if (jose === undefined) return undefined;
-    const algorithm = isOpening(use) ? use.algorithm : jose;
+    const algorithm = isDecrypting(use) ? use.algorithm : jose;
     const permitted = { ...use, algorithm, decision, version, jose };
     // Raw bytes could encode anything, such as a JWT or a certificate that the typed-signing rules would deny.
     if (operation === 'sign' && !this.#allowsRawSigning(permitted))
-      onRefusal(new Refused(use, denied(), decision, {}, RAW_REFUSED));
+      onRefusal(new Refused(use, denied(), decision, {}, RAW_SIGNING_DENIED));
     // Signature verification uses no token, so region restrictions do not apply.
     const outOfReach = operation === 'verify' ? undefined : this.#regions.objection(version, decision);
     if (outOfReach !== undefined) onRefusal(new Refused(use, outOfReach, decision));
@@ -270,7 +293,7 @@ export class Steps {
   admit(use: Use, wanted: number): KeyPermitted | Promise<KeyPermitted> {
     const { request } = use.call;
     const permitted = this.permit(use, request?.boundVersion ?? wanted);
-    if (request === undefined || request.earlier !== undefined || isPlain(permitted.decision))
+    if (request === undefined || request.earlier !== undefined || needsNoEnforcement(permitted.decision))
       return permitted;
     return this.lookUp(request, permitted).then(() =>
       request.boundVersion === undefined ? permitted : this.permit(use, request.boundVersion),
@@ -278,7 +301,7 @@ export class Steps {
   }
 
   /** Loads the stored state of the request's earlier tries. @throws Refused */
-  async lookUp(request: RequestUse, permitted: KeyPermitted): Promise<void> {
+  async lookUp(request: RetryState, permitted: KeyPermitted): Promise<void> {
     try {
       await request.lookUp();
     } catch (error) {
@@ -306,14 +329,14 @@ export class Steps {
 
   #evaluate(
     { caller, operation, key, algorithm }: Omit<Use, 'call'>,
-    circumstances: Circumstances,
+    circumstances: DecisionInputs,
     viewAgeMs?: number,
   ): Decision {
     return this.#options.policy().decide({
       spiffeId: caller.identity.spiffeId.id,
       operation,
       key,
-      algorithm: currentName(algorithm),
+      algorithm: canonicalAlgorithmName(algorithm),
       circumstances,
       frozenRules: this.frozenRules,
       viewAgeMs,
@@ -325,7 +348,7 @@ export class Steps {
    * caller gets a stale-replica error instead of a denial in that case, because another broker may be able to serve the
    * request.
    */
-  #decisionIfFresh(use: Use, circumstances: Circumstances): Decision | undefined {
+  #decisionIfFresh(use: Use, circumstances: DecisionInputs): Decision | undefined {
     if (this.#options.freshness === undefined) return undefined;
     const decision = this.#evaluate(use, circumstances);
     return decision.effect === 'allow' ? decision : undefined;
@@ -336,7 +359,7 @@ export class Steps {
   }
 
   /** True if the local replica's age exceeds the grace period or the `freshness` of one of the use's rules. */
-  #isStale(permitted: Permitted, consumed: Consumed): boolean {
+  #isStale(permitted: Permitted, consumed: UseReservation): boolean {
     const { freshness, policy } = this.#options;
     if (freshness === undefined) return false;
     if (freshness.isBeyondGrace()) return true;
@@ -360,21 +383,21 @@ export class Steps {
   consume(
     permitted: Permitted,
     shown: () => ContentForApprovers,
-    consumption: Consumption = this.#options.consumption,
-  ): Consumed | Promise<Consumed> {
-    return isPlain(permitted.decision)
-      ? new NothingConsumed(permitted.decision.rule, undefined)
+    consumption: Enforcer = this.#options.consumption,
+  ): UseReservation | Promise<UseReservation> {
+    return needsNoEnforcement(permitted.decision)
+      ? new EmptyReservation(permitted.decision.rule, undefined)
       : this.#reserve(permitted, shown, consumption);
   }
 
   async #reserve(
     permitted: Permitted,
     shown: () => ContentForApprovers,
-    consumption: Consumption,
-  ): Promise<Consumed> {
+    consumption: Enforcer,
+  ): Promise<UseReservation> {
     const { caller, call, key, operation, algorithm, circumstances, decision, version } = permitted;
     call.trace?.enter('consume');
-    const costs: Costs = {
+    const costs: ReservationRequest = {
       decision,
       identity: caller.identity,
       key,
@@ -412,14 +435,14 @@ export class Steps {
    * Checks that a permitted use may still proceed. Call it after every wait. It covers cancellation, the deadline, the
    * audit log, the caller, freezes, replica staleness, the key's state, time windows, the approval and the policy.
    *
-   * @param stage see `stateObjection`
+   * @param stage see `checkKeyState`
    * @returns a Failure if the use must stop, the new Decision if the policy has changed and still allows it, or else
    * undefined
    */
   recheck(
     permitted: Permitted,
-    consumed: Consumed,
-    stage: Parameters<typeof stateObjection>[2] = 'before',
+    consumed: UseReservation,
+    stage: Parameters<typeof checkKeyState>[2] = 'before',
   ): Failure | Decision | undefined {
     const { caller, call, key } = permitted;
     const { audit, catalog, clock, freezes, minDecrypt, policy, standing } = this.#options;
@@ -433,7 +456,7 @@ export class Steps {
       return denied();
     if (this.#isStale(permitted, consumed)) return staleView();
     const state =
-      stateObjection(permitted, catalog, stage) ??
+      checkKeyState(permitted, catalog, stage) ??
       minDecrypt.objection(permitted.version) ??
       minDecrypt.objection(permitted.opened);
     if (state !== undefined) return state;
@@ -463,13 +486,13 @@ export class Steps {
   perform<T>(
     permitted: Permitted,
     input: DigestedContent | undefined,
-    run: Run<T>,
+    run: TokenOperation<T>,
     checkResult?: ResultCheck<T>,
     shown: () => ContentForApprovers = nothingToShow,
   ): Promise<Performed<T>> {
     const { request } = permitted.call;
     if (request !== undefined) request.version = permitted.version?.version;
-    const begin = (consumed: Consumed): Promise<Performed<T>> => {
+    const begin = (consumed: UseReservation): Promise<Performed<T>> => {
       // On a retry, the entry first lists the earlier attempts that have not been audited yet.
       const attempts = request?.earlier?.attempts ?? [];
       return this.#runWithFailover({ permitted, consumed, attempts, input }, run, checkResult, shown);
@@ -485,10 +508,10 @@ export class Steps {
    * @param sealing permits the encrypting half, or throws Refused
    * @throws Failure, already audited
    */
-  async sealAnew<T>(
-    opened: Work,
+  async performReEncryption<T>(
+    opened: ReservedUse,
     sealing: () => KeyPermitted,
-    run: (permitted: KeyPermitted) => Run<T>,
+    run: (permitted: KeyPermitted) => TokenOperation<T>,
     checkResult: ResultCheck<T>,
   ): Promise<Performed<T>> {
     let next: KeyPermitted;
@@ -496,7 +519,7 @@ export class Steps {
       next = { ...sealing(), decision: opened.permitted.decision };
     } catch (error) {
       if (!(error instanceof Refused)) throw error;
-      throw await this.failed(opened, withHistory(error.failure, opened.attempts));
+      throw await this.failed(opened, withEarlierAttempts(error.failure, opened.attempts));
     }
     return this.#runWithFailover({ ...opened, permitted: next }, run(next), checkResult, nothingToShow);
   }
@@ -505,22 +528,22 @@ export class Steps {
    * Derives the encrypting half of a re-encryption from the decrypting half, using the currently active version.
    * @throws Refused
    */
-  toSeal(opening: KeyPermitted): KeyPermitted {
+  permitReEncryption(opening: KeyPermitted): KeyPermitted {
     const { catalog } = this.#options;
     const { key, decision } = opening;
     const use = { ...opening, opened: opening.version };
     const version = catalog.find(key, 0);
-    if (version === undefined) throw new Refused(use, noneInUse(key, catalog), decision);
+    if (version === undefined) throw new Refused(use, noActiveVersion(key, catalog), decision);
     return {
       ...use,
       version,
-      jose: fittingAlgorithm({ ...use, algorithm: '' }, version, decision, throwRefusal)!,
+      jose: resolveKeyAlgorithm({ ...use, algorithm: '' }, version, decision, throwRefusal)!,
     };
   }
 
   async #runWithFailover<T>(
-    work: Work,
-    run: Run<T>,
+    work: ReservedUse,
+    run: TokenOperation<T>,
     checkResult: ResultCheck<T> | undefined,
     shown: () => ContentForApprovers,
   ): Promise<Performed<T>> {
@@ -560,12 +583,12 @@ export class Steps {
         if (checkResult !== undefined) trace?.enter('verify');
         const finding = await checkResult?.(value, token);
         if (finding === undefined) {
-          attempts.push(attempt(token, 'ok', started));
+          attempts.push(describeAttempt(token, 'ok', started));
           return { value, attempts, permitted, consumed, input: content };
         }
         trace?.leave('MISMATCH');
         this.#quarantine.impose(token, finding);
-        attempts.push(attempt(token, 'mismatch', started));
+        attempts.push(describeAttempt(token, 'mismatch', started));
         if (tries > 1) throw new Failure('INTERNAL', 'internal error', { performed: 'yes' });
       } catch (error) {
         content = guarded?.content ?? content;
@@ -584,7 +607,7 @@ export class Steps {
             // refusal.
             if (attempts.length === 0 || !(refused instanceof Refused)) throw refused;
             const work = { permitted, consumed, attempts, input: content };
-            throw await this.failed(work, withHistory(refused.failure, attempts));
+            throw await this.failed(work, withEarlierAttempts(refused.failure, attempts));
           }
           tries--;
           continue;
@@ -596,11 +619,11 @@ export class Steps {
           // The key was used before the error. Record the attempt, so that the reservation is kept although the result
           // is withheld.
           if (guarded?.hasUsedKey === true && attempts.at(-1)?.outcome !== 'mismatch')
-            attempts.push(attempt(token!, 'ok', started));
+            attempts.push(describeAttempt(token!, 'ok', started));
           const failure = error instanceof Refused ? error.failure : toFailure(error);
-          throw await this.failed(work, withHistory(failure, attempts));
+          throw await this.failed(work, withEarlierAttempts(failure, attempts));
         }
-        attempts.push(attempt(token, 'failed', started, error));
+        attempts.push(describeAttempt(token, 'failed', started, error));
         const isMissing = error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN';
         if (isMissing && binding !== undefined && permitted.version !== undefined)
           keys.revoke(binding, permitted.version.id, 'the object is gone');
@@ -608,7 +631,7 @@ export class Steps {
           const failure = toFailure(error);
           if (failure.reason === 'INTERNAL')
             log('error', 'an operation failed', { key: permitted.key, error: String(error) });
-          throw await this.failed(work, withHistory(failure, attempts));
+          throw await this.failed(work, withEarlierAttempts(failure, attempts));
         }
       }
       previousToken = token;
@@ -616,7 +639,7 @@ export class Steps {
   }
 
   /** Wraps the token for one attempt, so that each operation sent to it is reserved and rechecked first. */
-  #guardToken(token: TokenAdapter, permitted: Permitted, consumed: Consumed): GuardedToken {
+  #guardToken(token: TokenAdapter, permitted: Permitted, consumed: UseReservation): GuardedToken {
     return new GuardedToken(
       token,
       (hasUsedKey) => {
@@ -647,7 +670,7 @@ export class Steps {
    * @throws Failure if the entry cannot be written
    */
   async conclude(
-    work: Work,
+    work: ReservedUse,
     output: DigestedContent | undefined,
     detail?: EntryDraft['detail'],
   ): Promise<number> {
@@ -658,7 +681,7 @@ export class Steps {
     const settled = consumed.settle('yes');
     if (settled !== undefined) await settled;
     try {
-      const draft = entryOf(work, generation(), 'yes');
+      const draft = permittedUseEntry(work, generation(), 'yes');
       draft.output = output;
       draft.detail = detail;
       // If requests are queued, the tokens are busy and more entries will follow. A short delay then lets them share
@@ -686,20 +709,20 @@ export class Steps {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
     const { id } = caller.identity.spiffeId;
-    this.#options.consumers.used(id, caller, key, version.version, isNamed(permitted));
+    this.#options.consumers.used(id, caller, key, version.version, isVersionPinned(permitted));
   }
 
   /**
    * Settles the reservation of a permitted use that failed, audits the failure and returns the error for the caller.
    */
-  async failed(work: Work, failure: Failure): Promise<Failure> {
+  async failed(work: ReservedUse, failure: Failure): Promise<Failure> {
     const { performed, reason } = failure;
     const { consumed, permitted, attempts } = work;
     const { audit, generation, consumption } = this.#options;
     const { request, trace } = permitted.call;
     trace?.enter('entry');
     await consumed.settle(performed);
-    const draft = { ...entryOf(work, generation(), performed), reason };
+    const draft = { ...permittedUseEntry(work, generation(), performed), reason };
     try {
       // A request that never reached a token is audited as a refusal, so a flood of them is counted instead of written
       // one by one.
@@ -718,17 +741,17 @@ export class Steps {
       if (performed !== 'no') request?.used(consumed.record, attempts, undefined);
       return auditFailure(error, performed);
     }
-    return this.#successors.whenDue(permitted, failure);
+    return this.#successors.delayUntilActive(permitted, failure);
   }
 
   /**
    * Returns the handle that authorises and audits retries of this result. `leafIndex` is undefined if the use has no
    * audit entry.
    */
-  released(permitted: Permitted, leafIndex: number | undefined): Released {
+  released(permitted: Permitted, leafIndex: number | undefined): RepeatableResult {
     const { request } = permitted.call;
     const repeats = leafIndex === undefined ? undefined : (request?.earlier?.leafIndex ?? leafIndex);
-    return new Release(
+    return new CachedUse(
       this.#authoriseRetry,
       this.#snapshots.of(permitted),
       permitted.circumstances,
@@ -762,7 +785,7 @@ export class Steps {
    *
    * @throws Failure
    */
-  readonly #authoriseRetry: HandOut = async ({ before, request, repeats }, caller, call) => {
+  readonly #authoriseRetry: AuthoriseRetry = async ({ before, request, repeats }, caller, call) => {
     const { decision, version } = before;
     const { audit, generation } = this.#options;
     const { evidence, attested, svidIssuedAt, isProven } = identityFacts(caller);
@@ -770,12 +793,12 @@ export class Steps {
     const permitted: Permitted = { ...before, caller, call, circumstances };
     const change =
       this.#checkRetryIdentity(before, permitted) ??
-      this.recheck(permitted, new NothingConsumed(decision.rule, undefined), 'released');
+      this.recheck(permitted, new EmptyReservation(decision.rule, undefined), 'released');
     if (change instanceof Failure) throw await this.refuse(new Refused(permitted, change, decision));
     if (repeats === undefined) return;
     try {
       await audit.append({
-        ...subjectOf(permitted, generation(), 'allow'),
+        ...baseUseEntry(permitted, generation(), 'allow'),
         version: version?.version,
         performed: 'no',
         rule: decision.rule,
@@ -793,7 +816,7 @@ type ResultCheck<T> = (value: T, token: TokenAdapter) => string | undefined | Pr
 
 const MAX_MISSING_LENGTH = 200;
 
-const throwRefusal: Objecting = (refused) => {
+const throwRefusal: RefusalHandler = (refused) => {
   throw refused;
 };
 
@@ -801,7 +824,7 @@ const throwRefusal: Objecting = (refused) => {
  * Returns the rules that a use depends on. If the alternative that was charged is unknown, returns the rules of all
  * alternatives.
  */
-function rulesOf({ decision }: Permitted, { allowance }: Consumed): string[] {
+function rulesOf({ decision }: Permitted, { allowance }: UseReservation): string[] {
   const allowances = allowance === undefined ? decision.alternatives : [allowance];
   return (
     allowances?.flatMap(({ rule, rules }) => (rules ? [rules.actor, rules.subject] : rule)) ?? [decision.rule]

@@ -2,7 +2,7 @@
 
 import type { Failure } from '../common/errors/failure.ts';
 import type { KeyCatalog } from '../keys/key-catalog.ts';
-import { needsSuccessor } from './key-fitness.ts';
+import { needsSuccessor } from './key-checks.ts';
 import type { Use } from './use.ts';
 
 /** The longest wait for an existing version to be activated, which normally takes much less. */
@@ -26,7 +26,7 @@ export class SuccessorWait {
    * Returns `failure` immediately, unless `needsSuccessor` is true. Then waits for an active version or a timeout
    * first.
    */
-  whenDue(use: Use, failure: Failure): Failure | Promise<Failure> {
+  delayUntilActive(use: Use, failure: Failure): Failure | Promise<Failure> {
     const { key, call } = use;
     if (!needsSuccessor(use, failure) || call.aborted || this.#catalog.find(key, 0) !== undefined)
       return failure;

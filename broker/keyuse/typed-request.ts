@@ -3,7 +3,7 @@
 import type { Facts } from '../../policy/decision.ts';
 import type { TypedOperation } from '../../policy/operations.ts';
 import type { CertificateSummary } from '../state/tables/certificate-rows.ts';
-import type { Content } from './request-form.ts';
+import type { Content } from './request-validation.ts';
 
 /** The signing key, known once a version and a token are chosen. It can differ between attempts. */
 export interface SigningKey {
@@ -67,7 +67,7 @@ export interface TypedRequest {
    * @throws
    * Failure
    */
-  atMoment?(at: number): TypedRequest | Promise<TypedRequest>;
+  rebuildAt?(at: number): TypedRequest | Promise<TypedRequest>;
   /**
    * Builds the content to sign. It must be deterministic for the same key, time and random bytes, because a retry
    * builds it again.

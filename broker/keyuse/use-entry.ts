@@ -1,4 +1,4 @@
-/** Builds the audit entry of a key use, which `Steps` then appends. */
+/** Builds the audit entry of a key use, which `KeyUseSteps` then appends. */
 
 import { AdapterError, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { encodeInputs } from '../../policy/replay/replay-inputs.ts';
@@ -7,8 +7,8 @@ import { Failure } from '../common/errors/failure.ts';
 import { callerFields } from '../identity/caller-facts.ts';
 import { isCompromised } from '../keys/key-state.ts';
 import type { Performed, Reason } from '../proto/reasons.ts';
-import type { Consumed } from './enforcement/consumed.ts';
-import type { Permitted, Use, Work } from './use.ts';
+import type { UseReservation } from './enforcement/reservation.ts';
+import type { Permitted, ReservedUse, Use } from './use.ts';
 
 /** The size limit of an entry's `inputs`, as JSON (docs/reference/audit-formats.md). */
 const MAX_INPUTS_BYTES = 4096;
@@ -35,7 +35,7 @@ type Draft = { -readonly [Field in keyof EntryDraft]: EntryDraft[Field] };
  * Every optional field is initialised, so that all drafts have the same object shape and can be completed without a
  * copy.
  */
-export function subjectOf(use: Use, generation: number, decision: EntryDraft['decision']): Draft {
+export function baseUseEntry(use: Use, generation: number, decision: EntryDraft['decision']): Draft {
   const { caller, key, algorithm } = use;
   const { subject, credential, peer, authorities, attested, proof } = callerFields(caller);
   return {
@@ -69,13 +69,13 @@ export function subjectOf(use: Use, generation: number, decision: EntryDraft['de
 }
 
 /** Returns the draft entry of a permitted use, whether it succeeded or failed. */
-export function entryOf(
-  { permitted, consumed, attempts, input }: Work,
+export function permittedUseEntry(
+  { permitted, consumed, attempts, input }: ReservedUse,
   generation: number,
   performed: Performed,
 ): Draft {
   const { decision, version, call } = permitted;
-  const draft = subjectOf(permitted, generation, 'allow');
+  const draft = baseUseEntry(permitted, generation, 'allow');
   draft.version = version?.version;
   draft.rule = consumed.rule;
   draft.policy = decision.policyHash;
@@ -89,7 +89,7 @@ export function entryOf(
 }
 
 /** Describes one attempt on one token. `started` is a `performance.now()` time. */
-export function attempt(
+export function describeAttempt(
   token: TokenAdapter,
   outcome: Attempt['outcome'],
   started: number,
@@ -120,7 +120,7 @@ export function performedOf(attempts: readonly Attempt[]): Performed {
  * Raises the failure's `performed` to reflect earlier attempts, which may have used the key even if the last one did
  * not.
  */
-export function withHistory(failure: Failure, attempts: readonly Attempt[]): Failure {
+export function withEarlierAttempts(failure: Failure, attempts: readonly Attempt[]): Failure {
   const worst = attempts.some((earlier) => earlier.performed === 'yes')
     ? 'yes'
     : attempts.some((earlier) => earlier.performed === 'unknown')
@@ -139,7 +139,7 @@ export function withHistory(failure: Failure, attempts: readonly Attempt[]): Fai
  * Returns the content digest that the entry records. Reservations use the same digest, so they can be rebuilt from the
  * audit log.
  */
-export function digestIn({ sha256 }: DigestedContent): Buffer {
+export function contentDigestOf({ sha256 }: DigestedContent): Buffer {
   return Buffer.from(sha256 ?? '', 'base64url');
 }
 
@@ -147,7 +147,9 @@ export function digestIn({ sha256 }: DigestedContent): Buffer {
  * Returns the inputs of the policy decision. Adds `raw` if the catalog entry allows this raw signature, `expires` for
  * typed content, or `compromised` if the version that was read is compromised.
  */
-export function seen(use: Use & Partial<Pick<Permitted, 'version'>>): ReturnType<typeof encodeInputs> {
+export function decisionInputs(
+  use: Use & Partial<Pick<Permitted, 'version'>>,
+): ReturnType<typeof encodeInputs> {
   const inputs = encodeInputs(use.circumstances);
   if (use.operation === 'sign' && use.version?.rawSigning === true) return { ...inputs, raw: true };
   // Recorded separately from the typed facts, which are omitted if they are large.
@@ -157,7 +159,7 @@ export function seen(use: Use & Partial<Pick<Permitted, 'version'>>): ReturnType
 }
 
 /** Returns the entry's `inputs`: the decision's inputs, the reservations, and the verdicts of dry-run rules. */
-function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDraft['inputs']> {
+function inputsOf(permitted: Permitted, consumed: UseReservation): NonNullable<EntryDraft['inputs']> {
   const {
     circumstances,
     call: { request },
@@ -169,7 +171,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
   // digest.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.digest : undefined;
   if (!hasCosts && observed.length === 0 && digest === undefined && rules === undefined)
-    return seen(permitted);
+    return decisionInputs(permitted);
   const costs: { [name: string]: EntryValue } = {
     ...(digest === undefined ? {} : { request: digest }),
     ...(charges.length === 0 ? {} : { charges }),
@@ -180,7 +182,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
     .slice(0, 8)
     .map(({ rule, missing }) => [rule, (missing[0] ?? '').slice(0, 128)]);
   const all = {
-    ...seen(permitted),
+    ...decisionInputs(permitted),
     ...costs,
     ...(rules === undefined ? {} : { rules }),
     ...(notes.length === 0 ? {} : { observed: notes }),
@@ -188,7 +190,7 @@ function inputsOf(permitted: Permitted, consumed: Consumed): NonNullable<EntryDr
   if (Buffer.byteLength(JSON.stringify(all)) <= MAX_INPUTS_BYTES) return all;
   // Reservations must be recounted after a restart, so drop other inputs to make room for them.
   const least = {
-    ...seen({ ...permitted, circumstances: { ...circumstances, typed: undefined } }),
+    ...decisionInputs({ ...permitted, circumstances: { ...circumstances, typed: undefined } }),
     ...costs,
   };
   if (Buffer.byteLength(JSON.stringify(least)) <= MAX_INPUTS_BYTES) return least;

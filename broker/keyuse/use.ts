@@ -2,19 +2,19 @@
 
 import type { OperationContext } from '../../hsm-adapters/adapter.ts';
 import type { Algorithm } from '../../hsm-adapters/algorithms.ts';
-import type { Circumstances, Decision } from '../../policy/decision.ts';
+import type { Decision, DecisionInputs } from '../../policy/decision.ts';
 import type { Operation } from '../../policy/operations.ts';
 import type { Attempt, DigestedContent, EntryValue } from '../audit/entry/entry.ts';
 import type { Failure } from '../common/errors/failure.ts';
 import type { Caller } from '../identity/caller.ts';
 import type { KeyVersion } from '../keys/key-catalog.ts';
 import type { Binding } from '../keys/token-keys.ts';
-import type { Consumed } from './enforcement/consumed.ts';
+import type { UseReservation } from './enforcement/reservation.ts';
 import type { GuardedToken } from './guarded-token.ts';
 import type { Call } from './idempotency/call.ts';
 
 /** A completed use, whose audit entry is durable. */
-export interface Done {
+export interface CompletedUse {
   readonly version: number;
   readonly leafIndex: number;
 }
@@ -25,10 +25,10 @@ export interface Intent {
   /** The operation name for the audit entry, if it differs from the operation that the policy evaluates. */
   readonly recordedAs?: string | undefined;
   readonly request: { readonly key: string; readonly algorithm: string; readonly version?: number };
-  readonly content: Circumstances['content'];
+  readonly content: DecisionInputs['content'];
   /** The size of the content. */
   readonly bytes: number;
-  readonly typed?: Circumstances['typed'];
+  readonly typed?: DecisionInputs['typed'];
   /** For typed signing, when the result expires, in Unix milliseconds. */
   readonly expiresAt?: number | undefined;
   /** For typed signing, true if the current policy would still build the same content. */
@@ -41,7 +41,7 @@ export interface Use extends Pick<Intent, 'operation' | 'recordedAs' | 'stands' 
   readonly call: Call;
   readonly key: string;
   readonly algorithm: string;
-  readonly circumstances: Circumstances;
+  readonly circumstances: DecisionInputs;
   /** During the encrypting half of `re-encrypt`, the version that decrypted the input. */
   readonly opened?: KeyVersion;
 }
@@ -63,20 +63,20 @@ export interface KeyPermitted extends Permitted {
 }
 
 /** The data for a permitted use's audit entry, whether it succeeds or fails. */
-export interface Work {
+export interface ReservedUse {
   readonly permitted: Permitted;
-  readonly consumed: Consumed;
+  readonly consumed: UseReservation;
   readonly attempts: readonly Attempt[];
   readonly input: DigestedContent | undefined;
 }
 
 /** A use that a token has completed and that has not been audited yet. */
-export interface Performed<T> extends Work {
+export interface Performed<T> extends ReservedUse {
   readonly value: T;
 }
 
 /** Runs an operation's token calls for one attempt. */
-export type Run<T> = (
+export type TokenOperation<T> = (
   token: GuardedToken,
   bound: Pick<Binding, 'object' | 'permitted'>,
   context: OperationContext,
@@ -108,9 +108,9 @@ export class Refused extends Error {
 }
 
 /** Receives a refusal. A real request throws the first one; a dry run collects them all. */
-export type Objecting = (refused: Refused) => void;
+export type RefusalHandler = (refused: Refused) => void;
 
 /** True if the decision involves no limits, guards, approvals, time windows or dry-run rules. */
-export function isPlain({ alternatives, observed }: Decision): boolean {
+export function needsNoEnforcement({ alternatives, observed }: Decision): boolean {
   return alternatives === undefined && observed === undefined;
 }

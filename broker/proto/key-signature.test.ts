@@ -4,9 +4,9 @@ import { expect, it } from 'vitest';
 import {
   algorithmOfKey,
   attestSigningInput,
-  isSignedWithKey,
   keyThumbprint,
   signWithKey,
+  verifyWithKey,
   WORKLOAD_KEYS,
 } from './key-signature.ts';
 
@@ -21,10 +21,10 @@ it.each([
   const input = Buffer.from(`${Buffer.from(JSON.stringify({ alg })).toString('base64url')}.e30`);
   const signature = signWithKey(privateKey, input);
   await compactVerify(`${input}.${signature.toString('base64url')}`, publicKey);
-  expect(isSignedWithKey(publicKey, input, signature)).toBe(true);
-  expect(isSignedWithKey(publicKey, input.subarray(1), signature)).toBe(false);
+  expect(verifyWithKey(publicKey, input, signature)).toBe(true);
+  expect(verifyWithKey(publicKey, input.subarray(1), signature)).toBe(false);
   for (const length of [0, 5, 2000])
-    expect(isSignedWithKey(publicKey, input, Buffer.alloc(length))).toBe(false);
+    expect(verifyWithKey(publicKey, input, Buffer.alloc(length))).toBe(false);
   expect(keyThumbprint(privateKey)).toBe(await calculateJwkThumbprint(publicKey));
 });
 

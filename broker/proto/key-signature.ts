@@ -39,7 +39,7 @@ export function signWithKey(key: KeyObject, bytes: Uint8Array): Buffer {
   return sign(algorithm.digest, bytes, { key, ...algorithm.options });
 }
 
-export function isSignedWithKey(key: KeyObject, bytes: Uint8Array, signature: Uint8Array): boolean {
+export function verifyWithKey(key: KeyObject, bytes: Uint8Array, signature: Uint8Array): boolean {
   const algorithm = algorithmOfKey(key);
   return algorithm !== undefined && verify(algorithm.digest, bytes, { key, ...algorithm.options }, signature);
 }

@@ -36,7 +36,7 @@ export type PageRefusal =
   | 'too-many-requests'
   | 'unavailable';
 
-export type PageAnswer =
+export type PageResponse =
   | {
       readonly ok: true;
       readonly body: object;
@@ -124,6 +124,6 @@ export interface AttachedContent {
  * The response to `approve` and `reject`. The body of `approve` has `id`, a `PasskeyAssertion` and, if there is an
  * attachment, `contentProof`. The body of `reject` is `{ id, reason }`.
  */
-export interface VoteTaken {
+export interface VoteResult {
   readonly state: string;
 }

@@ -5,7 +5,7 @@ import { hash } from './hash.ts';
 export const PROOF_TYPE = 'dpop+jwt';
 
 /** How long a stream opened with a proof accepts messages. This limits how long a gateway can delay one. */
-export const PROVEN_STREAM_MS = 120_000;
+export const STREAM_PROOF_LIFETIME_MS = 120_000;
 
 /** Length of the big-endian sequence number at the start of `SignStreamRequest.proof`. */
 export const SEQUENCE_BYTES = 8;

@@ -10,7 +10,7 @@ import type { Log } from '../common/telemetry/log.ts';
 import { loadMetricsSdk } from '../common/telemetry/metrics.ts';
 import type { LastmileConfig } from './config/config.ts';
 import { configuredUsers } from './config/process-users.ts';
-import { ENDING } from './status/serving.ts';
+import { SHUTTING_DOWN } from './status/serving.ts';
 import type { Core } from './wiring/core.ts';
 
 const STARTING = 'the broker is starting';
@@ -76,7 +76,7 @@ export class MetricsListener {
     await started;
     this.#core = core;
     this.#notServing = core.notServing;
-    await Promise.all([gateway.bringHealth(), this.#collect(gateway, core)]);
+    await Promise.all([gateway.pushHealth(), this.#collect(gateway, core)]);
     gateway.accept();
     return gateway;
   }
@@ -87,7 +87,7 @@ export class MetricsListener {
   }
 
   ending(): void {
-    this.#setNotServing([ENDING]);
+    this.#setNotServing([SHUTTING_DOWN]);
   }
 
   /**
@@ -103,11 +103,11 @@ export class MetricsListener {
   #setNotServing(notServing: readonly string[]): void {
     this.#core = undefined;
     this.#notServing = () => notServing;
-    void this.#running?.gateway.bringHealth();
+    void this.#running?.gateway.pushHealth();
   }
 
   #push(gateway: MetricsGateway): void {
-    void gateway.bringHealth();
+    void gateway.pushHealth();
     const core = this.#core;
     if (core === undefined || this.#isCollecting) return;
     const dueAt = this.#collectedAt + Math.min(core.config.telemetry.intervalMs, METRICS_MS);
@@ -124,7 +124,7 @@ export class MetricsListener {
     this.#collectedAt = performance.now();
     this.#collectedFor = this.#collectionKey(gateway);
     try {
-      await gateway.bringMetrics(await metrics.text());
+      await gateway.pushMetrics(await metrics.text());
       this.#isFailing = false;
     } catch (error) {
       if (!this.#isFailing) this.#log('warn', 'the metrics cannot be collected', { error: String(error) });

@@ -2,14 +2,14 @@
 
 import { removeStateCopy } from '../state/sqlite/database.ts';
 import type { LastmileConfig } from './config/config.ts';
-import { within } from './process/within.ts';
-import { beginServing, type Serving, type Surroundings } from './serving.ts';
+import { waitAtMost } from './process/timeout.ts';
+import { beginServing, type ProcessContext, type Serving } from './serving.ts';
 import { openStandby } from './standby.ts';
-import { type Offer, reached } from './upgrade/messages.ts';
+import { type Offer, reportUpgradeStep } from './upgrade/messages.ts';
 import { Relay } from './upgrade/relay.ts';
-import { whyNoWayBack } from './upgrade/way-back.ts';
+import { rollbackBlocker } from './upgrade/rollback.ts';
 import { openCore } from './wiring/broker.ts';
-import { Gateways } from './wiring/listening.ts';
+import { Gateways } from './wiring/gateways.ts';
 
 /**
  * How long to wait for the old publication gateway to stop. This exceeds that gateway's own time limit, and prevents a
@@ -27,12 +27,12 @@ const UNPUBLISH_MS = 5_000;
 export async function takeOver(
   config: LastmileConfig,
   offer: Offer,
-  context: Surroundings,
+  context: ProcessContext,
 ): Promise<Serving | undefined> {
   const { link, sockets, control, log } = context;
   const { peer } = link;
-  control.cameBy(offer, await whyNoWayBack(offer));
-  const relay = new Relay(peer, () => reached('logging-in', log));
+  control.markAsNewBroker(offer, await rollbackBlocker(offer));
+  const relay = new Relay(peer, () => reportUpgradeStep('logging-in', log));
   await using opened = new AsyncDisposableStack();
   const standby = opened.use(await openStandby(config, offer, relay, context));
   // Wait for the logins before any step that can fail, even when stopping, so that the outcome of every attempt is
@@ -47,28 +47,28 @@ export async function takeOver(
   await standby.tls.startWatching();
   await standby.catchUp();
   peer.send('ready', { tokens: await proving() });
-  reached('ready', log);
+  reportUpgradeStep('ready', log);
   await Promise.race([peer.expect('accept'), link.stopped]);
   if (link.isStopped) return undefined;
 
   relay.pause();
   gateways.accept();
   peer.send('holding', {});
-  reached('holding', log);
+  reportUpgradeStep('holding', log);
   const released = await peer.expect('released');
   const prepared = await standby.lock(released?.logSize);
-  reached('locked', log);
+  reportUpgradeStep('locked', log);
   const core = opened.adopt(await openCore(config, log, { control, prepared }), (open) => open.close());
   if (released?.credentials !== undefined) core.attesting.credentials.takeOver(released.credentials);
   await core.announce();
   gateways.answer('workload', core);
-  reached('answering', log);
+  reportUpgradeStep('answering', log);
   await removeStateCopy(offer.stateCopy);
   const serving = await beginServing(core, gateways, context);
   opened.move();
   peer.on('consumers', ({ looks }) => core.consumers.takeOver(looks));
   peer.send('serving', {});
-  await within(UNPUBLISH_MS, peer.expect('unpublished'));
+  await waitAtMost(UNPUBLISH_MS, peer.expect('unpublished'));
   gateways.answer('control', core);
   return serving;
 }

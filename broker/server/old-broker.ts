@@ -9,11 +9,11 @@ import { messageOf } from '../common/unknown.ts';
 import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import { removeStateCopy, STATE_SCHEMA } from '../state/sqlite/database.ts';
 import { authenticationSettings } from './config/governed-settings.ts';
-import { within } from './process/within.ts';
-import { type Serving, type Surroundings, startServing } from './serving.ts';
+import { waitAtMost } from './process/timeout.ts';
+import { type ProcessContext, type Serving, startServing } from './serving.ts';
 import type { Peer } from './upgrade/link.ts';
-import { reached, type TokenReport, type Upgrade } from './upgrade/messages.ts';
-import { writeFor } from './upgrade/relay.ts';
+import { reportUpgradeStep, type TokenReport, type Upgrade } from './upgrade/messages.ts';
+import { serveRelayedCalls } from './upgrade/relay.ts';
 import type { Core } from './wiring/core.ts';
 
 /**
@@ -42,7 +42,7 @@ const MIN_FREE_BYTES = 16 << 20;
 export async function handOver(
   serving: Serving,
   upgrade: Upgrade,
-  context: Surroundings,
+  context: ProcessContext,
 ): Promise<Serving | undefined> {
   const { core, gateways } = serving;
   const { link, control, log } = context;
@@ -62,7 +62,7 @@ export async function handOver(
     await core.store.copyTo(stateCopy).catch((cause: unknown) => {
       throw new Error(`the state cannot be copied to ${stateCopy}: ${messageOf(cause)}`, { cause });
     });
-    takeTokensBack = core.reconciling.reconciler.shareTokens();
+    takeTokensBack = core.reconciling.reconciler.suspendForUpgrade();
     peer = link.startPeer(upgrade.program);
     peer.send('offer', {
       ...upgrade,
@@ -76,7 +76,7 @@ export async function handOver(
       issuerKeys: core.issuers.held,
       indexFormat: INDEX_FORMAT,
     });
-    reached('offered', log);
+    reportUpgradeStep('offered', log);
     await untilHolding(peer, core, checkPins);
   } catch (error) {
     await peer?.end(ABORT_GRACE_MS);
@@ -86,7 +86,7 @@ export async function handOver(
 
   context.metricsListener?.hold();
   await gateways.finish(core, GRACE_MS);
-  reached('finished', log);
+  reportUpgradeStep('finished', log);
   // Everything is closed even if this fails. The new broker recovers any unwritten state from the audit log.
   await core
     .release()
@@ -94,7 +94,7 @@ export async function handOver(
       log('error', 'the state and the audit log were not closed cleanly', { error: String(error) }),
     );
   peer.send('released', { logSize: core.audit.size, credentials: core.attesting.credentials.handOver() });
-  reached('released', log);
+  reportUpgradeStep('released', log);
   const problem = await awaitReply(peer, 'serving').then(() => undefined, messageOf);
   const looks = core.consumers.handOver();
   peer.send('consumers', { looks });
@@ -119,7 +119,7 @@ export async function handOver(
       full = await fullDisk(core)
     ) {
       log('error', 'upgrade: no broker can start until disk space is freed', { directory: full });
-      await within(1_000, link.stopped);
+      await waitAtMost(1_000, link.stopped);
     }
     if (link.isStopped) return undefined;
     // Do not restore the handed-over credentials, because the new broker may have revoked some. Workloads attest again.
@@ -145,7 +145,7 @@ async function untilHolding(peer: Peer, core: Core, checkPins: () => void): Prom
     () => silent.reject(new Error(`it made no progress for ${INACTIVITY_TIMEOUT_MS / 1000} s`)),
     INACTIVITY_TIMEOUT_MS,
   );
-  const answered = writeFor(peer, core.writer, () => timer.refresh());
+  const answered = serveRelayedCalls(peer, core.writer, () => timer.refresh());
   const ready = await Promise.race([peer.expect('ready'), silent.promise]).finally(() => clearTimeout(timer));
   if (ready === undefined) throw new Error(await peer.gone);
   const losses = findRegressions(ready.tokens, core.keys);
@@ -180,7 +180,7 @@ async function shortenTail(audit: Core['audit']): Promise<void> {
  * @throws Error if none arrives in time; the new broker has exited by then
  */
 async function awaitReply(peer: Peer, name: 'holding' | 'serving'): Promise<void> {
-  const [answer] = (await within(TAKE_OVER_MS, Promise.all([peer.expect(name)]))) ?? ['late'];
+  const [answer] = (await waitAtMost(TAKE_OVER_MS, Promise.all([peer.expect(name)]))) ?? ['late'];
   if (typeof answer === 'object') return;
   const why = await peer.end(0);
   throw new Error(

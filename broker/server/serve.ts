@@ -6,21 +6,21 @@ import { CliError, EXIT } from '../common/errors/cli-error.ts';
 import { createLog, fromLevel, type Log } from '../common/telemetry/log.ts';
 import { messageOf } from '../common/unknown.ts';
 import { type LastmileConfig, loadConfig } from './config/config.ts';
-import { keepProfilesCurrent } from './dev/client-files.ts';
+import { syncClientProfiles } from './dev/client-files.ts';
 import { InitError } from './dev/init-error.ts';
 import { renewSvids } from './dev/renew.ts';
 import { MetricsListener } from './metrics-listener.ts';
 import { takeOver } from './new-broker.ts';
 import { handOver } from './old-broker.ts';
 import { ownPrivileges, requirePrivileges, requireWritable } from './preconditions.ts';
-import { signalled } from './process/signalled.ts';
+import { waitForStopSignal } from './process/signals.ts';
 import { closeSockets, openSockets, type Sockets } from './process/sockets.ts';
 import { activatedSockets, systemdNotifier } from './process/systemd.ts';
-import { type Serving, type Surroundings, startServing, stopLimitOf, stopServing } from './serving.ts';
-import { Control } from './upgrade/control.ts';
-import { Keeper } from './upgrade/keeper.ts';
-import { Link } from './upgrade/link.ts';
-import { type FromKeeper, START_VARIABLE, type Start } from './upgrade/messages.ts';
+import { type ProcessContext, type Serving, startServing, stopLimitOf, stopServing } from './serving.ts';
+import { UpgradeControl } from './upgrade/control.ts';
+import { SupervisorLink } from './upgrade/link.ts';
+import { type FromSupervisor, START_VARIABLE, type Start } from './upgrade/messages.ts';
+import { BrokerSupervisor } from './upgrade/supervisor.ts';
 import type { Core } from './wiring/core.ts';
 
 /** The first process's handle on the service, which successive brokers provide on the same sockets across upgrades. */
@@ -45,7 +45,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const addresses = Object.fromEntries(
     [...sockets].map(([name, at]) => [name, formatAddress(at)]),
   ) as Service['addresses'];
-  const supervisor = new Keeper({
+  const supervisor = new BrokerSupervisor({
     configPath,
     sockets,
     installed,
@@ -60,7 +60,7 @@ export async function startService(configPath: string, log: Log): Promise<Servic
   const serving = opened.adopt(await startServing(config, context, false), (open) =>
     stopServing(open, context),
   );
-  if (config.profile === 'development') await keepProfilesCurrent(config, addresses, log);
+  if (config.profile === 'development') await syncClientProfiles(config, addresses, log);
   opened.move();
   const ended = supervisor.keep(run(serving, context).finally(() => context.metricsListener?.close()));
   return {
@@ -90,8 +90,8 @@ async function configure(configPath: string, log: Log): Promise<LastmileConfig> 
 
 function createProcessContext(
   config: LastmileConfig,
-  own: { link: Link; sockets: Sockets; installed: string; program: string; log: Log },
-): Surroundings {
+  own: { link: SupervisorLink; sockets: Sockets; installed: string; program: string; log: Log },
+): ProcessContext {
   const stop = (): void => own.link.post({ type: 'stop' });
   const leveled = fromLevel(config.logLevel, own.log);
   const socket = own.sockets.get('metrics');
@@ -99,12 +99,12 @@ function createProcessContext(
     ...own,
     ...leveled,
     metricsListener: socket && new MetricsListener(config, socket, leveled.log),
-    control: new Control({ ...own, isProduction: config.profile === 'production', stop }),
+    control: new UpgradeControl({ ...own, isProduction: config.profile === 'production', stop }),
   };
 }
 
 /** Serves until this broker is told to stop or another broker takes over. */
-async function run(first: Serving, context: Surroundings): Promise<void> {
+async function run(first: Serving, context: ProcessContext): Promise<void> {
   const { link, control, log } = context;
   for (let serving: Serving | undefined = first; serving !== undefined; ) {
     const { core } = serving;
@@ -124,10 +124,10 @@ async function serveUnderSupervisor(configPath: string, start: Start, log: Log):
   // ports.
   const die = (): void => void process.kill(process.pid, 'SIGKILL');
   if (!process.connected) die();
-  const link = new Link((message) => process.send?.(message));
-  process.on('disconnect', die).on('message', (message) => link.receive(message as FromKeeper));
+  const link = new SupervisorLink((message) => process.send?.(message));
+  process.on('disconnect', die).on('message', (message) => link.receive(message as FromSupervisor));
   process.on('SIGHUP', () => link.onHangUp());
-  void signalled(['SIGTERM', 'SIGINT']).then(() => link.post({ type: 'stop' }));
+  void waitForStopSignal(['SIGTERM', 'SIGINT']).then(() => link.post({ type: 'stop' }));
   const { peer } = link;
   try {
     const config = await configure(configPath, log);
@@ -193,7 +193,7 @@ export async function serve(configPath: string, stdout: { write(text: string): u
   delete process.env[START_VARIABLE];
   if (start !== undefined) return serveUnderSupervisor(configPath, JSON.parse(start) as Start, createLog());
   const log = createLog();
-  const stopped = signalled(['SIGTERM', 'SIGINT']);
+  const stopped = waitForStopSignal(['SIGTERM', 'SIGINT']);
   const service = await startService(configPath, log);
   process.on('SIGHUP', service.hangUp);
   for (const warning of service.warnings) log('warn', warning);

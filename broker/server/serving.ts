@@ -3,14 +3,14 @@
 import { formatAddress } from '../common/config/values.ts';
 import type { Log, LogLevel } from '../common/telemetry/log.ts';
 import type { LastmileConfig } from './config/config.ts';
-import { keepProfilesCurrent } from './dev/client-files.ts';
+import { syncClientProfiles } from './dev/client-files.ts';
 import type { MetricsListener } from './metrics-listener.ts';
 import { closeSockets, type Sockets } from './process/sockets.ts';
-import type { Control } from './upgrade/control.ts';
-import type { Link } from './upgrade/link.ts';
+import type { UpgradeControl } from './upgrade/control.ts';
+import type { SupervisorLink } from './upgrade/link.ts';
 import { openCore } from './wiring/broker.ts';
 import type { Core } from './wiring/core.ts';
-import { Gateways, tokenLimitMs } from './wiring/listening.ts';
+import { Gateways, tokenLimitMs } from './wiring/gateways.ts';
 import type { ServingPublication } from './wiring/publication.ts';
 
 /** How long accepted requests may still be dispatched to a token when the service stops. */
@@ -20,10 +20,10 @@ const STOP_GRACE_MS = 5_000;
 export const stopLimitOf = (config: LastmileConfig): number => tokenLimitMs(config) + 30_000;
 
 /** The resources that last for the lifetime of a broker process. */
-export interface Surroundings {
-  readonly link: Link;
+export interface ProcessContext {
+  readonly link: SupervisorLink;
   readonly sockets: Sockets;
-  readonly control: Control;
+  readonly control: UpgradeControl;
   readonly metricsListener: MetricsListener | undefined;
   readonly log: Log;
   readonly setLogLevel: (level: LogLevel) => void;
@@ -44,7 +44,7 @@ export interface Serving {
  */
 export async function startServing(
   config: LastmileConfig,
-  context: Surroundings,
+  context: ProcessContext,
   isListening: boolean,
   unpublished?: Promise<void>,
 ): Promise<Serving> {
@@ -76,7 +76,7 @@ export async function startServing(
 export async function beginServing(
   core: Core,
   gateways: Gateways,
-  { link, sockets, metricsListener, log, setLogLevel }: Surroundings,
+  { link, sockets, metricsListener, log, setLogLevel }: ProcessContext,
   isListening = true,
 ): Promise<Serving> {
   await core.policy.startWatching();
@@ -87,7 +87,7 @@ export async function beginServing(
   });
   const all = publication === undefined ? gateways.all : [...gateways.all, publication.gateway];
   const watching = await metricsListener?.watch(core);
-  core.listensThrough(watching === undefined ? all : [...all, watching]);
+  core.registerGateways(watching === undefined ? all : [...all, watching]);
   const { configuration } = core;
   configuration.follow(
     ({ limits, listen, attestation, telemetry }) => ({
@@ -107,7 +107,7 @@ export async function beginServing(
     };
     configuration.follow(
       ({ broker, trustBundle }) => [broker, trustBundle],
-      () => keepProfilesCurrent(core.config, at, log),
+      () => syncClientProfiles(core.config, at, log),
     );
   }
   await Promise.all([core.pagesAndCourier.inForce.startWatching(core.audit), configuration.startWatching()]);
@@ -117,7 +117,7 @@ export async function beginServing(
 /** Stops accepting connections, lets calls finish, closes the audit log and stops all child processes. */
 export async function stopServing(
   { core, gateways, publication }: Serving,
-  { sockets, metricsListener }: Surroundings,
+  { sockets, metricsListener }: ProcessContext,
 ): Promise<void> {
   metricsListener?.ending();
   const finished = Promise.all([gateways.finish(core, STOP_GRACE_MS), publication?.stop()]);

@@ -13,7 +13,7 @@ import { commandName, lastmile } from '../common/command-hint.ts';
 import { SignatureVerifier } from '../common/crypto/signature-verifier.ts';
 import { loadMetricsSdk } from '../common/telemetry/metrics.ts';
 import { KeyCatalog, type KeyVersion } from '../keys/key-catalog.ts';
-import { isGivenUp } from '../keys/key-state.ts';
+import { isDestroyedOrDestroying } from '../keys/key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import { ConfiguredTokens } from '../keys/tokens/configured-tokens.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
@@ -30,19 +30,19 @@ import { checkGovernedSettings } from './config/governed-settings.ts';
 import { processUsers } from './config/process-users.ts';
 import { sharedText } from './policy/cluster/texts.ts';
 import { policyHash, readPolicyFile } from './policy/history.ts';
-import { type CompiledPolicy, compileInForce } from './policy/policy-in-force.ts';
-import { IssuersInForce } from './reload/issuers-in-force.ts';
-import { TlsInForce } from './reload/tls-in-force.ts';
-import type { Surroundings } from './serving.ts';
+import { type CompiledPolicy, compileActivePolicy } from './policy/policy-holder.ts';
+import { IssuerReloader } from './reload/issuer-reloader.ts';
+import { TlsReloader } from './reload/tls-reloader.ts';
+import type { ProcessContext } from './serving.ts';
 import { checkLogFormat } from './upgrade/log-format.ts';
 import type { Offer, TokenReport } from './upgrade/messages.ts';
 import { NextIndex } from './upgrade/next-index.ts';
 import type { Relay } from './upgrade/relay.ts';
-import { earlierStateOf } from './upgrade/way-back.ts';
-import { provenKeys } from './wiring/keys-on-tokens.ts';
-import type { Prepared } from './wiring/parts.ts';
+import { preMigrationStatePath } from './upgrade/rollback.ts';
+import { createSelfTestedKeys } from './wiring/keys-on-tokens.ts';
+import type { PreopenedComponents } from './wiring/parts.ts';
+import { describeProgram } from './wiring/runtime-manifest.ts';
 import { verifierKeysIn } from './wiring/signed-log.ts';
-import { describeProgram } from './wiring/software-generation.ts';
 
 /**
  * Attempts to read the audit log. The writer deletes segments and partial tiles concurrently, so only a persistent
@@ -55,13 +55,13 @@ const HEARTBEAT_MS = 5_000;
 const MAX_UNINDEXED = 32_768;
 
 interface Standby extends AsyncDisposable {
-  readonly tls: TlsInForce;
+  readonly tls: TlsReloader;
   /** Resolves once every token has attempted its login and its keys have been self-tested. */
   report(): Promise<readonly TokenReport[]>;
   /** Indexes the entries written in the meantime, if the index format has changed. */
   catchUp(): Promise<void>;
   /** @throws StateError if another broker holds the lock */
-  lock(handedOverSize: number | undefined): Promise<Prepared>;
+  lock(handedOverSize: number | undefined): Promise<PreopenedComponents>;
 }
 
 /** @throws if this version cannot use the state, the audit log or the policy; these checks precede any token login */
@@ -69,14 +69,14 @@ export async function openStandby(
   config: LastmileConfig,
   offer: Offer,
   relay: Relay,
-  { link, log }: Surroundings,
+  { link, log }: ProcessContext,
 ): Promise<Standby> {
   await using opened = new AsyncDisposableStack();
   if (config.state !== offer.stateDirectory || config.audit.directory !== offer.logDirectory)
     throw new Error('`state` or `audit.directory` has changed in lastmile.yaml: that takes a restart');
   await checkLogFormat(config.audit.directory);
   // Keep a copy that the old version can start from after this version migrates the schema.
-  if (offer.stateSchema < STATE_SCHEMA) await copyFile(offer.stateCopy, earlierStateOf(offer));
+  if (offer.stateSchema < STATE_SCHEMA) await copyFile(offer.stateCopy, preMigrationStatePath(offer));
   // Opening the copy is a dry run of the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
@@ -96,8 +96,8 @@ export async function openStandby(
   if (index.isNeeded)
     log('info', 'upgrade: the whole log is read for a new index, while the old broker serves');
   await catchUp();
-  const tls = opened.adopt(await TlsInForce.open({ config, log }), (open) => open.close());
-  const issuers = opened.adopt(await IssuersInForce.open({ config, tls, log }, offer.issuerKeys), (open) =>
+  const tls = opened.adopt(await TlsReloader.open({ config, log }), (open) => open.close());
+  const issuers = opened.adopt(await IssuerReloader.open({ config, tls, log }, offer.issuerKeys), (open) =>
     open.close(),
   );
   await describeProgram();
@@ -117,7 +117,14 @@ export async function openStandby(
     }),
     (open) => open.close(),
   );
-  const proven = provenKeys({ config, tokens, catalog, audit: relay.audit, counts: relay.encryptions, log });
+  const proven = createSelfTestedKeys({
+    config,
+    tokens,
+    catalog,
+    audit: relay.audit,
+    counts: relay.encryptions,
+    log,
+  });
   const before = { tokens: tokenRows(store), versions: catalog.all() };
 
   const adoptTokens = async (audit: Sequencer, cluster: Cluster | undefined) => {
@@ -133,7 +140,7 @@ export async function openStandby(
       return proven;
     }
     log('warn', 'a token was drained, blocked or changed during the upgrade: the workers are started again');
-    await tokens.closeJournal();
+    await tokens.flushAudit();
     await tokens.close();
     return undefined;
   };
@@ -164,7 +171,7 @@ export async function openStandby(
  * Returns a function to call often during long work. It sends heartbeats to the old broker, and throws if the service
  * is stopping.
  */
-function heartbeat(relay: Relay, link: Surroundings['link']): () => void {
+function heartbeat(relay: Relay, link: ProcessContext['link']): () => void {
   let dueAt = 0;
   return () => {
     if (link.isStopped) throw new Error('the service is stopping');
@@ -226,7 +233,7 @@ async function compilePolicy(
     throw new Error(
       `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,
     );
-  const compiled = compileInForce(bytes, { file, administrators, trustDomain });
+  const compiled = compileActivePolicy(bytes, { file, administrators, trustDomain });
   // Apply the same restriction as a reload. The new broker checks it, because its reading of lastmile.yaml becomes the
   // active one.
   const added = administrators.filter((id) => !offer.administrators.includes(id));
@@ -263,7 +270,7 @@ async function selfTestChanged(
   const byPlace = (versions: readonly KeyVersion[]) =>
     new Map(
       versions
-        .filter(({ state }) => !isGivenUp(state))
+        .filter(({ state }) => !isDestroyedOrDestroying(state))
         .map((one) => [
           `${one.id} ${one.objects.map(({ tokenSerial, ckaId }) => [tokenSerial, ckaId])}`,
           one,
@@ -272,5 +279,6 @@ async function selfTestChanged(
   const [was, is] = [byPlace(before), byPlace(now)];
   for (const [place, version] of was) if (!is.has(place)) keys.forget(version);
   for (const [place, version] of is)
-    if (!was.has(place)) await Promise.all(version.objects.map((object) => keys.proveNow(version, object)));
+    if (!was.has(place))
+      await Promise.all(version.objects.map((object) => keys.selfTestNow(version, object)));
 }

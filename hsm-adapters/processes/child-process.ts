@@ -94,7 +94,7 @@ type ChildState = 'stopped' | 'running' | 'waiting' | 'stopping';
 
 export interface StopOptions {
   /** Asks the child to shut down gracefully. By default the pipe is closed, and the child exits immediately. */
-  readonly farewell?: ((channel: FrameChannel) => void) | undefined;
+  readonly requestShutdown?: ((channel: FrameChannel) => void) | undefined;
   /** The time to wait before SIGKILL. */
   readonly graceMs?: number | undefined;
 }
@@ -209,8 +209,8 @@ export class SupervisedChild {
     const stopped = new Promise<void>((resolve) => this.#whenStopped.push(resolve));
     if (this.#state !== 'stopping') {
       this.#state = 'stopping';
-      if (options.farewell === undefined) running.channel.end();
-      else options.farewell(running.channel);
+      if (options.requestShutdown === undefined) running.channel.end();
+      else options.requestShutdown(running.channel);
       running.cancelKill?.();
       running.cancelKill = this.#timers.after(options.graceMs ?? DEFAULT_GRACE_MS, () =>
         this.kill(new Error('did not stop in time')),

@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { Socket } from 'node:net';
 import { Worker } from 'node:worker_threads';
 import { FrameChannel, type FrameError, type FrameHandlers } from './frame-channel.ts';
-import { collectAfterLoading } from './modest-memory.ts';
+import { collectAfterLoading } from './memory-tuning.ts';
 
 /**
  * Every child inherits descriptor 3, the frame pipe to the broker, and descriptor 4, the lifeline that detects the
@@ -81,16 +81,16 @@ export function connectToParent(handlers: FrameHandlers): FrameChannel {
   });
 }
 
-/** The longest time that `outlivingParent` keeps a process alive after its parent has died. */
-export const OUTLIVE_MS = 30_000;
-/** Holds 1 while `outlivingParent` runs. Shared with the lifeline thread. */
+/** The longest time that `runUninterrupted` keeps a process alive after its parent has died. */
+export const MAX_ORPHAN_MS = 30_000;
+/** Holds 1 while `runUninterrupted` runs. Shared with the lifeline thread. */
 const outliving = new Int32Array(new SharedArrayBuffer(4));
 
 /**
  * Runs a synchronous call that must not be interrupted. If the parent dies meanwhile, this process is killed after the
  * call.
  */
-export function outlivingParent(call: () => void): void {
+export function runUninterrupted(call: () => void): void {
   Atomics.store(outliving, 0, 1);
   try {
     call();
@@ -105,7 +105,7 @@ const LIFELINE_SOURCE = `
 const { Socket } = require('node:net');
 const { parentPort, workerData } = require('node:worker_threads');
 const die = () => {
-  Atomics.wait(workerData, 0, 1, ${OUTLIVE_MS});
+  Atomics.wait(workerData, 0, 1, ${MAX_ORPHAN_MS});
   process.kill(process.pid, 'SIGKILL');
 };
 const socket = new Socket({ fd: ${LIFELINE_DESCRIPTOR}, readable: true, writable: false });

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import {
-  courierFlags,
+  egressFlags,
   entryUrl,
   gatewayFlags,
   isolationReport,
@@ -11,7 +11,7 @@ import {
   treeRoot,
   workerFlags,
 } from './isolation.ts';
-import { COURIER_CODE, GATEWAY_CODE, WORKER_CODE } from './role-code.ts';
+import { EGRESS_CODE, GATEWAY_CODE, WORKER_CODE } from './role-code.ts';
 
 let base: string;
 
@@ -91,19 +91,19 @@ describe('grants', () => {
       files: [join(base, 'secret')],
       hasHooks: false,
     };
-    const flags = courierFlags(join(base, 'clone/'), files);
+    const flags = egressFlags(join(base, 'clone/'), files);
     expect(granted(flags)).toEqual([
-      ...COURIER_CODE.own.map(inClone),
+      ...EGRESS_CODE.own.map(inClone),
       '/clone/package.json',
       '/secret',
       '/queue/',
     ]);
     expect(flags.filter((flag) => /write/.test(flag))).toEqual([`--allow-fs-write=${join(base, 'queue')}/`]);
     expect(flags).not.toContain('--allow-child-process');
-    expect(courierFlags(join(base, 'clone/'), { ...files, hasHooks: true })).toContain(
+    expect(egressFlags(join(base, 'clone/'), { ...files, hasHooks: true })).toContain(
       '--allow-child-process',
     );
-    expect(() => courierFlags('/srv/', { ...files, queueDirectory: '/var/*' })).toThrow('cannot be granted');
+    expect(() => egressFlags('/srv/', { ...files, queueDirectory: '/var/*' })).toThrow('cannot be granted');
   });
 
   test('no role may write, start programs or open the inspector', () => {

@@ -5,9 +5,9 @@ import { join } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import type { ChildUser } from './child-side.ts';
 import {
-  COURIER_CODE,
   codePaths,
   DOCTOR_CODE,
+  EGRESS_CODE,
   EXTENSION,
   FETCHER_CODE,
   GATEWAY_CODE,
@@ -17,7 +17,7 @@ import {
   VERIFIER_CODE,
   WORKER_CODE,
   WORKLOAD_API_CODE,
-  withTarget,
+  withSymlinkTarget,
 } from './role-code.ts';
 
 /**
@@ -100,8 +100,8 @@ export function workerFlags(root: string, files: WorkerFiles, code: RoleCode = W
     '--allow-addons',
     '--allow-worker',
     '--disable-warning=SecurityWarning',
-    ...reads([...codePaths(root, code), ...granted.flatMap(withTarget)]),
-    ...grants('--allow-fs-write', files.receipt === undefined ? [] : withTarget(files.receipt)),
+    ...reads([...codePaths(root, code), ...granted.flatMap(withSymlinkTarget)]),
+    ...grants('--allow-fs-write', files.receipt === undefined ? [] : withSymlinkTarget(files.receipt)),
   ];
 }
 
@@ -122,17 +122,17 @@ interface EgressFiles {
 }
 
 /** Flags for the egress process, which keeps network access. */
-export function courierFlags(
+export function egressFlags(
   root: string,
   { queueDirectory, files, sinkFiles = [], hasHooks }: EgressFiles,
 ): string[] {
-  const written = [...withTarget(join(queueDirectory, '/')), ...sinkFiles];
+  const written = [...withSymlinkTarget(join(queueDirectory, '/')), ...sinkFiles];
   return [
     ...COMMON_FLAGS,
     '--allow-net',
     '--no-addons',
     ...(hasHooks ? ['--allow-child-process', '--disable-warning=SecurityWarning'] : []),
-    ...reads([...codePaths(root, COURIER_CODE), ...files.flatMap(withTarget), ...written]),
+    ...reads([...codePaths(root, EGRESS_CODE), ...files.flatMap(withSymlinkTarget), ...written]),
     ...grants('--allow-fs-write', written),
   ];
 }

@@ -27,20 +27,20 @@ export const GATEWAY_CODE: RoleCode = {
   program: 'broker/api/gateway/child/gateway',
   data: ['broker/api/console/pages/'],
   own: [
-    'broker/api/gateway/child/answering',
-    'broker/api/gateway/child/arrivals',
+    'broker/api/gateway/child/response-transport',
+    'broker/api/gateway/child/incoming-streams',
     'broker/api/gateway/child/auditor-tiles',
     'broker/api/gateway/child/calls',
     'broker/api/gateway/child/gateway',
     'broker/api/gateway/child/https-listener',
     'broker/api/gateway/child/listener',
     'broker/api/gateway/child/local-failures',
-    'broker/api/gateway/child/misnamed',
+    'broker/api/gateway/child/invalid-authority',
     'broker/api/gateway/child/open-calls',
     'broker/api/gateway/child/opening/',
     'broker/api/gateway/child/page-files',
     'broker/api/gateway/child/pages',
-    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/child/unauthenticated-pool',
     'broker/api/gateway/child/timing',
     'broker/api/gateway/child/workload',
     'broker/api/gateway/protocol',
@@ -50,7 +50,7 @@ export const GATEWAY_CODE: RoleCode = {
     'broker/common/text/pem',
     'broker/proto/methods',
     'broker/proto/page-calls',
-    'broker/proto/retry-advice',
+    'broker/proto/retry-delay',
     'broker/common/fair-queue',
     'hsm-adapters/processes/',
     'policy/names/',
@@ -82,7 +82,7 @@ export const PUBLICATION_CODE: RoleCode = {
     'broker/api/gateway/child/begin-listening',
     'broker/api/gateway/child/https-listener',
     'broker/api/gateway/child/publication/',
-    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/child/unauthenticated-pool',
     'broker/api/gateway/protocol',
     'broker/api/gateway/refusal',
     'broker/identity/identity',
@@ -98,7 +98,7 @@ export const METRICS_CODE: RoleCode = {
     'broker/api/gateway/child/begin-listening',
     'broker/api/gateway/child/https-listener',
     'broker/api/gateway/child/metrics/',
-    'broker/api/gateway/child/strangers',
+    'broker/api/gateway/child/unauthenticated-pool',
     'broker/api/gateway/protocol',
     'broker/api/gateway/refusal',
     'broker/identity/identity',
@@ -192,11 +192,11 @@ export const VERIFIER_CODE: RoleCode = {
   packages: ['jose'],
 };
 
-export const COURIER_CODE: RoleCode = {
+export const EGRESS_CODE: RoleCode = {
   program: 'broker/api/egress/child/courier',
   own: [
     'broker/api/egress/child/',
-    'broker/api/egress/notice',
+    'broker/api/egress/notification',
     'broker/api/egress/protocol',
     'broker/common/http/',
     'broker/common/text/',
@@ -214,7 +214,7 @@ export const ROLES: readonly RoleCode[] = [
   WORKER_CODE,
   DOCTOR_CODE,
   VERIFIER_CODE,
-  COURIER_CODE,
+  EGRESS_CODE,
 ];
 
 /** The extension of source files: `.ts` in the repository, `.js` in a build. */
@@ -231,7 +231,7 @@ export function codePaths(root: string, code: RoleCode): string[] {
       packages
         .map((name) => join(directory, name, '/'))
         .filter((path) => existsSync(path))
-        .flatMap(withTarget),
+        .flatMap(withSymlinkTarget),
     ),
     ...packageFiles(root),
   ];
@@ -241,7 +241,7 @@ export function codePaths(root: string, code: RoleCode): string[] {
  * Returns a path and its symlink target, because links are resolved before the permission check. A directory keeps its
  * trailing slash, which makes the grant exact.
  */
-export function withTarget(path: string): string[] {
+export function withSymlinkTarget(path: string): string[] {
   if (!existsSync(path)) return [path];
   const target = realpathSync(path);
   return [path, path.endsWith('/') ? `${target}/` : target];

@@ -6,10 +6,10 @@ const ORIGIN = Math.min(
   ...Array.from({ length: 8 }, () => -performance.now() + Number(process.hrtime.bigint()) / 1e6),
 );
 
-export const MOMENT_BYTES = 8;
+export const TIMESTAMP_BYTES = 8;
 
 /** Writes a `performance.now()` value as an f64be timestamp. Returns the offset after it. */
-export function writeMoment(bytes: Buffer, moment: number, at: number): number {
+export function writeTimestamp(bytes: Buffer, moment: number, at: number): number {
   return bytes.writeDoubleBE(moment + ORIGIN, at);
 }
 
@@ -19,6 +19,6 @@ export function writeMoment(bytes: Buffer, moment: number, at: number): number {
  *
  * @throws RangeError if the buffer is too short
  */
-export function readMoment(bytes: Buffer, at: number): number {
+export function readTimestamp(bytes: Buffer, at: number): number {
   return bytes.readDoubleBE(at) - ORIGIN;
 }

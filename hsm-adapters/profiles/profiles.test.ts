@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { ALGORITHMS } from '../algorithms.ts';
 import { ckr } from '../pkcs11/cryptoki/ckr.ts';
-import { findProfile, PROFILES, productionObjection } from './profiles.ts';
+import { findProfile, PROFILES, productionRejectionReason } from './profiles.ts';
 
 describe.each([...PROFILES.values()])('profile $name', (profile) => {
   it('says everything that an operator has to know', () => {
@@ -38,13 +38,13 @@ describe('what is refused in production', () => {
     ['nss', /non-extractable/],
     ['p11-kit', /unencrypted/],
   ])('%s, and why', (name, why) => {
-    expect(productionObjection(name)).toMatch(why);
+    expect(productionRejectionReason(name)).toMatch(why);
   });
 
   it.each(['softhsm2', 'cloudhsm', 'luna', 'nshield', 'opencryptoki', 'tpm2', 'generic'])(
     'but not %s',
     (name) => {
-      expect(productionObjection(name)).toBeUndefined();
+      expect(productionRejectionReason(name)).toBeUndefined();
     },
   );
 

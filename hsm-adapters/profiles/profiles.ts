@@ -25,7 +25,7 @@ export function findProfile(name: string): Profile | undefined {
 }
 
 /** Returns the reason that the profile is not allowed in production, or undefined if it is allowed. */
-export function productionObjection(name: string): string | undefined {
+export function productionRejectionReason(name: string): string | undefined {
   const profile = PROFILES.get(name);
   if (profile?.unfit !== undefined) return profile.unfit;
   return profile?.transport.kind === 'unprotected' ? profile.transport.says : undefined;

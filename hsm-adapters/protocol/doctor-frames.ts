@@ -5,13 +5,13 @@ import type { Algorithm } from '../algorithms.ts';
 
 /** The child receives one command and streams its findings, so that a module crash does not lose earlier results. */
 export const DoctorFrame = {
-  /** broker →: JSON `DoctorOrder`. */
+  /** broker →: JSON `DoctorCommand`. */
   Order: 1,
   /** ← process: JSON `DoctorFinding`. */
   Finding: 2,
 } as const;
 
-export type DoctorOrder =
+export type DoctorCommand =
   | { readonly part: 'inventory'; readonly module: string; readonly libraryParameters?: string | undefined }
   | {
       readonly part: 'examination';

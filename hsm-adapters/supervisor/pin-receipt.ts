@@ -4,7 +4,7 @@
 
 import { open } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { OUTLIVE_MS } from '../processes/child-side.ts';
+import { MAX_ORPHAN_MS } from '../processes/child-side.ts';
 import { PIN_RECEIPTS, type PinReceipt, RECEIPT_BYTES } from '../protocol/worker-frames.ts';
 
 export const BLANK_RECEIPT: string = ('unsent' satisfies PinReceipt).padEnd(RECEIPT_BYTES);
@@ -15,7 +15,7 @@ const POLL_MS = 50;
  * means that the outcome is unknown, and is also returned if the file is missing.
  */
 export async function readReceipt(file: string): Promise<PinReceipt> {
-  for (const until = performance.now() + OUTLIVE_MS; performance.now() < until; await sleep(POLL_MS)) {
+  for (const until = performance.now() + MAX_ORPHAN_MS; performance.now() < until; await sleep(POLL_MS)) {
     const { word, pid } = await readOnce(file);
     if (word !== 'begun' || !isRunning(pid)) break;
   }

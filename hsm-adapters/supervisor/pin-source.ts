@@ -3,7 +3,7 @@
 import { join } from 'node:path';
 import type { Duplex } from 'node:stream';
 import type { PinReference } from '../adapter.ts';
-import { withoutArguments } from '../pin-command-name.ts';
+import { redactPinCommand } from '../pin-command-name.ts';
 import { startProcess } from '../processes/start-process.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 
@@ -56,7 +56,7 @@ export function pinSource(
 /** Returns `PinSource.reference` for a PIN, or an empty string for undefined. */
 export function pinName(pin: PinReference | undefined): string {
   if (pin === undefined) return '';
-  if (pin.kind === 'command') return withoutArguments(`command:${JSON.stringify(pin.argv)}`);
+  if (pin.kind === 'command') return redactPinCommand(`command:${JSON.stringify(pin.argv)}`);
   return `${pin.kind}:${pin.kind === 'file' ? pin.path : pin.name}`;
 }
 

@@ -10,8 +10,8 @@ import {
 } from '../adapter.ts';
 import type { Timers } from '../processes/child-process.ts';
 import { FrameError } from '../processes/frame-channel.ts';
-import { MOMENT_BYTES, readMoment } from '../processes/shared-clock.ts';
-import { UnderWay } from '../processes/under-way.ts';
+import { InFlightRequests } from '../processes/in-flight-requests.ts';
+import { readTimestamp, TIMESTAMP_BYTES } from '../processes/shared-clock.ts';
 import { type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
 import type { MeteredObject } from './use-meter.ts';
 
@@ -60,7 +60,7 @@ interface RequestTableEvents {
 export class RequestTable {
   readonly #timers: Timers;
   readonly #events: RequestTableEvents;
-  readonly #pending = new UnderWay<Pending>();
+  readonly #pending = new InFlightRequests<Pending>();
   #operations = 0;
   #administrations = 0;
   /** Valid only while `#administrations` is not 0. */
@@ -189,9 +189,9 @@ export class RequestTable {
     const pending = this.#pending.get(id);
     if (pending?.trace === undefined)
       throw new FrameError('token worker: timestamps for a request that is not traced');
-    const [began, ended] = [readMoment(payload, 0), readMoment(payload, MOMENT_BYTES)];
+    const [began, ended] = [readTimestamp(payload, 0), readTimestamp(payload, TIMESTAMP_BYTES)];
     if (!pending.isSettled) pending.trace.called(began, ended);
-    return payload.subarray(2 * MOMENT_BYTES);
+    return payload.subarray(2 * TIMESTAMP_BYTES);
   }
 
   /** Handles a Done or DoneJson frame. Throws FrameError if it matches no pending request. */

@@ -3,7 +3,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import type { ChildUser } from '../processes/child-side.ts';
-import { obstaclesTo, storesOf, type TokenPlace } from './token-files.ts';
+import { findAccessProblems, type TokenLocation, tokenPathsOf } from './token-files.ts';
 
 const STRANGER: ChildUser = { uid: 64_010, gid: 64_010, groups: [] };
 
@@ -18,15 +18,18 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-const token = (more: Partial<TokenPlace> = {}): TokenPlace => ({
+const token = (more: Partial<TokenLocation> = {}): TokenLocation => ({
   module: join(directory, 'module.so'),
   profile: 'softhsm2',
   directory,
   environment: { SOFTHSM2_CONF: 'softhsm2.conf' },
   ...more,
 });
-const said = async (place: TokenPlace, user: ChildUser | undefined = STRANGER): Promise<readonly string[]> =>
-  (await obstaclesTo(place, user)).map(({ is, says }) => `${is}: ${says}`);
+const said = async (
+  place: TokenLocation,
+  user: ChildUser | undefined = STRANGER,
+): Promise<readonly string[]> =>
+  (await findAccessProblems(place, user)).map(({ is, says }) => `${is}: ${says}`);
 
 describe('C8: what keeps a worker’s user from its token', () => {
   test('is nothing where it may read all of it', async () => {
@@ -51,7 +54,7 @@ describe('C8: what keeps a worker’s user from its token', () => {
   });
 
   test('has a remedy: the directory of tokens is given away, and nothing above or beside it', async () => {
-    const remedies = async () => (await obstaclesTo(token(), STRANGER)).map(({ remedy }) => remedy);
+    const remedies = async () => (await findAccessProblems(token(), STRANGER)).map(({ remedy }) => remedy);
     chmodSync(join(directory, 'tokens', 'one'), 0o700);
     expect(await remedies()).toEqual([
       expect.stringContaining(`\`chown -R 64010:64010 ${directory}/tokens\``),
@@ -109,7 +112,7 @@ describe('C8: what keeps a worker’s user from its token', () => {
     ['generic', { KRYOPTIC_CONF: '/srv/token.sql', LEVEL: '0' }, ['/srv/token.sql']],
     ['softhsm2', {}, ['/etc/softhsm/softhsm2.conf']],
   ])('is looked for where %s has its tokens', async (profile, environment, stores) => {
-    const found = await storesOf(token({ profile, environment }));
+    const found = await tokenPathsOf(token({ profile, environment }));
     expect(found.map(({ path }) => path)).toEqual(expect.arrayContaining(stores));
   });
 });

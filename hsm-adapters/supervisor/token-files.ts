@@ -12,10 +12,10 @@ import { findProfile } from '../profiles/profiles.ts';
  * process that starts the worker therefore checks owners and modes itself. That check ignores ACLs and network file
  * systems, so it can explain a missing token but never proves that one is accessible.
  */
-export type TokenPlace = Pick<TokenConfig, 'module' | 'profile' | 'directory' | 'environment'>;
+export type TokenLocation = Pick<TokenConfig, 'module' | 'profile' | 'directory' | 'environment'>;
 
 /** A path that is missing, or that a user cannot access (`closed`). */
-export interface Obstacle {
+export interface FileAccessProblem {
   readonly path: string;
   readonly is: 'closed' | 'missing';
   /** A description without a final period. */
@@ -36,7 +36,11 @@ interface Store {
 }
 
 /** Returns the token directories and configuration files that the environment and the profile point to. */
-export async function storesOf({ profile, directory, environment }: TokenPlace): Promise<readonly Store[]> {
+export async function tokenPathsOf({
+  profile,
+  directory,
+  environment,
+}: TokenLocation): Promise<readonly Store[]> {
   const storeAt = (name: string): Store => ({
     path: resolve(directory, name),
     from: isAbsolute(name) ? '/' : directory,
@@ -57,19 +61,19 @@ export async function storesOf({ profile, directory, environment }: TokenPlace):
  * Returns the paths that `user` cannot access among the module, the working directory and the token's files. `user`
  * defaults to this process's user. Pass `write` to check that a token can be created.
  */
-export async function obstaclesTo(
-  token: TokenPlace,
+export async function findAccessProblems(
+  token: TokenLocation,
   user: ChildUser | undefined,
   purpose: 'read' | 'write' = 'read',
-): Promise<readonly Obstacle[]> {
+): Promise<readonly FileAccessProblem[]> {
   const ourselves = {
     uid: process.getuid?.() ?? 0,
     gid: process.getgid?.() ?? 0,
     groups: process.getgroups?.() ?? [],
   };
   const who = user ?? ourselves;
-  const found = new Map<string, Obstacle>();
-  const add = (obstacle: Obstacle | undefined): void => {
+  const found = new Map<string, FileAccessProblem>();
+  const add = (obstacle: FileAccessProblem | undefined): void => {
     // Deduplicate by path, because one inaccessible directory can block many files.
     if (obstacle !== undefined) found.set(obstacle.path, obstacle);
   };
@@ -78,7 +82,7 @@ export async function obstaclesTo(
   add(ofModule?.is === 'missing' ? { ...ofModule, remedy: INSTALL_MODULE_HINT } : ofModule);
   // The worker enters this directory before it drops privileges.
   add(await obstacleAt({ path: directory, from: '/' }, ourselves, ENTER));
-  const stores = await storesOf(token);
+  const stores = await tokenPathsOf(token);
   // The last path is the token directory.
   const last = stores.at(-1);
   if (purpose === 'write' && last !== undefined) add(await obstacleAt(last, who, READ | WRITE));
@@ -92,7 +96,11 @@ const INSTALL_MODULE_HINT =
   'install the module there (in a container: add it to the image, or mount it), or correct `module`';
 
 /** Suggests chown only for the token directory. Its parent directories may be shared with other users. */
-function withChownHint(obstacle: Obstacle, { path, isTokens }: Store, { uid, gid }: ChildUser): Obstacle {
+function withChownHint(
+  obstacle: FileAccessProblem,
+  { path, isTokens }: Store,
+  { uid, gid }: ChildUser,
+): FileAccessProblem {
   if (isTokens !== true || obstacle.is !== 'closed' || !`${obstacle.path}/`.startsWith(`${path}/`))
     return obstacle;
   const commands = `\`chown -R ${uid}:${gid} ${path}\` and \`chmod -R u+rwX ${path}\``;
@@ -106,7 +114,7 @@ const READ = 4;
 const WRITE = 2;
 const ENTER = 1;
 
-async function* obstaclesIn(store: Store, who: ChildUser, depth: number): AsyncGenerator<Obstacle> {
+async function* obstaclesIn(store: Store, who: ChildUser, depth: number): AsyncGenerator<FileAccessProblem> {
   const obstacle = await obstacleAt(store, who, READ);
   if (obstacle !== undefined) {
     yield obstacle;
@@ -129,7 +137,7 @@ async function obstacleAt(
   { path, from }: Store,
   who: ChildUser,
   need: number,
-): Promise<Obstacle | undefined> {
+): Promise<FileAccessProblem | undefined> {
   try {
     const stats = await stat(path);
     const [target, start] = [await realpath(path), await realpath(from)];
@@ -153,14 +161,14 @@ function verbOf(need: number): string {
   return (need & WRITE) !== 0 ? 'write to' : need === ENTER ? 'enter' : 'read';
 }
 
-function obstacleOf(path: string, error: unknown): Obstacle {
+function obstacleOf(path: string, error: unknown): FileAccessProblem {
   const { code } = error as NodeJS.ErrnoException;
   if (code === undefined) throw error;
   if (code === 'ENOENT' || code === 'ENOTDIR') return { path, is: 'missing', says: `${path} does not exist` };
   return { path, is: 'closed', says: `cannot access ${path} (${code})` };
 }
 
-function closed(path: string, { uid, mode }: Stats, who: ChildUser, verb: string): Obstacle {
+function closed(path: string, { uid, mode }: Stats, who: ChildUser, verb: string): FileAccessProblem {
   const permissions = (mode & 0o7777).toString(8).padStart(4, '0');
   const says = `user id ${who.uid} may not ${verb} ${path}, which belongs to user id ${uid} and has mode ${permissions}`;
   return { path, is: 'closed', says };

@@ -3,8 +3,8 @@
 import { lastmile } from '../../broker/common/command-hint.ts';
 import { messageOf } from '../../broker/common/unknown.ts';
 import type { TokenState } from '../adapter.ts';
-import type { BlockedBy } from './login-gate.ts';
-import type { Obstacle } from './token-files.ts';
+import type { BlockedBy } from './pin-retry-gate.ts';
+import type { FileAccessProblem } from './token-files.ts';
 
 /**
  * - `idle`: no worker has been started.
@@ -40,7 +40,7 @@ export class TokenStatus {
   /** The reason that the last worker died, shown while its replacement starts. */
   #lastCause: string | undefined;
   /** Known problems with access to the token's files. */
-  #obstacles: readonly Obstacle[] = [];
+  #obstacles: readonly FileAccessProblem[] = [];
 
   constructor(name: string, log: (line: string) => void) {
     this.#name = name;
@@ -94,7 +94,7 @@ export class TokenStatus {
    * Records file access problems while the token is down. They are logged when they change and cleared when it
    * recovers.
    */
-  obstructed(obstacles: readonly Obstacle[]): void {
+  setAccessProblems(obstacles: readonly FileAccessProblem[]): void {
     const isAway = this.#phase.kind === 'down' || this.#phase.kind === 'starting';
     const text = obstacles.map(({ says }) => says).join('; ');
     if (!isAway || text === this.#obstacles.map(({ says }) => says).join('; ')) return;

@@ -27,18 +27,18 @@ import type { ChildUser } from '../processes/child-side.ts';
 import { type FrameChannel, FrameError, TIMED } from '../processes/frame-channel.ts';
 import { findProfile, PROFILE_NAMES } from '../profiles/profiles.ts';
 import { type AdministrationRequest, type WorkerFailure, WorkerFrame } from '../protocol/worker-frames.ts';
-import type { LoginLedger } from './ledger.ts';
-import { type BlockedBy, LoginGate } from './login-gate.ts';
-import { Occupation } from './occupation.ts';
+import type { LoginLedger } from './login-ledger.ts';
+import { type BlockedBy, PinRetryGate } from './pin-retry-gate.ts';
 import { type PinSource, pinSource } from './pin-source.ts';
 import { remoteAdministration } from './remote-administration.ts';
 import { RemoteOperations } from './remote-operations.ts';
 import { type Decode, RequestTable } from './request-table.ts';
-import { obstaclesTo } from './token-files.ts';
+import { RsaGenerationTracker } from './rsa-generation.ts';
+import { findAccessProblems } from './token-files.ts';
 import { type Phase, TokenStatus } from './token-status.ts';
 import { type UseMeter, WorkerMeter } from './use-meter.ts';
 import { readFailure, readLoginOutcome, readNothing, readTokenInfo } from './worker-messages.ts';
-import { type PinOrder, startMessage, workerSpec } from './worker-start.ts';
+import { type PinChangeOptions, startMessage, workerSpec } from './worker-start.ts';
 
 /** The part of `SupervisedChild` that the supervisor uses, so that tests can supply a fake. */
 export type WorkerProcess = Pick<
@@ -98,7 +98,7 @@ const SUCCESSES_TO_RECOVER = 16;
  * The broker's handle on one token. It owns the worker, its pending requests and all phase transitions, which are
  * driven by worker frames, worker exits and operator commands.
  *
- * `remote-operations.ts` encodes operations. `login-gate.ts` limits PIN retries, and `#seekLogin` sends Login only
+ * `remote-operations.ts` encodes operations. `pin-retry-gate.ts` limits PIN retries, and `#seekLogin` sends Login only
  * after it has recorded the attempt.
  *
  * If the broker crashes, the worker exits too, and in-flight operations may have been performed.
@@ -110,9 +110,9 @@ class TokenSupervisor implements PinChanger {
   readonly #timers: Timers;
   readonly #pipelining: number;
   readonly #pin: PinSource;
-  readonly #pinOrder: PinOrder | undefined;
-  readonly #gate: LoginGate;
-  readonly #occupation: Occupation;
+  readonly #pinOrder: PinChangeOptions | undefined;
+  readonly #gate: PinRetryGate;
+  readonly #occupation: RsaGenerationTracker;
   readonly #loginBlocker: TokenAdapterOptions['objection'];
   /** The worker's user. */
   readonly #user: ChildUser | undefined;
@@ -155,14 +155,16 @@ class TokenSupervisor implements PinChanger {
     this.#pin = pinSource(config.pin, this.#log);
     if (options.pinReceipt !== undefined && config.nextPin !== undefined)
       this.#pinOrder = { next: pinSource(config.nextPin, this.#log), receipt: options.pinReceipt };
-    this.#gate = new LoginGate(config, ledger, this.#pin, profile.pinFlagsReliable, this.#log);
+    this.#gate = new PinRetryGate(config, ledger, this.#pin, profile.pinFlagsReliable, this.#log);
     this.#status = new TokenStatus(config.name, this.#log);
     this.#requests = new RequestTable(this.#timers, {
       cancel: (id) => this.#channel?.send(WorkerFrame.Cancel, id),
       hangs: () => this.#replaceWorker(`the module has not answered for ${config.hangLimitMs} ms`),
     });
     this.#operations = new RemoteOperations(this.#requests, config.hangLimitMs, () => this.#admit());
-    this.#occupation = new Occupation(this.#requests, (request, decode) => this.#administer(request, decode));
+    this.#occupation = new RsaGenerationTracker(this.#requests, (request, decode) =>
+      this.#administer(request, decode),
+    );
     this.administration = remoteAdministration(
       (request, decode) => this.#occupation.administer(request, decode),
       (error) => {
@@ -222,8 +224,8 @@ class TokenSupervisor implements PinChanger {
     return this.#requests.operations;
   }
 
-  get isOccupied(): boolean {
-    return this.#occupation.isOccupied;
+  get isGeneratingKey(): boolean {
+    return this.#occupation.isGeneratingKey;
   }
 
   get capacity(): number {
@@ -381,7 +383,7 @@ class TokenSupervisor implements PinChanger {
 
   async #stopWorker(): Promise<void> {
     await this.#worker.stop({
-      farewell: (channel) => {
+      requestShutdown: (channel) => {
         void this.#operations.meter?.count();
         channel.send(WorkerFrame.Stop, 0);
         channel.flush();
@@ -487,7 +489,7 @@ class TokenSupervisor implements PinChanger {
       throw new FrameError(`token worker: found token ${info.serial} instead of the configured one`);
     }
     this.#info = { ...info, sessions: Math.min(info.sessions, this.#config.sessions) };
-    const advice = this.#gate.adviceForStranger(info, this.#isDrained);
+    const advice = this.#gate.unrecognisedDeviceHint(info, this.#isDrained);
     if (advice !== undefined) {
       this.#enterBlocked({ kind: 'blocked', by: 'stranger', serial: info.serial, advice });
       return;
@@ -554,7 +556,7 @@ class TokenSupervisor implements PinChanger {
         this.#serve(false);
         break;
       case 'rejected':
-        this.#block('login', this.#gate.adviceForRejected(code));
+        this.#block('login', this.#gate.rejectedPinHint(code));
         break;
       case 'error':
         this.#replaceWorker(`login failed (${code})`);
@@ -568,17 +570,17 @@ class TokenSupervisor implements PinChanger {
     const text = withCode(failure);
     if (failure.reason === 'TOKEN_UNREACHABLE' && this.#phase.kind === 'starting') this.#checkFileAccess();
     this.#log(`the worker is exiting: ${text}`);
-    if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.adviceForUnusable(text));
+    if (failure.reason === 'TOKEN_LOGIN_BLOCKED') this.#block('login', this.#gate.unusablePinHint(text));
     else if (failure.reason === 'INVARIANT_BROKEN') this.#leaveService(text);
     else this.#replaceWorker(text);
   }
 
   /** Checks file owners and modes, because a module reports an inaccessible token as a missing one. */
   #checkFileAccess(): void {
-    obstaclesTo(this.#config, this.#user).then(
+    findAccessProblems(this.#config, this.#user).then(
       (found) => {
         const closed = found.filter(({ is }) => is === 'closed');
-        this.#status.obstructed((closed.length === 0 ? found : closed).slice(0, MAX_OBSTACLES));
+        this.#status.setAccessProblems((closed.length === 0 ? found : closed).slice(0, MAX_OBSTACLES));
       },
       (error: unknown) => this.#log(`cannot inspect the token’s files: ${messageOf(error)}`),
     );

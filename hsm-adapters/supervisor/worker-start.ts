@@ -4,7 +4,7 @@ import type { TokenConfig } from '../adapter.ts';
 import type { ChildSpec } from '../processes/child-process.ts';
 import type { ChildUser } from '../processes/child-side.ts';
 import { entryUrl, treeRoot, workerFlags } from '../processes/isolation.ts';
-import { MALLOC_THRESHOLDS } from '../processes/modest-memory.ts';
+import { MALLOC_THRESHOLDS } from '../processes/memory-tuning.ts';
 import type { WorkerStart } from '../protocol/worker-frames.ts';
 import type { PinSource } from './pin-source.ts';
 
@@ -12,7 +12,7 @@ import type { PinSource } from './pin-source.ts';
 const HEAP_FLAGS = ['--max-semi-space-size=2', '--initial-old-space-size=12', '--heap-growing-percent=60'];
 
 /** The parameters of a PIN change. */
-export interface PinOrder {
+export interface PinChangeOptions {
   readonly next: PinSource;
   readonly receipt: string;
 }
@@ -25,7 +25,7 @@ export function workerSpec(
   pin: PinSource,
   user: ChildUser | undefined,
   root: string = treeRoot(),
-  order?: PinOrder,
+  order?: PinChangeOptions,
 ): ChildSpec {
   const files = {
     module: config.module,
@@ -51,7 +51,7 @@ export function startMessage(
   config: TokenConfig,
   pin: PinSource,
   known: string | undefined,
-  order?: PinOrder,
+  order?: PinChangeOptions,
 ): Buffer {
   const { name, module, profile, serial, label, sessions } = config;
   const start: WorkerStart = {

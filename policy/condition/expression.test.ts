@@ -1,8 +1,8 @@
 import { describe, expect, it } from 'vitest';
-import type { Circumstances, Facts, KeyUseQuestion } from '../decision.ts';
+import type { DecisionInputs, Facts, KeyUseQuery } from '../decision.ts';
 import { Activation, compileExpression, type Evaluation, type ExpressionKind } from './expression.ts';
 
-const CIRCUMSTANCES: Circumstances = {
+const CIRCUMSTANCES: DecisionInputs = {
   now: Date.parse('2026-11-23T12:34:56.789Z'),
   clockDoubtMs: 0,
   bytes: 1000,
@@ -12,7 +12,7 @@ const CIRCUMSTANCES: Circumstances = {
   peerAddress: '10.0.0.7',
 };
 
-function asked(facts: Facts = {}, type: 'jwt' | 'x509' | 'dsse' = 'jwt'): KeyUseQuestion {
+function asked(facts: Facts = {}, type: 'jwt' | 'x509' | 'dsse' = 'jwt'): KeyUseQuery {
   return {
     spiffeId: 'spiffe://example.org/ns/payments/sa/api',
     operation: 'sign-jwt',

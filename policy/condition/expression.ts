@@ -11,13 +11,13 @@ import {
   ParseError,
   type ParseResult,
 } from '@marcbachmann/cel-js';
-import type { KeyUseQuestion } from '../decision.ts';
+import type { KeyUseQuery } from '../decision.ts';
 import type { Attested } from '../names/attested.ts';
 import { BoundsError, bindExpression, FactError, type Uses } from './bounds.ts';
 import { type Claims, claimsOf, SubjectFacts } from './claim-facts.ts';
 import { checkFacts, type FactWarning } from './fact-check.ts';
 import type { FactContext, Shape } from './fact-shapes.ts';
-import { nameOf } from './fact-types.ts';
+import { describeShape } from './fact-types.ts';
 import { ConnectionFacts, FactsError, KeyFacts, RequestFacts, WorkloadFacts } from './facts.ts';
 import { beginPatternSteps, LinearPattern, PatternStepsError } from './linear-pattern.ts';
 
@@ -46,7 +46,7 @@ export type CompiledExpression =
       readonly message: string;
       readonly offset: number;
       /** True for a `FactError`: the expression can be evaluated, but misuses a field's name or type. */
-      readonly isAboutFacts?: boolean | undefined;
+      readonly isFactError?: boolean | undefined;
     };
 
 const MAX_EXPRESSION_LENGTH = 4096;
@@ -151,7 +151,7 @@ export function compileExpression(
       // Parse again: binding and the library's type checker have modified the first tree.
       const { shape, warnings } = checkFacts(environment.parse(text).ast as ASTNode, text, context);
       if (!RESULT_KINDS[kind].includes(shape.kind))
-        throw new FactError(0, `is ${nameOf(shape)}, but must be ${EXPECTED[kind]}`);
+        throw new FactError(0, `is ${describeShape(shape)}, but must be ${EXPECTED[kind]}`);
       found = warnings;
     }
   } catch (error) {
@@ -183,7 +183,7 @@ function describeType(type: string): string {
 // The library can also throw untyped errors on bad input. Report those as an invalid expression.
 function compileFailure(error: unknown): CompiledExpression {
   if (error instanceof FactError)
-    return { ok: false, message: sanitizeMessage(error.message), offset: error.offset, isAboutFacts: true };
+    return { ok: false, message: sanitizeMessage(error.message), offset: error.offset, isFactError: true };
   if (error instanceof BoundsError)
     return { ok: false, message: sanitizeMessage(error.message), offset: error.offset };
   if (error instanceof ParseError || error instanceof CelTypeError || error instanceof EvaluationError) {
@@ -285,7 +285,7 @@ export class Activation {
    *
    * @throws FactsError
    */
-  constructor(question: KeyUseQuestion, now: number, isNowKnown: boolean) {
+  constructor(question: KeyUseQuery, now: number, isNowKnown: boolean) {
     this.request = new RequestFacts(question, (seconds) => new Duration(seconds));
     this.workload = new WorkloadFacts(question.spiffeId);
     this.evidence = [...(question.circumstances?.evidence ?? [])];

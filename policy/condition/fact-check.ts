@@ -13,16 +13,16 @@ import {
   BOOL,
   DURATION,
   type FactContext,
+  INTEGER_SHAPE,
   type RecordShape,
   type Shape,
   TEXT,
   TIMESTAMP,
   UNKNOWN,
   variableShapes,
-  WHOLE,
 } from './fact-shapes.ts';
-import { itemOf, literal, mismatch, orderOf, resultOf, wordsOf } from './fact-types.ts';
-import { FactWording } from './fact-wording.ts';
+import { arithmeticResult, describeValues, itemOf, literal, mismatch, orderOf } from './fact-types.ts';
+import { TypeErrorFormatter } from './type-errors.ts';
 
 type Scope = ReadonlyMap<string, Shape>;
 
@@ -53,17 +53,17 @@ const TEXT_METHODS: { readonly [name: string]: Shape } = {
   endsWith: BOOL,
   contains: BOOL,
   matches: BOOL,
-  indexOf: WHOLE,
-  lastIndexOf: WHOLE,
+  indexOf: INTEGER_SHAPE,
+  lastIndexOf: INTEGER_SHAPE,
   lowerAscii: TEXT,
   upperAscii: TEXT,
   trim: TEXT,
   substring: TEXT,
 };
 const CONVERSIONS: { readonly [name: string]: Shape } = {
-  size: WHOLE,
-  int: WHOLE,
-  uint: WHOLE,
+  size: INTEGER_SHAPE,
+  int: INTEGER_SHAPE,
+  uint: INTEGER_SHAPE,
   double: { kind: 'number' },
   string: TEXT,
   bool: BOOL,
@@ -75,10 +75,10 @@ const CONVERSIONS: { readonly [name: string]: Shape } = {
 
 class FactCheck {
   readonly warnings: FactWarning[] = [];
-  readonly #messages: FactWording;
+  readonly #messages: TypeErrorFormatter;
 
   constructor(source: string) {
-    this.#messages = new FactWording(source);
+    this.#messages = new TypeErrorFormatter(source);
   }
 
   shapeOf(node: ASTNode, scope: Scope): Shape {
@@ -212,7 +212,7 @@ class FactCheck {
       case 'list': {
         const obstacle = mismatch(a, b.of);
         if (obstacle === undefined) return BOOL;
-        const what = typeof obstacle === 'string' ? obstacle : `each item is ${wordsOf(b.of)}`;
+        const what = typeof obstacle === 'string' ? obstacle : `each item is ${describeValues(b.of)}`;
         throw this.#error(
           value,
           `${this.#messages.named(value, a)}, and is never in \`${this.#messages.text(list)}\`: ${what}`,
@@ -289,7 +289,7 @@ class FactCheck {
   #arithmetic(op: string, left: ASTNode, right: ASTNode, scope: Scope): Shape {
     const [a, b] = [this.shapeOf(left, scope), this.shapeOf(right, scope)];
     if (a.kind === 'unknown' || b.kind === 'unknown') return UNKNOWN;
-    const result = resultOf(op, a, b);
+    const result = arithmeticResult(op, a, b);
     if (result !== undefined) return result;
     const kinds = [a.kind, b.kind].sort().join();
     const hint = kinds === 'number,whole' ? ': convert the integer with `double()`' : '';
@@ -316,11 +316,11 @@ class FactCheck {
         ['text', 'list', 'literal-list', 'record', 'bytes'],
         'a string, list, map or bytes',
       );
-      return WHOLE;
+      return INTEGER_SHAPE;
     }
     if (/^get[A-Z]/.test(name)) {
       this.#mustBe(receiver, shape, ['timestamp', 'duration'], 'a timestamp');
-      return WHOLE;
+      return INTEGER_SHAPE;
     }
     const result = Object.hasOwn(TEXT_METHODS, name) ? TEXT_METHODS[name] : undefined;
     if (result === undefined || shape.kind === 'unknown') return result ?? UNKNOWN;

@@ -2,7 +2,7 @@
  * Declares the names and types of facts, the values that conditions can read about a request, its caller and the
  * content to sign. Only custom JWT claims have names that are not known in advance.
  *
- * `fact-check.ts` and `rehearsed-facts.ts` use these types. `test/property/policy/fact-shapes.test.ts` checks that they
+ * `fact-check.ts` and `simulated-facts.ts` use these types. `test/property/policy/fact-shapes.test.ts` checks that they
  * match the facts that the broker produces.
  */
 
@@ -51,7 +51,7 @@ export interface RecordShape {
 }
 
 export const UNKNOWN: Shape = { kind: 'unknown' };
-export const WHOLE: Shape = { kind: 'whole' };
+export const INTEGER_SHAPE: Shape = { kind: 'whole' };
 export const BOOL: Shape = { kind: 'bool' };
 export const DURATION: Shape = { kind: 'duration' };
 export const TIMESTAMP: Shape = { kind: 'timestamp' };
@@ -78,9 +78,9 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
         iss: TEXT,
         sub: TEXT,
         aud: TEXTS,
-        iat: WHOLE,
-        exp: WHOLE,
-        nbf: WHOLE,
+        iat: INTEGER_SHAPE,
+        exp: INTEGER_SHAPE,
+        nbf: INTEGER_SHAPE,
         lifetime: DURATION,
         header: record(
           { typ: TEXT },
@@ -108,11 +108,11 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
         keyUsage: { kind: 'list', of: words(KEY_USAGES) },
         extKeyUsage: TEXTS,
         ca: BOOL,
-        pathLength: WHOLE,
+        pathLength: INTEGER_SHAPE,
         possession: words(['csr', 'none', 'self']),
         publicKey: record({
           type: words(['RSA', 'P-256', 'P-384', 'P-521', 'Ed25519']),
-          bits: WHOLE,
+          bits: INTEGER_SHAPE,
           sha256: TEXT,
         }),
       },
@@ -125,7 +125,7 @@ export function typedShapes(profiles?: readonly string[]): TypedFactsShapes {
     ),
     dsse: record({
       payloadType: TEXT,
-      bytes: WHOLE,
+      bytes: INTEGER_SHAPE,
       sha256: TEXT,
       statementType: TEXT,
       predicateType: TEXT,
@@ -183,13 +183,13 @@ export function variableShapes({
           words: [...ALGORITHMS, ''],
           possible: ['', ...operations.flatMap((operation) => OPERATION_ALGORITHMS[operation])],
         },
-        bytes: WHOLE,
+        bytes: INTEGER_SHAPE,
         content: {
           kind: 'text',
           words: CONTENTS,
           possible: operations.flatMap((operation) => OPERATION_CONTENTS[operation]),
         },
-        version: WHOLE,
+        version: INTEGER_SHAPE,
         ...Object.fromEntries(typed.filter(({ isThere }) => isThere).map(({ type, shape }) => [type, shape])),
       },
       {

@@ -1,10 +1,10 @@
 /** Defines the typing rules for equality, ordering and arithmetic. An unknown type is compatible with every type. */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { peerAddress } from '../names/peer-address.ts';
 
 import { nearestName } from '../source/source-issue.ts';
-import { BOOL, DURATION, type RecordShape, type Shape, TEXT, UNKNOWN, WHOLE } from './fact-shapes.ts';
+import { BOOL, DURATION, INTEGER_SHAPE, type RecordShape, type Shape, TEXT, UNKNOWN } from './fact-shapes.ts';
 
 /** Returns the type of a literal. */
 export function literal(value: unknown): Shape {
@@ -12,7 +12,7 @@ export function literal(value: unknown): Shape {
     case 'string':
       return { kind: 'text', words: [value], isLiteral: true };
     case 'bigint':
-      return WHOLE;
+      return INTEGER_SHAPE;
     case 'number':
       return { kind: 'number' };
     case 'boolean':
@@ -37,12 +37,12 @@ const NAMES: { readonly [kind in Shape['kind']]: string } = {
   unknown: 'of unknown type',
 };
 
-export function nameOf(shape: Shape): string {
+export function describeShape(shape: Shape): string {
   if (shape.kind !== 'list') return NAMES[shape.kind];
   return shape.of.kind === 'text' ? 'a list of strings' : 'a list';
 }
 
-export function wordsOf(shape: Shape): string {
+export function describeValues(shape: Shape): string {
   return shape.kind === 'text' && shape.words !== undefined
     ? `one of ${shape.words.filter((word) => word !== '').join(', ')}`
     : NAMES[shape.kind];
@@ -74,7 +74,8 @@ function stringMismatch(a: TextShape, b: TextShape): string | undefined {
     return undefined;
   if (possible.length === 0) return 'the policy defines none';
   // Callers may use an algorithm's legacy name, but rules always see the current one.
-  const meant = currentName(word) === word ? nearestName(word, possible) : currentName(word);
+  const meant =
+    canonicalAlgorithmName(word) === word ? nearestName(word, possible) : canonicalAlgorithmName(word);
   const all = `it is one of ${possible.filter((one) => one !== '').join(', ')}`;
   return meant === undefined || !possible.includes(meant) ? all : `did you mean "${meant}"? ${all}`;
 }
@@ -141,7 +142,7 @@ export function orderOf(shape: Shape): string | undefined {
 }
 
 /** Returns the result type of an arithmetic operator, or undefined if it does not apply to these types. */
-export function resultOf(op: string, a: Shape, b: Shape): Shape | undefined {
+export function arithmeticResult(op: string, a: Shape, b: Shape): Shape | undefined {
   if (isNumber(a) && a.kind === b.kind) return op === '%' && a.kind === 'number' ? undefined : a;
   if (op === '+') {
     if (a.kind === 'text' && b.kind === 'text') return TEXT;

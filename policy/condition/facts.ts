@@ -3,8 +3,8 @@
  * expression cannot modify shared data and a caller cannot make evaluation expensive.
  */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
-import type { FactValue, KeyUseQuestion } from '../decision.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
+import type { FactValue, KeyUseQuery } from '../decision.ts';
 import { peerAddress as normalAddress } from '../names/peer-address.ts';
 
 /** Thrown for facts that are too large or of an unsupported type. An expression that reads them fails. */
@@ -31,14 +31,14 @@ export class RequestFacts {
   readonly bytes: bigint;
   readonly content: string;
   readonly version: bigint;
-  readonly #typed: KeyUseQuestion['circumstances'];
+  readonly #typed: KeyUseQuery['circumstances'];
   readonly #durationOf: DurationOf;
   #map: CelMap | undefined;
 
-  constructor(question: KeyUseQuestion, durationOf: DurationOf) {
+  constructor(question: KeyUseQuery, durationOf: DurationOf) {
     const { circumstances } = question;
     this.operation = question.operation;
-    this.algorithm = boundedText(currentName(question.algorithm));
+    this.algorithm = boundedText(canonicalAlgorithmName(question.algorithm));
     this.bytes = BigInt(circumstances?.bytes ?? 0);
     this.content = circumstances?.content ?? 'none';
     this.version = BigInt(circumstances?.version ?? 0);

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { policyBytes } from '../../test/fakes/rule-lines.ts';
-import type { KeyUseQuestion, MethodQuestion, PolicySet } from '../decision.ts';
+import type { KeyUseQuery, MethodQuery, PolicySet } from '../decision.ts';
 import { checkPolicy } from '../load/check.ts';
 import { loadPolicy, type PolicyOptions } from '../load/load.ts';
-import { explainRequest, explainText } from '../replay/explained.ts';
+import { explainRequest, explainText } from '../replay/explain.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { compileLoadedPolicy, compilePolicy } from './compile.ts';
 
@@ -12,10 +12,10 @@ const policySet = (text: string, options: PolicyOptions = {}): PolicySet =>
 
 const asks = (
   spiffeId: string,
-  operation: KeyUseQuestion['operation'],
+  operation: KeyUseQuery['operation'],
   key: string,
   algorithm = '',
-): KeyUseQuestion => ({ spiffeId, operation, key, algorithm });
+): KeyUseQuery => ({ spiffeId, operation, key, algorithm });
 
 const API = 'spiffe://example.org/ns/payments/sa/api';
 const ALICE = 'spiffe://example.org/operator/alice';
@@ -178,7 +178,7 @@ describe('in two halves', () => {
 describe('methods', () => {
   const set = policySet(policy, { administrators: [ALICE] });
   const may = (spiffeId: string, method: string): string =>
-    set.decideMethod({ spiffeId, method } satisfies MethodQuestion).rule;
+    set.decideMethod({ spiffeId, method } satisfies MethodQuery).rule;
 
   it('gives administrators all of Admin and Audit, unscoped', () => {
     expect(may(ALICE, 'Admin.CreateKey')).toBe('administrators');

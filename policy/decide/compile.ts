@@ -1,15 +1,15 @@
 /** Compiles a policy into a `PolicySet`, whose decision cost does not depend on the number of unrelated rules. */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import type {
   CertificateProfile,
   Decision,
   ExplainedDecision,
-  IdentityAtMoment,
+  IdentityInputs,
   JwtNotBefore,
-  KeyUseQuestion,
+  KeyUseQuery,
   MethodDecision,
-  MethodQuestion,
+  MethodQuery,
   OwnRule,
   PolicySet,
 } from '../decision.ts';
@@ -18,7 +18,7 @@ import { termsByKey } from '../load/load-keys.ts';
 import type { LoadedRole } from '../load/load-roles.ts';
 import { MIN_FRESHNESS_MS } from '../load/load-schedule.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
-import { RecentMemo } from '../names/recent-memo.ts';
+import { RecentCache } from '../names/recent-cache.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation } from '../operations.ts';
 import { matchesPattern, type Pattern, parseSpiffeIdPattern, spiffeIdSegments } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
@@ -28,17 +28,17 @@ import { roleMethodMatches } from '../schema/vocabulary.ts';
 import { PolicyError } from '../source/source-issue.ts';
 import { authorityOf } from './authority.ts';
 import {
+  appliesToOperation,
   byRank,
-  concerns,
-  type DecidingRule,
-  isSetAside,
+  type CompiledRule,
+  isRuleDisabled,
   KNOWN_ALGORITHMS,
   verdictOf,
-} from './deciding-rule.ts';
-import { intersection, subjectsQuestion } from './delegation.ts';
+} from './compiled-rule.ts';
+import { combineDecisions, subjectQuery } from './delegation.ts';
+import { EvaluationContext } from './dynamic-terms.ts';
 import { ownershipOf } from './ownership.ts';
-import { decideNow, makePlan, type Plan } from './plan.ts';
-import { RequestView } from './rule-at-moment.ts';
+import { evaluatePlan, makePlan, type Plan } from './plan.ts';
 import { lifecycleQuorumOf, quorumsOf } from './rule-quorum.ts';
 import { RuleTable } from './rule-table.ts';
 
@@ -90,7 +90,7 @@ const NO_OPERATIONS: readonly Operation[] = Object.freeze([]);
 /** The rules that apply to one identity and key. There is at least one. */
 interface PairRules {
   /** In evaluation order, which is independent of file order. */
-  readonly rules: readonly DecidingRule[];
+  readonly rules: readonly CompiledRule[];
   readonly plans: Map<Operation, Map<string, Plan>>;
   usable: readonly Operation[] | undefined;
 }
@@ -127,10 +127,10 @@ class CompiledPolicy implements PolicySet {
   readonly #byWeighted = new PatternIndex();
   readonly #weights: readonly number[];
   readonly #profiles: ReadonlyMap<string, CertificateProfile>;
-  readonly #takesRaw = new RecentMemo<boolean>(KEY_CACHE_SIZE);
-  readonly #weightOf = new RecentMemo<number>(IDENTITY_CACHE_SIZE);
-  readonly #identities = new RecentMemo<ReadonlySet<number>>(IDENTITY_CACHE_SIZE);
-  readonly #pairs = new RecentMemo<PairRules>(PAIR_CACHE_SIZE);
+  readonly #takesRaw = new RecentCache<boolean>(KEY_CACHE_SIZE);
+  readonly #weightOf = new RecentCache<number>(IDENTITY_CACHE_SIZE);
+  readonly #identities = new RecentCache<ReadonlySet<number>>(IDENTITY_CACHE_SIZE);
+  readonly #pairs = new RecentCache<PairRules>(PAIR_CACHE_SIZE);
 
   constructor(loaded: LoadedPolicy, table: RuleTable) {
     const { hash } = table;
@@ -178,51 +178,51 @@ class CompiledPolicy implements PolicySet {
     }
   }
 
-  decide(question: KeyUseQuestion): Decision {
+  decide(question: KeyUseQuery): Decision {
     const own = this.#decideForOneIdentity(question);
-    const theirs = own.effect === 'allow' ? subjectsQuestion(question) : undefined;
-    return theirs === undefined ? own : intersection(own, this.#decideForOneIdentity(theirs), theirs);
+    const theirs = own.effect === 'allow' ? subjectQuery(question) : undefined;
+    return theirs === undefined ? own : combineDecisions(own, this.#decideForOneIdentity(theirs), theirs);
   }
 
-  #decideForOneIdentity(question: KeyUseQuestion): Decision {
+  #decideForOneIdentity(question: KeyUseQuery): Decision {
     const { operation, frozenRules = EMPTY_SET, viewAgeMs = 0 } = question;
     if (operation === 'random' && question.key !== '') return this.#defaultDeny;
     const pair = this.#pair(question.spiffeId, question.key);
     if (pair === undefined) return this.#defaultDeny;
     const plan =
       (frozenRules.size > 0 || viewAgeMs > MIN_FRESHNESS_MS) &&
-      pair.rules.some((rule) => isSetAside(rule, question))
+      pair.rules.some((rule) => isRuleDisabled(rule, question))
         ? makePlan(this.#applicableRules(question), this.#defaultDeny)
-        : this.#plan(pair, operation, currentName(question.algorithm));
+        : this.#plan(pair, operation, canonicalAlgorithmName(question.algorithm));
     if (plan.decision !== undefined) return plan.decision;
-    return decideNow(plan, new RequestView(question, this.maxClockDoubtMs), this.#defaultDeny);
+    return evaluatePlan(plan, new EvaluationContext(question, this.maxClockDoubtMs), this.#defaultDeny);
   }
 
-  concerning(question: KeyUseQuestion): string[] {
+  applicableRuleIds(question: KeyUseQuery): string[] {
     return this.#applicableRules(question).map(({ id }) => id);
   }
 
-  #applicableRules(question: KeyUseQuestion): DecidingRule[] {
-    const algorithm = currentName(question.algorithm);
+  #applicableRules(question: KeyUseQuery): CompiledRule[] {
+    const algorithm = canonicalAlgorithmName(question.algorithm);
     const rules = this.#pair(question.spiffeId, question.key)?.rules ?? [];
     return rules.filter(
-      (rule) => concerns(rule, question.operation, algorithm) && !isSetAside(rule, question),
+      (rule) => appliesToOperation(rule, question.operation, algorithm) && !isRuleDisabled(rule, question),
     );
   }
 
-  explain(question: KeyUseQuestion): ExplainedDecision {
+  explain(question: KeyUseQuery): ExplainedDecision {
     const decision = this.decide(question);
-    const verdicts = (asked: KeyUseQuestion) => {
-      const view = new RequestView(asked, this.maxClockDoubtMs);
+    const verdicts = (asked: KeyUseQuery) => {
+      const view = new EvaluationContext(asked, this.maxClockDoubtMs);
       return this.#loaded.rules.map(({ index }) => verdictOf(this.#table.rule(index), view));
     };
-    const theirs = subjectsQuestion(question);
+    const theirs = subjectQuery(question);
     const ofSubject =
       theirs === undefined ? [] : verdicts(theirs).map((one) => ({ ...one, forSubject: true }));
     return { ...decision, considered: [...verdicts(question), ...ofSubject] };
   }
 
-  ownRules(spiffeId: string, identity: IdentityAtMoment): OwnRule[] {
+  ownRules(spiffeId: string, identity: IdentityInputs): OwnRule[] {
     return [...(this.#identity(spiffeId) ?? [])]
       .sort((a, b) => a - b)
       .map((index) => this.#table.rule(index))
@@ -235,7 +235,7 @@ class CompiledPolicy implements PolicySet {
       }));
   }
 
-  decideMethod(question: MethodQuestion): MethodDecision {
+  decideMethod(question: MethodQuery): MethodDecision {
     const id = spiffeIdOrUndefined(question.spiffeId);
     if (id === undefined || id.segments.length === 0) return this.#defaultDeny;
     const found = this.#byMember.find(spiffeIdSegments(id));
@@ -330,7 +330,7 @@ class CompiledPolicy implements PolicySet {
     const known = byAlgorithm?.get(algorithm);
     if (known !== undefined) return known;
     const plan = makePlan(
-      pair.rules.filter((rule) => concerns(rule, operation, algorithm)),
+      pair.rules.filter((rule) => appliesToOperation(rule, operation, algorithm)),
       this.#defaultDeny,
     );
     // Callers choose these strings, so cache only known values.
@@ -368,8 +368,8 @@ class CompiledPolicy implements PolicySet {
     return pair;
   }
 
-  #candidates(mine: ReadonlySet<number>, key: string): DecidingRule[] {
-    const candidates: DecidingRule[] = [];
+  #candidates(mine: ReadonlySet<number>, key: string): CompiledRule[] {
+    const candidates: CompiledRule[] = [];
     if (key === '') {
       for (const index of mine) {
         const rule = this.#table.rule(index);

@@ -4,7 +4,7 @@
  * party more access.
  */
 
-import type { Allowance, Decision, KeyUseQuestion, Limit, Observation } from '../decision.ts';
+import type { Allowance, Decision, DryRunOutcome, KeyUseQuery, Limit } from '../decision.ts';
 import type { Quorum } from '../quorum.ts';
 import { counterSubject } from '../rule/counter-subject.ts';
 
@@ -12,10 +12,10 @@ import { counterSubject } from '../rule/counter-subject.ts';
 const MAX_LIMITS = 10;
 const MAX_GUARDS = 8;
 
-type SubjectsQuestion = KeyUseQuestion & { readonly actor: string };
+type SubjectsQuestion = KeyUseQuery & { readonly actor: string };
 
 /** Returns the same request as made by the subject, with its JWT as the only evidence. Undefined without delegation. */
-export function subjectsQuestion(question: KeyUseQuestion): SubjectsQuestion | undefined {
+export function subjectQuery(question: KeyUseQuery): SubjectsQuestion | undefined {
   const { circumstances } = question;
   const onBehalfOf = circumstances?.attested?.onBehalfOf;
   if (circumstances === undefined || onBehalfOf === undefined) return undefined;
@@ -33,7 +33,7 @@ export function subjectsQuestion(question: KeyUseQuestion): SubjectsQuestion | u
 }
 
 /** Combines the actor's decision (`own`), which must be an allow, with the subject's (`theirs`). */
-export function intersection(own: Decision, theirs: Decision, question: SubjectsQuestion): Decision {
+export function combineDecisions(own: Decision, theirs: Decision, question: SubjectsQuestion): Decision {
   const { policyHash } = own;
   if (theirs.effect === 'deny') {
     if (theirs.rule !== '') return theirs;
@@ -48,7 +48,7 @@ export function intersection(own: Decision, theirs: Decision, question: Subjects
   if (first === undefined) return { effect: 'deny', rule: '', policyHash, missing: [String(pairs[0])] };
   const watched = own.observed ?? [];
   const counted = watched.flatMap(({ limits }) => limits);
-  const observed: Observation[] = [
+  const observed: DryRunOutcome[] = [
     ...watched,
     ...(theirs.observed ?? []).map((one) => ({
       ...one,

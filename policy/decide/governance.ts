@@ -9,7 +9,7 @@ import { governanceQuorum } from './rule-quorum.ts';
  * active policy's `governance` applies, never that of `next`. Any change to the file counts, even to a comment, because
  * decisions are audited under the file's hash.
  */
-export function governedChange(
+export function quorumForPolicyChange(
   active: Pick<PolicySet, 'hash' | 'governance'>,
   next: Pick<PolicySet, 'hash'>,
 ): Required<Pick<Allowance, 'rule' | 'quorum'>> | undefined {

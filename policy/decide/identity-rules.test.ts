@@ -1,12 +1,12 @@
 import { describe, expect, it } from 'vitest';
 import { ANNA, actingFor, appraised, BEN } from '../../test/fakes/attested.ts';
 import { OK, policyBytes, refusals, rules } from '../../test/fakes/rule-lines.ts';
-import type { Circumstances, KeyUseQuestion } from '../decision.ts';
+import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { checkPolicy } from '../load/check.ts';
 import type { AppraisedEvidence } from '../names/attested.ts';
 import { type EvidenceSource, SVID_STRENGTH } from '../names/identity-facts.ts';
-import { explainRequest, explainText } from '../replay/explained.ts';
-import { PolicyPlayer } from '../replay/replay-player.ts';
+import { explainRequest, explainText } from '../replay/explain.ts';
+import { PolicyReplayer } from '../replay/replay-player.ts';
 import { compilePolicy } from './compile.ts';
 
 const W = 'spiffe://example.org/w';
@@ -16,7 +16,7 @@ const policyOf = (...lines: string[]) => compilePolicy(policyBytes(rules(...line
 const own = (more = '') => `{id: a, ${OK}, ${more}}`;
 const people = (more = '', id = 'p') =>
   `{id: ${id}, workloads: ["spiffe://example.org/people/*"], keys: [k], operations: [sign], ${more}}`;
-const ask = (more: Partial<Circumstances> = {}, spiffeId = W): KeyUseQuestion => ({
+const ask = (more: Partial<DecisionInputs> = {}, spiffeId = W): KeyUseQuery => ({
   spiffeId,
   operation: 'sign',
   key: 'k',
@@ -38,7 +38,7 @@ const showing = (...pieces: Partial<AppraisedEvidence>[]) => ({
 const [forAnna, forBen] = [{ attested: actingFor(ANNA) }, { attested: actingFor(BEN) }];
 
 describe('what a rule asks of an identity', () => {
-  it.each<[string, Partial<Circumstances>, Partial<Circumstances>, string]>([
+  it.each<[string, Partial<DecisionInputs>, Partial<DecisionInputs>, string]>([
     ['evidence: {has: [oidc]}', showing({}), {}, 'evidence oidc is missing'],
     [
       'evidence: {strength: observed}',
@@ -212,8 +212,8 @@ describe('on behalf of a subject', () => {
     });
   });
 
-  const played = (lines: string[], ...questions: KeyUseQuestion[]) => {
-    const player = new PolicyPlayer(policyOf(...lines));
+  const played = (lines: string[], ...questions: KeyUseQuery[]) => {
+    const player = new PolicyReplayer(policyOf(...lines));
     return questions.map((question) => player.play(question).effect).join(' ');
   };
   const once = (by: string) => `limits: [{max: 1, per: 1h, by: ${by}}]`;

@@ -1,9 +1,9 @@
 /** Precomputes the rules for one identity, key, operation and algorithm, and evaluates them for each request. */
 
-import type { Allowance, Decision, Guard, Observation } from '../decision.ts';
+import type { Allowance, Decision, DryRunOutcome, Guard } from '../decision.ts';
 import { NO_PROOF } from '../rule/identity-terms.ts';
-import { type DecidingRule, isDenied } from './deciding-rule.ts';
-import type { RequestView } from './rule-at-moment.ts';
+import { type CompiledRule, denyRuleMatches } from './compiled-rule.ts';
+import type { EvaluationContext } from './dynamic-terms.ts';
 
 /** Maximum length of `Decision.missing`. `explain` reports every reason. */
 const MAX_MISSING = 3;
@@ -14,12 +14,12 @@ export type Plan =
   | {
       readonly decision: undefined;
       /** Deny rules, which may depend on the time or the request. */
-      readonly denies: readonly DecidingRule[];
+      readonly denies: readonly CompiledRule[];
       /** In the order of `Decision.alternatives`. */
-      readonly allows: readonly DecidingRule[];
+      readonly allows: readonly CompiledRule[];
     };
 
-export function makePlan(rules: readonly DecidingRule[], defaultDeny: Decision): Plan {
+export function makePlan(rules: readonly CompiledRule[], defaultDeny: Decision): Plan {
   const denies = rules.filter(({ effect }) => effect === 'deny');
   const allows = rules.filter(({ effect }) => effect === 'allow');
   const [first] = allows;
@@ -32,18 +32,18 @@ export function makePlan(rules: readonly DecidingRule[], defaultDeny: Decision):
   return { decision: undefined, denies, allows };
 }
 
-export function decideNow(
+export function evaluatePlan(
   { denies, allows }: Plan & { readonly decision: undefined },
-  view: RequestView,
+  view: EvaluationContext,
   defaultDeny: Decision,
 ): Decision {
-  for (const deny of denies) if (isDenied(deny, view)) return deny.decision;
+  for (const deny of denies) if (denyRuleMatches(deny, view)) return deny.decision;
   const alternatives: Allowance[] = [];
-  const observed: Observation[] = [];
+  const observed: DryRunOutcome[] = [];
   for (const rule of allows) {
     const { dynamic } = rule;
     const guards: Guard[] = [];
-    const isObserving = dynamic?.isObserving(view) === true;
+    const isObserving = dynamic?.isDryRunActive(view) === true;
     const gaps = dynamic?.gaps(view, guards, isObserving) ?? [];
     if (isObserving) observed.push({ rule: rule.id, missing: gaps, limits: dynamic.limits });
     else if (gaps.length > 0) continue;
@@ -54,9 +54,9 @@ export function decideNow(
       ...(dynamic?.quorum === undefined ? {} : { quorum: dynamic.quorum }),
       isOpenAt: (now, clockDoubtMs) => {
         const then = view.at(now, clockDoubtMs);
-        if (denies.some((deny) => isDenied(deny, then))) return false;
+        if (denies.some((deny) => denyRuleMatches(deny, then))) return false;
         if (dynamic === undefined) return true;
-        return isObserving ? dynamic.isObserving(then) : dynamic.stillHolds(then);
+        return isObserving ? dynamic.isDryRunActive(then) : dynamic.stillMatches(then);
       },
     });
   }

@@ -3,8 +3,8 @@
 import type { LoadedRule } from '../load/load-rule.ts';
 import { TYPED_OPERATIONS } from '../operations.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import type { DecidingRule } from './deciding-rule.ts';
-import { RuleAtMoment } from './rule-at-moment.ts';
+import type { CompiledRule } from './compiled-rule.ts';
+import { DynamicTermsEvaluator } from './dynamic-terms.ts';
 
 interface AllowTerms {
   readonly dormantAfterMs: number | undefined;
@@ -28,7 +28,7 @@ export class RuleTable {
   /** The indexes store positions in this list. */
   readonly #rules: LoadedRule[] = [];
   /** Built on first use, because most rules of a large policy are never evaluated. */
-  readonly #deciding = new Map<number, DecidingRule>();
+  readonly #deciding = new Map<number, CompiledRule>();
 
   /** @param hash the policy hash, which every decision carries */
   constructor(hash: string) {
@@ -61,14 +61,14 @@ export class RuleTable {
   }
 
   /** @throws RangeError if no rule has this index */
-  rule(index: number): DecidingRule {
+  rule(index: number): CompiledRule {
     const known = this.#deciding.get(index);
     if (known !== undefined) return known;
     const rule = this.#rules[index];
     if (rule === undefined) throw new RangeError(`there is no rule ${index}`);
     const deciding = {
       ...rule,
-      dynamic: rule.dynamic === undefined ? undefined : new RuleAtMoment(rule.dynamic),
+      dynamic: rule.dynamic === undefined ? undefined : new DynamicTermsEvaluator(rule.dynamic),
       decision: Object.freeze({ effect: rule.effect, rule: rule.id, policyHash: this.hash }),
     };
     this.#deciding.set(index, deciding);

@@ -10,7 +10,7 @@ import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } fr
 import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
 import { canonical, listOf, type PartChange } from './diff-parts.ts';
-import { sharedStandIn, standIns } from './stand-in-names.ts';
+import { sampleNames, sharedSampleName } from './sample-names.ts';
 
 export interface AccessChange {
   /** `conditions` means that access remains, but under different windows, limits or conditions. */
@@ -227,12 +227,12 @@ function samplerFor(
     const known = memo.get(pattern.text);
     if (known !== undefined) return known;
     const found = new Map<string, SampleName>();
-    for (const segments of standIns(pattern, taken)) {
+    for (const segments of sampleNames(pattern, taken)) {
       found.set(segments.join('/'), { text: pattern.text, segments });
     }
     for (const other of patterns) {
       if (other.text === pattern.text || !patternsOverlap(pattern, other)) continue;
-      const segments = sharedStandIn(pattern, other, taken);
+      const segments = sharedSampleName(pattern, other, taken);
       if (segments === undefined || found.has(segments.join('/'))) continue;
       const text = patternCovers(pattern, other)
         ? other.text

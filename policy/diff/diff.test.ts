@@ -1,11 +1,11 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
-import { PolicyPlayer } from '../replay/replay-player.ts';
+import { PolicyReplayer } from '../replay/replay-player.ts';
 import { matchesPattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { diffPolicies } from './diff.ts';
-import { diffLines } from './diff-words.ts';
-import { sharedStandIn, standIns } from './stand-in-names.ts';
+import { diffLines } from './format-diff.ts';
+import { sampleNames, sharedSampleName } from './sample-names.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 
@@ -248,13 +248,13 @@ describe('stand-in names', () => {
       fc.property(path, path, (left, right) => {
         const [a, b] = [parseKeyPattern(left), parseKeyPattern(right)];
         const taken = new Set([...a.segments, ...b.segments]);
-        const shared = sharedStandIn(a, b, taken);
+        const shared = sharedSampleName(a, b, taken);
         expect(shared !== undefined).toBe(patternsOverlap(a, b));
         if (shared !== undefined) {
           expect(matchesPattern(a, shared) && matchesPattern(b, shared)).toBe(true);
           expect(shared).not.toContain('*');
         }
-        for (const name of standIns(a, taken)) expect(matchesPattern(a, name)).toBe(true);
+        for (const name of sampleNames(a, taken)) expect(matchesPattern(a, name)).toBe(true);
       }),
     );
   });
@@ -274,7 +274,7 @@ describe('stand-in names', () => {
         const [before, after] = [file(old), file(next)];
         const result = diffPolicies(before, after);
         if (!result.ok) throw new Error('not right');
-        const players = [before, after].map((text) => new PolicyPlayer(compilePolicy(text, { hash: '' })));
+        const players = [before, after].map((text) => new PolicyReplayer(compilePolicy(text, { hash: '' })));
         for (const [operation, algorithm] of [
           ['sign', 'ES256'],
           ['mac', 'HS256'],

@@ -4,8 +4,8 @@
  */
 
 /// <reference lib="esnext.typedarrays" />
-import { currentName, isSignatureAlgorithm, SCHEMES } from '../../hsm-adapters/algorithms.ts';
-import { rsaProblem } from '../names/rsa-floor.ts';
+import { canonicalAlgorithmName, isSignatureAlgorithm, SCHEMES } from '../../hsm-adapters/algorithms.ts';
+import { rsaProblem } from '../names/rsa-limits.ts';
 import type { ApproverKey } from '../quorum.ts';
 import { parseSshKey, SshFormatError, type SshKey } from './ssh-key.ts';
 
@@ -117,7 +117,7 @@ function sshIdentity(key: SshKey['material']): string {
 
 /** Returns the curve name, or `RSA`, of a JWK for this algorithm. Undefined if approvers cannot use the algorithm. */
 export function jwkKindFor(algorithm: string): string | undefined {
-  const name = currentName(algorithm);
+  const name = canonicalAlgorithmName(algorithm);
   if (!isSignatureAlgorithm(name)) return undefined;
   const row = SCHEMES[name];
   if (row.scheme === 'ml-dsa') return undefined;

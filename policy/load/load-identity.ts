@@ -34,7 +34,7 @@ export function loadIdentityTerms(
   if (maxAgeMs === 0) report.refuse([...at, 'max_age'], '`max_age` must be greater than zero');
   if (evidence !== undefined && sources !== undefined) checkSources(evidence, sources, at, report);
   if (subjects !== undefined && sources?.some(({ isForSubjects }) => isForSubjects) === false)
-    report.refuseName([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
+    report.refuseAtKey([...path, 'subjects'], 'no issuer in lastmile.yaml has `vouches_for: subjects`');
   if (!asksMore && proof === undefined && subjects === undefined) return undefined;
   const expressions = [when, ...guards.map(({ monotonic, unique }) => monotonic ?? unique ?? '')];
   return {

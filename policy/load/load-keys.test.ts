@@ -2,7 +2,7 @@ import { describe, expect, it } from 'vitest';
 import { file, refusals } from '../../test/fakes/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
-import { diffLines } from '../diff/diff-words.ts';
+import { diffLines } from '../diff/format-diff.ts';
 
 const TOKENS = { id: 'tokens', keys: ['payments/*'], publish: { as: 'payments' } };
 const ROTATING = { id: 'r', keys: ['r'], rotation: { every: '90d', keep: '7d' } };

@@ -1,19 +1,19 @@
 /** Loads the policy's `keys` section. At most one entry may match a key, so file order has no effect. */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
-import type { KeyTerms, PolicySet, Publication, RotationTerms } from '../decision.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
+import type { KeyPolicy, PolicySet, Publication, RotationPolicy } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseKeyPattern, patternsOverlap } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import { isSurelyOpen, MAX_CLOCK_DOUBT_MS, type Window } from '../rule/windows.ts';
+import { isDefinitelyOpen, MAX_CLOCK_UNCERTAINTY_MS, type Window } from '../rule/windows.ts';
 import type { KeyTermsDocument } from '../schema/key-schema.ts';
 import type { Report } from '../source/report.ts';
 import type { RuleContext } from './load-rule.ts';
 import { loadWindow } from './load-schedule.ts';
 
-export interface LoadedKeyTerms extends KeyTerms {
+export interface LoadedKeyTerms extends KeyPolicy {
   readonly keys: readonly Pattern[];
   /** Plain data that can cross threads. `termsByKey` builds `rotation.windows` from it. */
   readonly windows: readonly Window[];
@@ -95,7 +95,7 @@ function loadPublication(
     maxAgeMs,
     verifiers: verifiers.map(({ audience, algorithms }) => ({
       audience,
-      algorithms: [...new Set(algorithms.map(currentName))],
+      algorithms: [...new Set(algorithms.map(canonicalAlgorithmName))],
     })),
   };
 }
@@ -115,7 +115,7 @@ function loadRotation(
   shortestMs: number,
   i: number,
   report: Report,
-): RotationTerms {
+): RotationPolicy {
   const [everyMs, overlapMs, keepMs] = [milliseconds(every), milliseconds(overlap), milliseconds(keep)];
   const path = (field: string): readonly (string | number)[] => ['keys', i, 'rotation', field];
   if (overlapMs !== undefined && overlapMs < shortestMs)
@@ -165,11 +165,11 @@ export function termsByKey(all: readonly LoadedKeyTerms[]): PolicySet['keyTerms'
   };
 }
 
-function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyTerms {
+function withWindows({ windows, ...terms }: LoadedKeyTerms): KeyPolicy {
   if (windows.length === 0) return terms;
   const schedule = { windows, notBefore: undefined, notAfter: undefined };
   const isOpen = (now: number, doubtMs: number): boolean =>
-    isSurelyOpen(schedule, now, doubtMs, MAX_CLOCK_DOUBT_MS);
+    isDefinitelyOpen(schedule, now, doubtMs, MAX_CLOCK_UNCERTAINTY_MS);
   const text = windows.map((window) => window.text).join(' or ');
   return { ...terms, rotation: { ...terms.rotation, windows: { text, isOpen } } };
 }

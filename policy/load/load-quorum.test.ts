@@ -15,7 +15,7 @@ import {
   warnings,
 } from '../../test/fakes/quorum-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
-import { explainRequest, explainText } from '../replay/explained.ts';
+import { explainRequest, explainText } from '../replay/explain.ts';
 
 it('takes a quorum, with what nobody says', () => {
   const loaded = load(policyOf(QUORUM));

@@ -55,7 +55,7 @@ const MIN_WITHIN_MS = 60_000;
 const MAX_WITHIN_MS = 30 * 86_400_000;
 
 /** The approvers and groups of the policy being loaded. Validates quorums against them. */
-export class People {
+export class ApproverDirectory {
   readonly approvers: readonly Approver[];
   readonly groups: ReadonlyMap<string, readonly string[]>;
   /** For each approver id, the SPIFFE ID patterns under which that person makes requests. */
@@ -205,7 +205,7 @@ function loadKey(
     key = { method, publicKey, credentialId: credentialId ?? '' };
   } else {
     if (credentialId !== undefined)
-      report.refuseName([...path, 'credentialId'], '`credentialId` is for `method: webauthn` only');
+      report.refuseAtKey([...path, 'credentialId'], '`credentialId` is for `method: webauthn` only');
     key = { method, publicKey };
   }
   try {
@@ -339,7 +339,7 @@ function loadGroups(
 /** @param requesters returns the identities that may call a method; empty if unknown */
 export function loadLifecycle(
   documents: readonly LifecycleDocument[],
-  people: People,
+  people: ApproverDirectory,
   requesters: (method: string, rule: string) => readonly Pattern[],
   report: Report,
 ): LoadedLifecycleRule[] {

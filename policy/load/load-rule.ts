@@ -1,11 +1,11 @@
 /** Loads and validates one rule of a policy file. */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { type CompiledExpression, compileExpression, type ExpressionKind } from '../condition/expression.ts';
 import type { Limit } from '../decision.ts';
 import { formatDuration, parseDuration } from '../names/duration.ts';
 import type { EvidenceSource } from '../names/identity-facts.ts';
-import type { RecentMemo } from '../names/recent-memo.ts';
+import type { RecentCache } from '../names/recent-cache.ts';
 import { OPERATIONS, type Operation, operationsReturning, TYPED_OPERATIONS } from '../operations.ts';
 import type { Quorum } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
@@ -19,7 +19,7 @@ import type { Report } from '../source/report.ts';
 import type { YamlPath } from '../source/source.ts';
 import { quoteSource } from '../source/source-issue.ts';
 import { loadIdentityTerms } from './load-identity.ts';
-import type { People } from './load-quorum.ts';
+import type { ApproverDirectory } from './load-quorum.ts';
 import { loadDormancy, loadFreshness, loadInstant, loadSchedule } from './load-schedule.ts';
 
 /** A validated rule, as plain data that can cross threads. Expressions are source text that is known to compile. */
@@ -67,7 +67,7 @@ interface LoadedGuard {
 export interface RuleContext {
   readonly calendars: ReadonlyMap<string, readonly CalendarDates[]>;
   readonly profiles: ReadonlySet<string>;
-  readonly people: People;
+  readonly people: ApproverDirectory;
   readonly sources: readonly EvidenceSource[] | undefined;
   readonly now: number | undefined;
   /**
@@ -77,11 +77,11 @@ export interface RuleContext {
   readonly isTenant: boolean;
   readonly report: Report;
   /** Caches compilation results, because many rules share an expression. */
-  readonly expressions: RecentMemo<CompiledExpression>;
+  readonly expressions: RecentCache<CompiledExpression>;
 }
 
 /** The longest dry run. A dry-run rule denies nothing, so it must be temporary. */
-export const MAX_OBSERVATION_MS: number = 14 * 86_400_000;
+export const MAX_DRY_RUN_MS: number = 14 * 86_400_000;
 const MAX_LIMIT_MS = 366 * 86_400_000;
 const NO_TYPED: TypedConstraints = Object.freeze({});
 
@@ -96,13 +96,14 @@ export function loadRule(rule: RuleDocument, index: number, context: RuleContext
     workloads: loadPatterns(rule.workloads, parseSpiffeIdPattern, [...path, 'workloads'], report),
     keys: loadPatterns(rule.keys ?? [], parseKeyPattern, [...path, 'keys'], report),
     operations: OPERATIONS.filter((operation) => rule.operations.includes(operation)),
-    algorithms: rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(currentName))],
+    algorithms:
+      rule.algorithms === undefined ? undefined : [...new Set(rule.algorithms.map(canonicalAlgorithmName))],
     otherRegions: rule['other-regions'] && [...new Set(rule['other-regions'])].sort(),
     dormantAfterMs: loadDormancy(rule, [...path, 'dormant-after'], report),
     freshnessMs: loadFreshness(rule, [...path, 'freshness'], report),
   };
   if (rule.effect === 'deny' && loaded.otherRegions !== undefined)
-    report.refuseName([...path, 'other-regions'], 'a deny rule cannot have `other-regions`');
+    report.refuseAtKey([...path, 'other-regions'], 'a deny rule cannot have `other-regions`');
   return { ...loaded, dynamic: loadDynamicParts(rule, path, loaded, context) };
 }
 
@@ -151,7 +152,7 @@ function loadDynamicParts(
     for (const name of ALLOW_ONLY) {
       if (rule[name] !== undefined) {
         const instead = NOT_CONDITIONS.has(name) ? '' : '; use `when` instead';
-        report.refuseName([...path, name], `a deny rule cannot have \`${name}\`${instead}`);
+        report.refuseAtKey([...path, name], `a deny rule cannot have \`${name}\`${instead}`);
       }
     }
     if (rule.mode !== 'enforce')
@@ -190,7 +191,7 @@ function checkExpression(
   if (!compiled.ok) {
     const { offset, message } = compiled;
     const words = `invalid expression: ${message}${positionSuffix(text, offset)}`;
-    if (compiled.isAboutFacts === true) report.refuseNew(path, offset, words);
+    if (compiled.isFactError === true) report.refuseUnlessActive(path, offset, words);
     else report.refuseWithin(path, offset, words);
     return;
   }
@@ -216,7 +217,7 @@ function loadTyped(rule: RuleDocument, path: YamlPath, { profiles, report }: Rul
   for (const [name, constraint, operation] of needs) {
     if (constraint === undefined) continue;
     if (!rule.operations.includes(operation)) {
-      report.refuseName(
+      report.refuseAtKey(
         [...path, name],
         `\`${name}\` applies only to \`${operation}\`, which is not in \`operations\``,
       );
@@ -263,7 +264,7 @@ function loadLimits(rule: RuleDocument, path: YamlPath, report: Report): Limit[]
       );
     }
     if (burst !== undefined && (window === 'fixed' || perMs === undefined)) {
-      report.refuseName([...at, 'burst'], '`burst` is for smooth windows only');
+      report.refuseAtKey([...at, 'burst'], '`burst` is for smooth windows only');
     } else if (burst !== undefined && burst > max) {
       report.refuse([...at, 'burst'], '`burst` must be at most `max`');
     }
@@ -284,7 +285,7 @@ function loadGuards(rule: RuleDocument, path: YamlPath, context: RuleContext): L
   const { report } = context;
   const guards: LoadedGuard[] = [];
   if (rule.guards !== undefined && !rule.operations.every((operation) => isTyped(operation))) {
-    report.refuseName(
+    report.refuseAtKey(
       [...path, 'guards'],
       '`guards` require typed signing: the broker cannot inspect the content of other operations',
     );
@@ -357,7 +358,7 @@ function loadDryRunEnd(
   const until = loadInstant(rule.until, [...path, 'until'], report);
   if (rule.mode === 'enforce') {
     if (rule.until !== undefined && rule.effect === 'allow') {
-      report.refuseName(
+      report.refuseAtKey(
         [...path, 'until'],
         '`until` requires `mode: observe`; use `not-after` to make a rule expire',
       );
@@ -381,11 +382,11 @@ function loadDryRunEnd(
   }
   for (const name of ['guards', 'quorum'] as const) {
     if (rule[name] !== undefined)
-      report.refuseName([...path, name], `\`${name}\` cannot be used with \`mode: observe\``);
+      report.refuseAtKey([...path, name], `\`${name}\` cannot be used with \`mode: observe\``);
   }
   if (until !== undefined && now !== undefined) {
     if (until <= now && !isTenant) report.refuse([...path, 'until'], 'the end of `mode: observe` has passed');
-    else if (until - now > MAX_OBSERVATION_MS) {
+    else if (until - now > MAX_DRY_RUN_MS) {
       report.refuse([...path, 'until'], 'the end of `mode: observe` is more than 14 days away');
     }
   }

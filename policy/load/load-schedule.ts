@@ -115,7 +115,7 @@ export const MIN_FRESHNESS_MS = 1000;
 export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule.freshness === undefined) return undefined;
   const milliseconds = parseDuration(rule.freshness) ?? 0;
-  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule cannot have `freshness`');
+  if (rule.effect === 'deny') report.refuseAtKey(path, 'a deny rule cannot have `freshness`');
   else if (milliseconds < MIN_FRESHNESS_MS) report.refuse(path, '`freshness` is too short', 'at least 1s');
   return milliseconds;
 }
@@ -124,9 +124,9 @@ export function loadFreshness(rule: RuleDocument, path: YamlPath, report: Report
 export function loadDormancy(rule: RuleDocument, path: YamlPath, report: Report): number | undefined {
   if (rule['dormant-after'] === undefined) return undefined;
   const milliseconds = parseDuration(rule['dormant-after']) ?? 0;
-  if (rule.effect === 'deny') report.refuseName(path, 'a deny rule cannot have `dormant-after`');
+  if (rule.effect === 'deny') report.refuseAtKey(path, 'a deny rule cannot have `dormant-after`');
   else if (rule.operations.includes('verify'))
-    report.refuseName(
+    report.refuseAtKey(
       path,
       '`verify` is not audited, so the rule would appear dormant while in use: move `verify` to a separate rule',
     );

@@ -4,14 +4,14 @@
 
 import type { CertificateProfile } from '../decision.ts';
 import { parseDuration } from '../names/duration.ts';
-import { RecentMemo } from '../names/recent-memo.ts';
+import { RecentCache } from '../names/recent-cache.ts';
 import type { Approver, Governance } from '../quorum.ts';
 import { GOVERNANCE_RULE } from '../quorum.ts';
 import type { CalendarDates } from '../rule/calendar-dates.ts';
 import { loadPatterns } from '../rule/load-patterns.ts';
 import { type Pattern, parseSpiffeIdPattern } from '../rule/pattern.ts';
 import { PatternIndex } from '../rule/pattern-index.ts';
-import { MAX_CLOCK_DOUBT_MS } from '../rule/windows.ts';
+import { MAX_CLOCK_UNCERTAINTY_MS } from '../rule/windows.ts';
 import type { PolicyDocument } from '../schema/schema.ts';
 import { roleMethodMatches } from '../schema/vocabulary.ts';
 import { Report } from '../source/report.ts';
@@ -19,13 +19,13 @@ import type { YamlPath } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { isIdOf, type Tenant } from '../tenant.ts';
 import { type ComposedPolicy, composePolicy, type PolicyFileNames } from '../tenants/compose.ts';
-import { checkIdentities } from '../tenants/declared.ts';
+import { checkIdentities } from '../tenants/load-tenants.ts';
 import { RuleCompactor } from './compact-rules.ts';
-import { type KnownNames, rulesOverlap, warnOfIdleRules } from './idle-rules.ts';
 import { warnOfUnguardedMethods } from './lifecycle-guards.ts';
+import { type KnownNames, lintRules, rulesOverlap } from './lint-rules.ts';
 import { type LoadedKeyTerms, loadKeyTerms } from './load-keys.ts';
 import { loadProfile } from './load-profile.ts';
-import { type LoadedLifecycleRule, loadLifecycle, People } from './load-quorum.ts';
+import { ApproverDirectory, type LoadedLifecycleRule, loadLifecycle } from './load-quorum.ts';
 import {
   ADMINISTRATORS_ROLE,
   administratorRole,
@@ -124,7 +124,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     const keyPrefix = tenantOf(profile.id)?.prefix;
     return keyPrefix === undefined ? profile : { ...profile, keyPrefix };
   });
-  const people = new People(document, report);
+  const people = new ApproverDirectory(document, report);
   const calendars = loadCalendars(document.calendars, report);
   // Give the platform and each tenant only their own profile ids, because errors in conditions list them.
   const contextOf = (tenant: Tenant | undefined): RuleContext => ({
@@ -135,7 +135,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
     now: options.now,
     isTenant: tenant !== undefined,
     report,
-    expressions: new RecentMemo(EXPRESSION_CACHE_SIZE),
+    expressions: new RecentCache(EXPRESSION_CACHE_SIZE),
   });
   const context = contextOf(undefined);
   const contexts = new Map<Tenant | undefined, RuleContext>(tenants.map((one) => [one, contextOf(one)]));
@@ -172,7 +172,7 @@ export function loadComposed(composed: ComposedPolicy, options: PolicyOptions = 
   }
   if (report.issues.length > 0) return refused(report.issues);
   warnOfUnguardedMethods(lifecycle, report);
-  warnOfIdleRules(rules, { ...options, report });
+  lintRules(rules, { ...options, report });
   return {
     issues: [],
     warnings: report.warnings,
@@ -214,7 +214,7 @@ function checkProfileIds(document: PolicyDocument, report: Report): void {
 
 function loadClock(document: PolicyDocument, report: Report): number {
   const maxDoubtMs = parseDuration(document.clock.maxDoubt) ?? 0;
-  if (maxDoubtMs > MAX_CLOCK_DOUBT_MS) {
+  if (maxDoubtMs > MAX_CLOCK_UNCERTAINTY_MS) {
     report.refuse(
       ['clock', 'maxDoubt'],
       '`clock.maxDoubt` must be at most 5m: time windows cannot be enforced with a less accurate clock',
@@ -225,7 +225,7 @@ function loadClock(document: PolicyDocument, report: Report): number {
 
 function loadGovernance(
   { governance }: PolicyDocument,
-  people: People,
+  people: ApproverDirectory,
   callers: (method: string) => readonly Pattern[],
   report: Report,
 ): Governance | undefined {
@@ -245,7 +245,12 @@ function loadGovernance(
  * Warns about approvers without a known SPIFFE ID. Such an approver could also be an operator and approve their own
  * proposal.
  */
-function warnOfUnmapped(people: People, groups: readonly string[], path: YamlPath, report: Report): void {
+function warnOfUnmapped(
+  people: ApproverDirectory,
+  groups: readonly string[],
+  path: YamlPath,
+  report: Report,
+): void {
   const unmapped = people.unmapped(groups);
   if (unmapped.length > 0) {
     report.warn(

@@ -37,6 +37,6 @@ export function evidenceOf(spiffeId: string, facts: IdentityFacts): readonly Evi
 }
 
 /** Returns the SPIFFE ID of the delegating subject, or undefined without delegation. */
-export function subjectIn(facts: Pick<IdentityFacts, 'attested'> | undefined): string | undefined {
+export function delegatingSubject(facts: Pick<IdentityFacts, 'attested'> | undefined): string | undefined {
   return facts?.attested?.onBehalfOf?.subject;
 }

@@ -1,7 +1,7 @@
 import { readFileSync } from 'node:fs';
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
-import type { KeyUseQuestion } from '../decision.ts';
+import type { KeyUseQuery } from '../decision.ts';
 import { formatSourceIssue } from '../source/source-issue.ts';
 import { loadCases, runCases } from './cases.ts';
 import type { ReplayedPolicy } from './replay-player.ts';
@@ -149,7 +149,7 @@ cases:
   });
 
   /** Three in a second, and what was asked. */
-  const asked: KeyUseQuestion[] = [];
+  const asked: KeyUseQuery[] = [];
   const limited: ReplayedPolicy = {
     hash: 'sha256:limited',
     explain: (question) => POLICY.explain(question),

@@ -5,8 +5,8 @@
 
 import { z } from 'zod';
 import { ALGORITHMS } from '../../hsm-adapters/algorithms.ts';
-import { rehearsedFacts } from '../condition/rehearsed-facts.ts';
-import type { Circumstances, KeyUseQuestion } from '../decision.ts';
+import { parseSimulatedFacts } from '../condition/simulated-facts.ts';
+import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import { parseInstant } from '../names/instant.ts';
 import { isKeyName } from '../names/key-name.ts';
 import { CONTENTS, FACTS_TYPE, OPERATION_CONTENTS, OPERATIONS, type Operation } from '../operations.ts';
@@ -15,7 +15,12 @@ import { describedFacts, describedIdentity } from '../schema/identity-schema.ts'
 import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';
-import { type PlayedRequest, PolicyPlayer, type ReplayedPolicy, whyDenied } from './replay-player.ts';
+import {
+  explainDenial,
+  PolicyReplayer,
+  type ReplayAssumptions,
+  type ReplayedPolicy,
+} from './replay-player.ts';
 
 export const MAX_CASES_BYTES = 1024 * 1024;
 
@@ -141,9 +146,9 @@ interface PolicyCase {
 }
 
 interface CaseStep {
-  readonly question: KeyUseQuestion;
+  readonly question: KeyUseQuery;
   readonly times: number;
-  readonly known: PlayedRequest;
+  readonly known: ReplayAssumptions;
   readonly expect: 'allow' | 'deny' | 'pending';
   readonly rule: string | undefined;
   /** The location of the expectation in the file. */
@@ -249,7 +254,7 @@ function circumstancesOf(
   before: number | undefined,
   path: YamlPath,
   report: Report,
-): Circumstances {
+): DecisionInputs {
   const own = step.after === undefined ? undefined : (before ?? startOf(step)) + milliseconds(step.after);
   const types = (['jwt', 'x509', 'dsse'] as const).filter((type) => step.request?.[type] !== undefined);
   if (types.length > 1)
@@ -262,7 +267,7 @@ function circumstancesOf(
   const content = step.content ?? contents[0];
   if (!contents.includes(content))
     report([...path, 'content'], `\`${operation}\` takes ${contents.join(' or ')}`);
-  const read = type === undefined ? undefined : rehearsedFacts(type, step.request?.[type], now);
+  const read = type === undefined ? undefined : parseSimulatedFacts(type, step.request?.[type], now);
   if (type !== undefined && read?.ok === false) {
     for (const { path: within, message } of read.problems)
       report([...path, 'request', type, ...within], message);
@@ -316,7 +321,7 @@ export function runCases({ cases }: PolicyCases, policy: ReplayedPolicy): CaseRe
 }
 
 function firstFailure({ name, steps, source }: PolicyCase, policy: ReplayedPolicy): SourceIssue | undefined {
-  const player = new PolicyPlayer(policy);
+  const player = new PolicyReplayer(policy);
   for (const { question, times, known, expect, rule, path } of steps) {
     for (let i = 1; i <= times; i++) {
       const played = player.play(question, known);
@@ -327,7 +332,7 @@ function firstFailure({ name, steps, source }: PolicyCase, policy: ReplayedPolic
       const why =
         played.effect === 'allow'
           ? ''
-          : `: ${played.why === '' ? whyDenied(policy.explain(question)) : played.why}`;
+          : `: ${played.why === '' ? explainDenial(policy.explain(question)) : played.why}`;
       return source.issue(path, `${name}${which}: expected ${wanted}, but got ${got}${why}`);
     }
   }

@@ -1,7 +1,7 @@
 /** Reconstructs requests and their decisions from audit entries, for replay. */
 
 import { isRecord } from '../../broker/common/unknown.ts';
-import type { Circumstances, KeyUseQuestion } from '../decision.ts';
+import type { DecisionInputs, KeyUseQuery } from '../decision.ts';
 import type { IdentityFacts } from '../names/identity-facts.ts';
 import { hostOfPeer } from '../names/peer-address.ts';
 import { OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
@@ -12,7 +12,7 @@ export interface RecordedRequest {
   readonly leaf: number;
   /** RFC 3339 in UTC, with milliseconds. */
   readonly time: string;
-  readonly question: KeyUseQuestion;
+  readonly question: KeyUseQuery;
   /** Set even if `question` has no `circumstances`. Undefined if this version cannot read the recorded form. */
   readonly identity: Pick<IdentityFacts, 'attested' | 'isProven'> | undefined;
   /** The decision of the policy that was active at the time. */
@@ -137,7 +137,7 @@ function rebuild(
   entry: { readonly [name: string]: unknown },
   operation: Operation,
   time: string,
-): Circumstances | undefined {
+): DecisionInputs | undefined {
   const content = isRecord(entry.input) ? entry.input : entry.output;
   if (TYPED.has(operation) || !isRecord(content) || !isCount(content.bytes)) return undefined;
   const { kind, bytes } = content;

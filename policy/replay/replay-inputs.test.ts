@@ -1,9 +1,9 @@
 import fc from 'fast-check';
 import { describe, expect, test } from 'vitest';
-import type { Circumstances, FactValue } from '../decision.ts';
+import type { DecisionInputs, FactValue } from '../decision.ts';
 import { decodeInputs, encodeInputs, MAX_INPUTS_BYTES } from './replay-inputs.ts';
 
-const plain: Circumstances = {
+const plain: DecisionInputs = {
   now: Date.UTC(2026, 10, 21, 7),
   clockDoubtMs: 0,
   bytes: 64,
@@ -44,7 +44,7 @@ function everyValue(value: unknown): unknown[] {
 
 describe('inputs of an entry', () => {
   test('what was seen comes back as it was', () => {
-    const seen: Circumstances = { ...plain, clockDoubtMs: 250, version: 3, content: 'digest' };
+    const seen: DecisionInputs = { ...plain, clockDoubtMs: 250, version: 3, content: 'digest' };
     expect(decodeInputs(encodeInputs(seen))).toEqual({
       circumstances: { ...seen, typed: undefined },
       isTruncated: false,
@@ -54,7 +54,7 @@ describe('inputs of an entry', () => {
   test('every fact survives JSON, whole, without nulls or fractions', () => {
     fc.assert(
       fc.property(facts, fc.constantFrom('jwt', 'x509', 'dsse'), (given, type) => {
-        const seen: Circumstances = { ...plain, content: 'typed', typed: { type, facts: given } };
+        const seen: DecisionInputs = { ...plain, content: 'typed', typed: { type, facts: given } };
         const inputs = encodeInputs(seen);
         expect(bytesOf(inputs)).toBeLessThanOrEqual(MAX_INPUTS_BYTES);
         for (const value of everyValue(inputs)) {

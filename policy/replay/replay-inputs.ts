@@ -9,7 +9,7 @@
  */
 
 import { isRecord } from '../../broker/common/unknown.ts';
-import type { Circumstances, Facts, FactValue } from '../decision.ts';
+import type { DecisionInputs, Facts, FactValue } from '../decision.ts';
 import { CONTENTS } from '../operations.ts';
 import { PERSONAL_CLAIMS } from './personal-claims.ts';
 
@@ -25,7 +25,7 @@ interface Inputs {
 export const MAX_INPUTS_BYTES = 3072;
 
 interface RecordedCircumstances {
-  readonly circumstances: Circumstances;
+  readonly circumstances: DecisionInputs;
   /**
    * The typed facts were too large for the entry, or personal claims were withheld: rules that look at them cannot be replayed.
    * `circumstances.typed` is undefined then.
@@ -41,7 +41,7 @@ const FRAME_BYTES = 1536;
 const MAX_DEPTH = 32;
 
 /** @throws TypeError if the time or its uncertainty is invalid; the request then fails closed */
-export function encodeInputs(circumstances: Circumstances): Inputs {
+export function encodeInputs(circumstances: DecisionInputs): Inputs {
   const {
     now,
     clockDoubtMs,
@@ -69,7 +69,7 @@ export function encodeInputs(circumstances: Circumstances): Inputs {
   return inputs;
 }
 
-function encodeTyped({ type, facts }: NonNullable<Circumstances['typed']>): InputValue {
+function encodeTyped({ type, facts }: NonNullable<DecisionInputs['typed']>): InputValue {
   const withheld = type === 'jwt' ? PERSONAL_CLAIMS.filter((name) => Object.hasOwn(facts, name)) : [];
   const recorded =
     withheld.length === 0
@@ -166,7 +166,7 @@ function decodeTyped(
   value: unknown,
 ):
   | { readonly isTruncated: true }
-  | { readonly isTruncated: false; readonly typed: NonNullable<Circumstances['typed']> }
+  | { readonly isTruncated: false; readonly typed: NonNullable<DecisionInputs['typed']> }
   | undefined {
   if (!isRecord(value)) return undefined;
   const type = TYPES.find((candidate) => candidate === value.type);

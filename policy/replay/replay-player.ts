@@ -1,8 +1,8 @@
 /** Evaluates a sequence of requests with limits and guards enforced in memory, for simulations and test cases. */
 
-import { type ExplainedDecision, type KeyUseQuestion, type PolicySet, RAW_REFUSED } from '../decision.ts';
-import { subjectIn } from '../names/identity-facts.ts';
-import { quorumWords } from '../rule/quorum-words.ts';
+import { type ExplainedDecision, type KeyUseQuery, type PolicySet, RAW_SIGNING_DENIED } from '../decision.ts';
+import { delegatingSubject } from '../names/identity-facts.ts';
+import { describeQuorum } from '../rule/describe-quorum.ts';
 import { ReplayGuards, ReplayLimits } from './replay-counters.ts';
 
 /** The part of a compiled policy that replay uses. */
@@ -12,7 +12,7 @@ export type ReplayedPolicy = Pick<
 >;
 
 /** Information about a request that the policy does not have. */
-export interface PlayedRequest {
+export interface ReplayAssumptions {
   /** Treat the request as approved under any quorum. */
   readonly isApproved?: boolean | undefined;
   /** True if the key was created with `--raw-signing`. */
@@ -20,7 +20,7 @@ export interface PlayedRequest {
 }
 
 /** A decision after limits and guards were enforced. */
-export interface PlayedDecision {
+export interface ReplayedDecision {
   /** `pending` means that the request needs approval and `isApproved` was not set. */
   readonly effect: 'allow' | 'deny' | 'pending';
   /** The deciding rule's id, or empty if no rule matched. */
@@ -36,7 +36,7 @@ export interface PlayedDecision {
 const NO_OP = (): void => undefined;
 
 /** Decides requests in order, like a broker that started with empty counters. */
-export class PolicyPlayer {
+export class PolicyReplayer {
   readonly policy: ReplayedPolicy;
   readonly limits: ReplayLimits = new ReplayLimits();
   readonly guards: ReplayGuards;
@@ -48,14 +48,14 @@ export class PolicyPlayer {
   }
 
   play(
-    question: KeyUseQuestion,
-    { isApproved = false, isRawKey = false }: PlayedRequest = {},
-  ): PlayedDecision {
+    question: KeyUseQuery,
+    { isApproved = false, isRawKey = false }: ReplayAssumptions = {},
+  ): ReplayedDecision {
     const { effect, rule, alternatives } = this.policy.decide(question);
     // Like the broker, refuse raw signing with a typed key, since raw bytes could encode any content.
     const { operation, key } = question;
     if (effect === 'allow' && operation === 'sign' && !isRawKey && !this.policy.takesRawSigning(key)) {
-      return { effect: 'deny', rule, why: RAW_REFUSED, quorum: '', giveBack: NO_OP };
+      return { effect: 'deny', rule, why: RAW_SIGNING_DENIED, quorum: '', giveBack: NO_OP };
     }
     if (effect === 'deny' || alternatives === undefined || alternatives.length === 0) {
       return { effect, rule, why: '', quorum: '', giveBack: NO_OP };
@@ -63,7 +63,7 @@ export class PolicyPlayer {
     const { circumstances } = question;
     const request = {
       spiffeId: question.spiffeId,
-      onBehalfOf: subjectIn(circumstances),
+      onBehalfOf: delegatingSubject(circumstances),
       key: question.key,
       bytes: circumstances?.bytes ?? 0,
       now: circumstances?.now ?? 0,
@@ -75,7 +75,7 @@ export class PolicyPlayer {
         refusal ??= { rule: allowance.rule, why: describeExhaustedLimit(taken.limit, taken.retryAfterMs) };
         continue;
       }
-      const quorum = allowance.quorum === undefined ? '' : quorumWords(allowance.quorum);
+      const quorum = allowance.quorum === undefined ? '' : describeQuorum(allowance.quorum);
       if (quorum !== '' && !isApproved) {
         // A pending request does not run, so it is not charged.
         taken.giveBack();
@@ -111,7 +111,7 @@ function describeExhaustedLimit(
 }
 
 /** Explains a denial by naming the deny rule that matched, or the failed terms of the closest allow rule. */
-export function whyDenied(explained: ExplainedDecision): string {
+export function explainDenial(explained: ExplainedDecision): string {
   const denying = explained.considered.find(({ effect, matched }) => effect === 'deny' && matched);
   if (denying !== undefined) return `denied by the rule ${denying.rule}`;
   if (explained.missing !== undefined) return `no rule allows it; ${explained.missing.join('; ')}`;

@@ -1,10 +1,10 @@
 import { describe, expect, test } from 'vitest';
 import { compilePolicy } from '../decide/compile.ts';
-import { type Allowance, type KeyUseQuestion, RAW_REFUSED } from '../decision.ts';
+import { type Allowance, type KeyUseQuery, RAW_SIGNING_DENIED } from '../decision.ts';
 import { readRecordedEntry } from './recorded-entry.ts';
 import { Simulation } from './replay.ts';
 import { encodeInputs } from './replay-inputs.ts';
-import { PolicyPlayer, type ReplayedPolicy } from './replay-player.ts';
+import { PolicyReplayer, type ReplayedPolicy } from './replay-player.ts';
 
 const API = 'spiffe://example.org/ns/payments/sa/api';
 const AT = Date.UTC(2026, 10, 21, 7);
@@ -63,7 +63,7 @@ function costing(allowance: Partial<Allowance>, staticEffect: 'allow' | 'deny' =
   const full: Allowance = { rule: 'costs', limits: [], guards: [], isOpenAt: () => true, ...allowance };
   return {
     hash: 'sha256:costing',
-    decide: ({ circumstances }: KeyUseQuestion) =>
+    decide: ({ circumstances }: KeyUseQuery) =>
       circumstances === undefined
         ? { effect: staticEffect, rule: '', policyHash: '' }
         : { effect: 'allow', rule: 'costs', policyHash: '', alternatives: [full] },
@@ -243,7 +243,7 @@ describe('a simulation', () => {
       {
         change: 'now denied',
         ruleAfter: 'signs',
-        why: RAW_REFUSED,
+        why: RAW_SIGNING_DENIED,
       },
     ]);
   });
@@ -332,7 +332,7 @@ describe('a recorded entry', () => {
 });
 
 describe('a player', () => {
-  const question: KeyUseQuestion = {
+  const question: KeyUseQuery = {
     spiffeId: API,
     key: 'payments/jwt',
     operation: 'sign',
@@ -360,7 +360,7 @@ describe('a player', () => {
         ],
       }),
     };
-    const player = new PolicyPlayer(both);
+    const player = new PolicyReplayer(both);
     expect([player.play(question).rule, player.play(question).rule]).toEqual(['costs', 'spare']);
   });
 });

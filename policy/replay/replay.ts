@@ -3,11 +3,16 @@
  * details that it keeps.
  */
 
-import type { KeyUseQuestion } from '../decision.ts';
-import { subjectIn } from '../names/identity-facts.ts';
+import type { KeyUseQuery } from '../decision.ts';
+import { delegatingSubject } from '../names/identity-facts.ts';
 import type { Operation } from '../operations.ts';
 import { RawKeys, type RecordedRequest, readRecordedEntry } from './recorded-entry.ts';
-import { type PlayedDecision, PolicyPlayer, type ReplayedPolicy, whyDenied } from './replay-player.ts';
+import {
+  explainDenial,
+  PolicyReplayer,
+  type ReplayedDecision,
+  type ReplayedPolicy,
+} from './replay-player.ts';
 
 /**
  * A group of similar requests whose decision changes. A request that now needs approval counts as `now denied` if it
@@ -88,7 +93,7 @@ const REMEMBERED_REFUSALS = 10_000;
 
 /** Compares audited decisions with those of another policy. */
 export class Simulation {
-  readonly #player: PolicyPlayer;
+  readonly #player: PolicyReplayer;
   readonly #maxFlips: number;
   readonly #entriesPerFlip: number;
   readonly #counts = {
@@ -99,7 +104,7 @@ export class Simulation {
     'cannot replay': 0,
   };
   readonly #flips = new Map<string, ChangeGroup>();
-  readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuestion }>();
+  readonly #unreplayed = new Map<string, { entries: number[]; requests: number; of: KeyUseQuery }>();
   /** The counting functions of recent denials by leaf index, for entries that summarize their repeats. */
   readonly #refusals = new Map<number, (count: number) => void>();
   readonly #rawKeys = new RawKeys();
@@ -110,7 +115,7 @@ export class Simulation {
   #lastTime = '';
 
   constructor(policy: ReplayedPolicy, options: SimulationOptions = {}) {
-    this.#player = new PolicyPlayer(policy, MAX_GUARD_VALUES);
+    this.#player = new PolicyReplayer(policy, MAX_GUARD_VALUES);
     this.#maxFlips = options.maxFlips ?? MAX_FLIPS;
     this.#entriesPerFlip = options.entriesPerFlip ?? ENTRIES_PER_FLIP;
   }
@@ -154,7 +159,10 @@ export class Simulation {
     const { policy } = this.#player;
     if (request.isKeyAbsent) return this.#counting('still denied');
     // Without `circumstances` the query has no subject, so it would be decided for the actor only.
-    if (request.identity === undefined || (request.isIncomplete && subjectIn(request.identity) !== undefined))
+    if (
+      request.identity === undefined ||
+      (request.isIncomplete && delegatingSubject(request.identity) !== undefined)
+    )
       return this.#recordUnreplayable(request);
     if (request.isIncomplete && policy.decide(question).effect === 'deny') {
       // Conditions, windows and content constraints failed for lack of input. If they matter, the outcome is unknown.
@@ -196,7 +204,7 @@ export class Simulation {
     };
   }
 
-  #recordChange(request: RecordedRequest, played: PlayedDecision): (requests: number) => void {
+  #recordChange(request: RecordedRequest, played: ReplayedDecision): (requests: number) => void {
     const { question, leaf, time, rule } = request;
     const before = accessLevel(request.effect, request.isAsked);
     const after = accessLevel(played.effect, played.quorum !== '');
@@ -243,8 +251,8 @@ export class Simulation {
     };
   }
 
-  #explain(question: KeyUseQuestion): string {
-    return this.#flips.size < MAX_EXPLAINED ? whyDenied(this.#player.policy.explain(question)) : '';
+  #explain(question: KeyUseQuery): string {
+    return this.#flips.size < MAX_EXPLAINED ? explainDenial(this.#player.policy.explain(question)) : '';
   }
 
   report(): SimulationReport {
@@ -287,7 +295,7 @@ export class Simulation {
 const [DENIED, WITH_APPROVALS, ALLOWED] = [0, 1, 2] as const;
 
 /** Ranks an outcome for comparison. Whether approvers approved is ignored, because the policy does not decide that. */
-function accessLevel(effect: PlayedDecision['effect'], isAsked: boolean): 0 | 1 | 2 {
+function accessLevel(effect: ReplayedDecision['effect'], isAsked: boolean): 0 | 1 | 2 {
   if (isAsked) return WITH_APPROVALS;
   return effect === 'allow' ? ALLOWED : DENIED;
 }

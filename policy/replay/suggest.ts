@@ -3,15 +3,15 @@
  * observed operations and algorithms. They are a starting point for an operator to review and widen.
  */
 
-import { currentName } from '../../hsm-adapters/algorithms.ts';
+import { canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
 import { compilePolicy } from '../decide/compile.ts';
-import type { KeyUseQuestion } from '../decision.ts';
-import { subjectIn } from '../names/identity-facts.ts';
+import type { KeyUseQuery } from '../decision.ts';
+import { delegatingSubject } from '../names/identity-facts.ts';
 import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
 import { spiffeIdOrUndefined } from '../rule/scope.ts';
 import { RawKeys, readRecordedEntry } from './recorded-entry.ts';
-import { PolicyPlayer } from './replay-player.ts';
+import { PolicyReplayer } from './replay-player.ts';
 
 interface SuggestionOptions {
   /** The SPIFFE IDs to include. Defaults to all workloads. */
@@ -32,7 +32,7 @@ interface Use {
 }
 
 interface AllowedRequest {
-  readonly question: KeyUseQuestion;
+  readonly question: KeyUseQuery;
   readonly isRawKey: boolean;
   requests: number;
 }
@@ -96,7 +96,7 @@ export class SuggestionBuilder {
     if (this.#workloads?.has(question.spiffeId) === false || !canBeNamed(question)) return;
     if (this.#firstTime === '') this.#firstTime = time;
     this.#lastTime = time;
-    if (identity === undefined || subjectIn(identity) !== undefined) {
+    if (identity === undefined || delegatingSubject(identity) !== undefined) {
       this.#delegated += Number(effect === 'allow');
       return;
     }
@@ -112,7 +112,7 @@ export class SuggestionBuilder {
       return;
     }
     const { operation } = question;
-    const algorithm = currentName(question.algorithm);
+    const algorithm = canonicalAlgorithmName(question.algorithm);
     if (effect === 'deny') {
       const what = `${operation} ${algorithm}`;
       if (use.refused.size < MAX_NAMES || use.refused.has(what))
@@ -129,7 +129,7 @@ export class SuggestionBuilder {
     this.#requests++;
   }
 
-  #recordAllowed({ done }: Use, { spiffeId, key, operation, algorithm }: KeyUseQuestion): void {
+  #recordAllowed({ done }: Use, { spiffeId, key, operation, algorithm }: KeyUseQuery): void {
     const isRawKey = this.#rawKeys.has(key);
     const name = `${operation} ${algorithm} ${isRawKey}`;
     const known = done.get(name);
@@ -137,7 +137,7 @@ export class SuggestionBuilder {
     else done.set(name, { question: { spiffeId, key, operation, algorithm }, isRawKey, requests: 1 });
   }
 
-  #use({ spiffeId, key }: KeyUseQuestion): Use | undefined {
+  #use({ spiffeId, key }: KeyUseQuery): Use | undefined {
     const name = `${spiffeId} ${key}`;
     let use = this.#uses.get(name);
     if (use === undefined && this.#uses.size < MAX_USES) {
@@ -205,7 +205,7 @@ function isTyped({ allowed }: Use): boolean {
 
 /** Returns the allowed requests that `policy` would deny. */
 function deniedBy(policy: string, uses: readonly Use[]): readonly AllowedRequest[] {
-  const player = new PolicyPlayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
+  const player = new PolicyReplayer(compilePolicy(new TextEncoder().encode(policy), { hash: '' }));
   return uses.flatMap(({ done }) =>
     [...done.values()].filter(
       ({ question, isRawKey }) => player.play(question, { isRawKey }).effect === 'deny',
@@ -213,7 +213,7 @@ function deniedBy(policy: string, uses: readonly Use[]): readonly AllowedRequest
   );
 }
 /** True if a rule could match the request's names. No rule can have allowed any other request. */
-function canBeNamed({ spiffeId, operation, key }: KeyUseQuestion): boolean {
+function canBeNamed({ spiffeId, operation, key }: KeyUseQuery): boolean {
   const id = spiffeIdOrUndefined(spiffeId);
   if (id === undefined || id.segments.length === 0) return false;
   return operation === 'random' ? key === '' : isKeyName(key) && !isReservedKeyName(key);

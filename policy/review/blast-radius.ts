@@ -5,7 +5,7 @@ import type { Limit } from '../decision.ts';
 import type { DynamicParts, LoadedRule } from '../load/load-rule.ts';
 import { formatDuration } from '../names/duration.ts';
 import type { Operation } from '../operations.ts';
-import { quorumWords } from '../rule/quorum-words.ts';
+import { describeQuorum } from '../rule/describe-quorum.ts';
 import { isOpenAtInstant } from '../rule/windows.ts';
 import type { Permission } from './permissions.ts';
 
@@ -32,7 +32,7 @@ interface Reach {
 
 const MINUTE_MS = 60_000;
 
-export function reachOf({ key, operation, rule, denies }: Permission, period: Period): Reach {
+export function maxUseOfPermission({ key, operation, rule, denies }: Permission, period: Period): Reach {
   const open = openIntervals(rule, denies, period);
   const spanMs = (open.at(-1)?.to ?? 0) - (open[0]?.from ?? 0);
   const isObserved = (rule.dynamic?.observeUntil ?? 0) > period.from;
@@ -53,7 +53,7 @@ export function reachOf({ key, operation, rule, denies }: Permission, period: Pe
     openMs: open.reduce((sum, { from, to }) => sum + to - from, 0),
     maxCalls: most('calls'),
     maxBytes: most('bytes'),
-    quorum: enforced?.quorum === undefined ? '' : quorumWords(enforced.quorum),
+    quorum: enforced?.quorum === undefined ? '' : describeQuorum(enforced.quorum),
     terms: [
       ...(isObserved ? ['the rule is a dry run and denies nothing'] : []),
       ...(enforced === undefined ? [] : termsOf(enforced, operation, spanMs)),

@@ -55,7 +55,7 @@ export class Permissions {
         const operation = rule.operations.find((name) => name === ability.operation);
         if (operation === undefined) continue;
         const denies = algorithms
-          .map((algorithm) => this.#policy.concerning({ spiffeId, key, operation, algorithm }))
+          .map((algorithm) => this.#policy.applicableRuleIds({ spiffeId, key, operation, algorithm }))
           .filter((ids) => ids.includes(id))
           .map((ids) => ids.map((other) => this.#rules.get(other)!).filter(({ effect }) => effect === 'deny'))
           .filter((rules) => rules.every(({ dynamic }) => dynamic !== undefined));

@@ -1,13 +1,13 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compileLoadedPolicy } from '../decide/compile.ts';
-import type { KeyUseQuestion } from '../decision.ts';
+import type { KeyUseQuery } from '../decision.ts';
 import { loadPolicy } from '../load/load.ts';
-import { PolicyPlayer } from '../replay/replay-player.ts';
+import { PolicyReplayer } from '../replay/replay-player.ts';
 import { reviewAccess } from './access-review.ts';
-import { reachOf } from './blast-radius.ts';
+import { maxUseOfPermission } from './blast-radius.ts';
 import { Permissions } from './permissions.ts';
-import { timeless } from './timeless.ts';
+import { withoutSchedules } from './without-schedules.ts';
 
 const API = 'spiffe://example.org/api';
 const IDLE = 'spiffe://example.org/idle';
@@ -40,9 +40,9 @@ const policyOf = (...rules: object[]) =>
     {},
   );
 const reaches = (...rules: object[]) =>
-  [...new Permissions(policyOf(...rules), ABILITIES).of(API)].map((one) => reachOf(one, HOUR));
+  [...new Permissions(policyOf(...rules), ABILITIES).of(API)].map((one) => maxUseOfPermission(one, HOUR));
 const between = (from: string, to: string) => ({ windows: [{ from, to, zone: 'UTC' }] });
-const asked = (now: number): KeyUseQuestion => ({
+const asked = (now: number): KeyUseQuery => ({
   spiffeId: API,
   key: 'a',
   operation: 'sign',
@@ -105,7 +105,7 @@ describe('the blast radius', () => {
           { limits: [{ ...some, ...more }] },
           { effect: 'deny', ...between(`12:${minute}`, '13:00') },
         ];
-        const player = new PolicyPlayer(compileLoadedPolicy(policyOf(...rules), ''));
+        const player = new PolicyReplayer(compileLoadedPolicy(policyOf(...rules), ''));
         player.play(asked(NOON - 5 * MINUTE));
         let taken = 0;
         for (let now = HOUR.from; now < HOUR.to; now += 20_000)
@@ -161,6 +161,7 @@ it.each([
   ],
 ])("yesterday's signature gets %s from %s", (effect, _what, rules) => {
   expect(
-    compileLoadedPolicy(timeless(policyOf(...rules), NOON), '').decide(asked(NOON - 1440 * MINUTE)).effect,
+    compileLoadedPolicy(withoutSchedules(policyOf(...rules), NOON), '').decide(asked(NOON - 1440 * MINUTE))
+      .effect,
   ).toBe(effect);
 });

@@ -1,8 +1,8 @@
 /** Checks a caller's identity against a rule's `evidence`, `proof` and `subjects`. */
 
-import type { IdentityAtMoment } from '../decision.ts';
+import type { IdentityInputs } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
-import { type EvidenceFacts, evidenceOf, subjectIn } from '../names/identity-facts.ts';
+import { delegatingSubject, type EvidenceFacts, evidenceOf } from '../names/identity-facts.ts';
 import { STRENGTHS } from '../schema/vocabulary.ts';
 import { matchesPattern, type Pattern } from './pattern.ts';
 
@@ -41,7 +41,7 @@ export function identityGaps(
   kinds: readonly string[],
   terms: IdentityTerms | undefined,
   caller: { readonly spiffeId: string; readonly actor?: string | undefined },
-  facts: IdentityAtMoment | undefined,
+  facts: IdentityInputs | undefined,
 ): string[] {
   const absent = kinds.filter((kind) => facts?.evidence.includes(kind) !== true);
   const gaps = absent.map((kind) => `evidence ${kind} is missing`);
@@ -69,7 +69,7 @@ export function identityGaps(
   }
   if (needsProof && facts.isProven !== true) gaps.push(NO_PROOF);
   if (subjects !== undefined) {
-    const subject = caller.actor === undefined ? subjectIn(facts) : undefined;
+    const subject = caller.actor === undefined ? delegatingSubject(facts) : undefined;
     const segments = subject?.split('/').slice(2);
     if (segments === undefined) gaps.push('a subject is missing: the rule allows only delegated requests');
     else if (!subjects.some((pattern) => matchesPattern(pattern, segments)))
@@ -81,7 +81,7 @@ export function identityGaps(
 function evidenceGaps(
   one: EvidenceFacts,
   terms: EvidenceTerms,
-  { now, clockDoubtMs }: IdentityAtMoment,
+  { now, clockDoubtMs }: IdentityInputs,
 ): string[] {
   const { issuers, strength, maxAgeMs, refusesBearer } = terms;
   const found: string[] = [];

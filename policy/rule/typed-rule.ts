@@ -1,6 +1,6 @@
 /** Checks the content of typed signing requests against a rule's `jwt`, `certificate` and `dsse` constraints. */
 
-import type { Circumstances, Facts, JwtNotBefore } from '../decision.ts';
+import type { DecisionInputs, Facts, JwtNotBefore } from '../decision.ts';
 import { formatDuration } from '../names/duration.ts';
 import { matchesText } from '../names/text-pattern.ts';
 import type { Operation } from '../operations.ts';
@@ -44,7 +44,7 @@ const NOT_CLAIMS: ReadonlySet<string> = new Set([
 export function typedGaps(
   constraints: TypedConstraints,
   operation: Operation,
-  circumstances: Circumstances | undefined,
+  circumstances: DecisionInputs | undefined,
 ): readonly string[] {
   switch (operation) {
     case 'sign-jwt':
@@ -62,7 +62,7 @@ export function typedGaps(
 
 function gaps<C>(
   type: 'jwt' | 'x509' | 'dsse',
-  circumstances: Circumstances | undefined,
+  circumstances: DecisionInputs | undefined,
   find: (constraint: C, facts: Facts) => readonly string[],
   constraint: C,
 ): readonly string[] {

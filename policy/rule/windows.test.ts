@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest';
 import { parseCalendarDates } from './calendar-dates.ts';
 import {
+  isDefinitelyOpen,
   isOpenAtInstant,
   isPossiblyOpen,
-  isSurelyOpen,
   isTimeZone,
   opensWithin,
   parseDays,
@@ -198,24 +198,24 @@ describe('a clock in doubt', () => {
   const noon = at('2026-11-23T12:00:00Z');
 
   it('opens only what is open at every instant that it may be', () => {
-    expect(isSurelyOpen(window, edge, 0, 1000)).toBe(true);
-    expect(isSurelyOpen(window, edge, 1, 1000)).toBe(false);
-    expect(isSurelyOpen(window, edge + 500, 500, 1000)).toBe(true);
-    expect(isSurelyOpen(window, edge + 500, 501, 1000)).toBe(false);
-    expect(isSurelyOpen(window, noon, 1000, 1000)).toBe(true);
-    expect(isSurelyOpen(window, noon, 1001, 1000)).toBe(false);
+    expect(isDefinitelyOpen(window, edge, 0, 1000)).toBe(true);
+    expect(isDefinitelyOpen(window, edge, 1, 1000)).toBe(false);
+    expect(isDefinitelyOpen(window, edge + 500, 500, 1000)).toBe(true);
+    expect(isDefinitelyOpen(window, edge + 500, 501, 1000)).toBe(false);
+    expect(isDefinitelyOpen(window, noon, 1000, 1000)).toBe(true);
+    expect(isDefinitelyOpen(window, noon, 1001, 1000)).toBe(false);
     for (const doubt of [Number.POSITIVE_INFINITY, Number.NaN, -1]) {
-      expect(isSurelyOpen(window, noon, doubt, 1000)).toBe(false);
+      expect(isDefinitelyOpen(window, noon, doubt, 1000)).toBe(false);
       expect(isPossiblyOpen(window, edge - 7_200_000, doubt, 1000)).toBe(true);
     }
-    expect(isSurelyOpen(window, Number.NaN, 0, 1000)).toBe(false);
+    expect(isDefinitelyOpen(window, Number.NaN, 0, 1000)).toBe(false);
   });
 
   it('sees a gap in the middle', () => {
     const gap = schedule({ from: '08:00', to: '12:00' }, { from: '12:01', to: '18:00' });
-    expect(isSurelyOpen(gap, noon + 30_000, 60_000, 120_000)).toBe(false);
+    expect(isDefinitelyOpen(gap, noon + 30_000, 60_000, 120_000)).toBe(false);
     const joined = schedule({ from: '08:00', to: '12:00' }, { from: '12:00', to: '18:00' });
-    expect(isSurelyOpen(joined, noon, 60_000, 120_000)).toBe(true);
+    expect(isDefinitelyOpen(joined, noon, 60_000, 120_000)).toBe(true);
   });
 
   it('closes for a deny rule what may be open at any of them', () => {
@@ -227,19 +227,19 @@ describe('a clock in doubt', () => {
 
   it('keeps not-before and not-after to the millisecond', () => {
     const bounded: Schedule = { windows: [], notBefore: edge + 5, notAfter: edge + 10 };
-    expect([4, 5, 9, 10].map((ms) => isSurelyOpen(bounded, edge + ms, 0, 1000))).toEqual([
+    expect([4, 5, 9, 10].map((ms) => isDefinitelyOpen(bounded, edge + ms, 0, 1000))).toEqual([
       false,
       true,
       true,
       false,
     ]);
-    expect(isSurelyOpen(bounded, edge + 7, 2, 1000)).toBe(true);
-    expect(isSurelyOpen(bounded, edge + 7, 3, 1000)).toBe(false);
+    expect(isDefinitelyOpen(bounded, edge + 7, 2, 1000)).toBe(true);
+    expect(isDefinitelyOpen(bounded, edge + 7, 3, 1000)).toBe(false);
     expect(isPossiblyOpen(bounded, edge + 1, 3, 1000)).toBe(false);
     expect(isPossiblyOpen(bounded, edge + 1, 4, 1000)).toBe(true);
-    expect(isSurelyOpen({ windows: [], notBefore: undefined, notAfter: undefined }, edge, 1e9, 1000)).toBe(
-      true,
-    );
+    expect(
+      isDefinitelyOpen({ windows: [], notBefore: undefined, notAfter: undefined }, edge, 1e9, 1000),
+    ).toBe(true);
   });
 });
 

@@ -49,14 +49,19 @@ const DAY_MINUTES = 1440;
 const DAY_NAMES = ['mon', 'tue', 'wed', 'thu', 'fri', 'sat', 'sun'] as const;
 
 /** The hard limit on clock uncertainty for time windows, regardless of the policy. */
-export const MAX_CLOCK_DOUBT_MS = 5 * MINUTE_MS;
+export const MAX_CLOCK_UNCERTAINTY_MS = 5 * MINUTE_MS;
 
 export function isAlwaysOpen(schedule: Schedule): boolean {
   return schedule.windows.length === 0 && schedule.notBefore === undefined && schedule.notAfter === undefined;
 }
 
 /** For allow rules: true if the schedule is open throughout `now` ± `doubtMs`. Fails closed above `maxDoubtMs`. */
-export function isSurelyOpen(schedule: Schedule, now: number, doubtMs: number, maxDoubtMs: number): boolean {
+export function isDefinitelyOpen(
+  schedule: Schedule,
+  now: number,
+  doubtMs: number,
+  maxDoubtMs: number,
+): boolean {
   if (!isUsableClock(now, doubtMs, maxDoubtMs)) return isAlwaysOpen(schedule);
   for (const instant of instantsOf(now, doubtMs)) if (!isOpenAtInstant(schedule, instant)) return false;
   return true;
@@ -77,7 +82,9 @@ export function isPossiblyOpen(
 export function isUsableClock(now: number, doubtMs: number, maxDoubtMs: number): boolean {
   // These comparisons are false for NaN, which therefore fails closed.
   return (
-    Math.abs(now) < 8.64e15 - DAY_MS && doubtMs >= 0 && doubtMs <= Math.min(maxDoubtMs, MAX_CLOCK_DOUBT_MS)
+    Math.abs(now) < 8.64e15 - DAY_MS &&
+    doubtMs >= 0 &&
+    doubtMs <= Math.min(maxDoubtMs, MAX_CLOCK_UNCERTAINTY_MS)
   );
 }
 

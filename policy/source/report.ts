@@ -6,17 +6,17 @@ import type { SourceIssue } from './source-issue.ts';
 const MAX_ISSUES = 50;
 
 /** Maps document paths to positions in one or more files. */
-export type Places = Pick<YamlSource, 'issue' | 'issueWithin'>;
+export type SourceLocator = Pick<YamlSource, 'issue' | 'issueWithin'>;
 
 export class Report {
   readonly issues: SourceIssue[] = [];
   readonly warnings: SourceIssue[] = [];
   /** Errors that were tolerated because the policy is already active. */
   readonly tolerated: SourceIssue[] = [];
-  readonly #source: Places;
+  readonly #source: SourceLocator;
   readonly #isActive: boolean;
 
-  constructor(source: Places, isActive: boolean) {
+  constructor(source: SourceLocator, isActive: boolean) {
     this.#source = source;
     this.#isActive = isActive;
   }
@@ -26,7 +26,7 @@ export class Report {
   }
 
   /** Reports an error at a mapping key instead of its value. */
-  refuseName(path: YamlPath, message: string): void {
+  refuseAtKey(path: YamlPath, message: string): void {
     if (this.issues.length < MAX_ISSUES) this.issues.push(this.#source.issue(path, message, { at: 'key' }));
   }
 
@@ -36,7 +36,7 @@ export class Report {
   }
 
   /** Like `refuseWithin`, for errors that earlier versions accepted. They are tolerated in an active policy. */
-  refuseNew(path: YamlPath, offset: number, message: string): void {
+  refuseUnlessActive(path: YamlPath, offset: number, message: string): void {
     const found = this.#isActive ? this.tolerated : this.issues;
     if (found.length < MAX_ISSUES) found.push(this.#source.issueWithin(path, offset, message));
   }

@@ -1,6 +1,6 @@
 /** Defines and formats the errors and warnings for policy and configuration files. */
 
-import { HIDDEN } from '../names/visible.ts';
+import { HIDDEN } from '../names/display-text.ts';
 
 /** An error or warning in a file, with its position and optional hints. */
 export interface SourceIssue {

@@ -3,7 +3,7 @@ import { ANNA, BEN, file, load, NOW, person, refusals, x } from '../../test/fake
 import { id, profileOf, ruleOf, tenant, withTenants } from '../../test/fakes/tenant-policy.ts';
 import { compilePolicy } from '../decide/compile.ts';
 import { diffPolicies } from '../diff/diff.ts';
-import { diffLines } from '../diff/diff-words.ts';
+import { diffLines } from '../diff/format-diff.ts';
 import { MAX_TENANT_BYTES, splitPolicy, withTenantFile } from './parts.ts';
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);

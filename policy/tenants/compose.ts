@@ -3,20 +3,20 @@
  */
 
 import {
-  NOT_YET_IN_POLICY,
   type PolicyDocument,
   policySchema,
+  RESERVED_POLICY_NAMES,
   type TenantFileDocument,
   tenantFileSchema,
 } from '../schema/schema.ts';
-import { type Places, Report } from '../source/report.ts';
+import { Report, type SourceLocator } from '../source/report.ts';
 import { parseYamlSource, type YamlPath, type YamlSource } from '../source/source.ts';
 import { quoteSource, type SourceIssue } from '../source/source-issue.ts';
 import { readSource } from '../source/source-schema.ts';
 import type { Tenant } from '../tenant.ts';
-import { checkPlatformBounds, checkPlatformQuorums, checkTenantBounds } from './bounds.ts';
-import { loadTenants } from './declared.ts';
-import { MAX_TENANT_BYTES, markOf, splitPolicy, type TenantFile } from './parts.ts';
+import { checkPlatformIsolation, checkPlatformQuorums, checkTenantIsolation } from './isolation.ts';
+import { loadTenants } from './load-tenants.ts';
+import { MAX_TENANT_BYTES, splitPolicy, type TenantFile, tenantSeparator } from './parts.ts';
 
 export interface PolicyFileNames {
   /** The file name as the user gave it, for use in issues. */
@@ -34,7 +34,7 @@ interface Composed {
   /** The merged document as written, without defaults. */
   readonly written: Values;
   /** Maps paths in the merged document to their source files. */
-  readonly places: Places;
+  readonly places: SourceLocator;
   readonly tenants: readonly Tenant[];
   /** Earlier versions accepted these, so they do not refuse a policy that is already active. */
   readonly nearMisses: readonly SourceIssue[];
@@ -57,7 +57,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
   if (!parsed.ok) return parsed;
   const { source } = parsed;
   const nearMisses: SourceIssue[] = [];
-  const read = readSource(source, policySchema, { notYet: NOT_YET_IN_POLICY, nearMisses });
+  const read = readSource(source, policySchema, { notYet: RESERVED_POLICY_NAMES, nearMisses });
   if (!read.ok) return read;
   const document = read.value;
   if (document.tenants.length === 0 && files.length === 0)
@@ -65,7 +65,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
 
   const report = new Report(source, false);
   const tenants = loadTenants(document.tenants, report);
-  checkPlatformBounds(document, tenants, report);
+  checkPlatformIsolation(document, tenants, report);
   checkTenantFilesPresent(tenants, files, report);
   if (report.issues.length > 0) return { ok: false, issues: report.issues };
 
@@ -80,7 +80,7 @@ export function composePolicy(bytes: Uint8Array, names: PolicyFileNames, maxByte
       continue;
     }
     const own = new Report(part.source, false);
-    checkTenantBounds(part.document, tenant, own);
+    checkTenantIsolation(part.document, tenant, own);
     checkPlatformQuorums(part.document.lifecycle, document.lifecycle, own, report);
     issues.push(...own.issues);
     parts.push(part);
@@ -107,7 +107,7 @@ function readTenantFile(
 ): Part | { readonly issues: readonly SourceIssue[] } {
   const parsed = parseYamlSource(bytes, { file, maxBytes: MAX_TENANT_BYTES });
   if (!parsed.ok) return parsed;
-  const read = readSource(parsed.source, tenantFileSchema, { notYet: NOT_YET_IN_POLICY, nearMisses });
+  const read = readSource(parsed.source, tenantFileSchema, { notYet: RESERVED_POLICY_NAMES, nearMisses });
   return read.ok ? { source: parsed.source, document: read.value } : read;
 }
 
@@ -126,7 +126,7 @@ function checkTenantFilesPresent(
       report.refuse(
         ['tenants', i, 'id'],
         `the tenant \`${id}\` has ${count === 0 ? 'no file' : `${count} files`} in this policy`,
-        `a line \`${markOf(id)}\` at the end, followed by the tenant's file, which may be empty`,
+        `a line \`${tenantSeparator(id)}\` at the end, followed by the tenant's file, which may be empty`,
       );
   }
   for (const { tenant } of files) {
@@ -150,7 +150,7 @@ function merged(parts: readonly Values[]): Values {
   return whole;
 }
 
-function placesIn(parts: readonly Part[], platform: YamlSource): Places {
+function placesIn(parts: readonly Part[], platform: YamlSource): SourceLocator {
   function find(path: YamlPath): readonly [YamlSource, YamlPath] {
     const [list = '', place = '', ...rest] = path;
     let at = place;

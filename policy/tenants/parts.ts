@@ -27,7 +27,7 @@ const NEWLINE = 0x0a;
 const RETURN = 0x0d;
 
 /** Returns the separator line that precedes a tenant's file. */
-export function markOf(tenant: string): string {
+export function tenantSeparator(tenant: string): string {
   return `${MARK}${tenant}`;
 }
 
@@ -73,7 +73,7 @@ export function withTenantFile(policy: Uint8Array, given: TenantFile, name?: str
 export function joinPolicy({ platform, files }: PolicyParts): Uint8Array {
   const pieces = [
     platform,
-    ...files.flatMap(({ tenant, bytes }) => [new TextEncoder().encode(markOf(tenant)), bytes]),
+    ...files.flatMap(({ tenant, bytes }) => [new TextEncoder().encode(tenantSeparator(tenant)), bytes]),
   ].flatMap((piece) =>
     piece.length === 0 || piece.at(-1) === NEWLINE ? [piece] : [piece, Uint8Array.of(NEWLINE)],
   );

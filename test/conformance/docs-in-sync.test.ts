@@ -4,7 +4,7 @@ import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
 import { REASONS } from '../../broker/proto/reasons.ts';
-import { SOFTHSM2_PLACES } from '../../broker/server/dev/module-path.ts';
+import { SOFTHSM2_PATHS } from '../../broker/server/dev/module-path.ts';
 
 const root = fileURLToPath(new URL('../../', import.meta.url));
 const read = (path: string): string => readFileSync(join(root, path), 'utf8');
@@ -98,7 +98,7 @@ describe('links between documents', () => {
     expect(missing).toEqual([]);
   });
 
-  // `steps.ts`, `api/wire/router.ts` and `Steps.conclude`: by the end of a path, and in a file that declares the name.
+  // `steps.ts`, `api/wire/router.ts` and `KeyUseSteps.conclude`: by the end of a path, and in a file that declares the name.
   test.each(documents.filter((document) => document !== 'CHANGELOG.md'))(
     '%s names files and methods that exist',
     (document) => {
@@ -144,7 +144,7 @@ describe('deploy/bootstrap.sh', () => {
   test('looks for SoftHSM2 in the places where init looks', () => {
     const script = read('deploy/bootstrap.sh');
     const places = /for path in \\\n([\s\S]*?); do/.exec(script)?.[1] ?? '';
-    expect(places.split(/[\s\\]+/).filter((word) => word !== '')).toEqual([...SOFTHSM2_PLACES]);
+    expect(places.split(/[\s\\]+/).filter((word) => word !== '')).toEqual([...SOFTHSM2_PATHS]);
   });
 
   test('installs the packages that the container installs too', () => {

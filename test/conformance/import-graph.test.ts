@@ -2,7 +2,7 @@ import { readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, test } from 'vitest';
-import { COURIER_CODE, GATEWAY_CODE, WORKER_CODE } from '../../hsm-adapters/processes/role-code.ts';
+import { EGRESS_CODE, GATEWAY_CODE, WORKER_CODE } from '../../hsm-adapters/processes/role-code.ts';
 import { violation } from './import-graph.ts';
 import { type Arrow, arrowsOf, readArrows } from './source-files.ts';
 
@@ -64,7 +64,7 @@ describe('the import graph', () => {
   // In both directions, with its packages, and by trying: test/integration/isolation/role-code.test.ts.
   test.each([
     ['broker/api/gateway/child/gateway.ts', GATEWAY_CODE],
-    ['broker/api/egress/child/courier.ts', COURIER_CODE],
+    ['broker/api/egress/child/courier.ts', EGRESS_CODE],
     ['hsm-adapters/pkcs11/worker/worker.ts', WORKER_CODE],
   ])('leads %s to nothing that its process may not read', (program, { own }) => {
     const isGranted = (path: string) =>
@@ -99,7 +99,7 @@ describe('a wrong arrow is caught', () => {
     ['broker/api/gateway/child/gateway.ts', 'broker/common/errors/failure.ts'],
     ['broker/api/gateway/child/gateway.ts', 'broker/api/gateway/parent/gateway-process.ts'],
     ['broker/api/gateway/parent/gateway-process.ts', 'broker/api/gateway/child/listener.ts'],
-    ['broker/server/wiring/listening.ts', 'broker/api/gateway/child/listener.ts'],
+    ['broker/server/wiring/gateways.ts', 'broker/api/gateway/child/listener.ts'],
     ['broker/api/egress/child/courier.ts', 'broker/common/fs/replace-file.ts'],
     ['broker/cli/operator/status.ts', 'broker/server/config/config.ts'],
     ['broker/cli/local/serve.ts', 'broker/main.ts'],

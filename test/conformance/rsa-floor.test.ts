@@ -6,11 +6,11 @@ import { describe, expect, it } from 'vitest';
 import { parseSshPublicKey, sshString } from '../../broker/approvals/signatures/ssh-wire.ts';
 import { prepare } from '../../broker/common/crypto/check.ts';
 import { parseCertificate } from '../../broker/identity/x509/certificate.ts';
-import { objectionTo } from '../../broker/keys/expected-attributes.ts';
+import { attributeProblem } from '../../broker/keys/expected-attributes.ts';
 import { subjectKey } from '../../broker/keyuse/certificates/issuance/subject-key.ts';
 import type { ObjectAttributes } from '../../hsm-adapters/adapter.ts';
 import { readApproverKey } from '../../policy/load/approver-key.ts';
-import { rsaProblem } from '../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../policy/names/rsa-limits.ts';
 import { openssl } from '../fakes/certificate-fixture.ts';
 
 /** F18: what RSA keys must be at least is the same wherever one is met. */
@@ -36,7 +36,7 @@ function bound(key: KeyObject): string | undefined {
     publicKeyFrom: 'itself',
     permitted: undefined,
   };
-  return objectionTo({ provenance: 'bound', purpose: 'sign', algorithms: ['RS256'] }, attributes);
+  return attributeProblem({ provenance: 'bound', purpose: 'sign', algorithms: ['RS256'] }, attributes);
 }
 
 function sshLine(key: KeyObject): string {

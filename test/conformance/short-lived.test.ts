@@ -25,7 +25,7 @@ const SELDOM = [
   'broker/api/egress/child/dispatcher.ts',
   'broker/proto/codec.ts',
   'broker/keys/tokens/cluster/share.ts',
-  'broker/keys/tokens/token-journal.ts',
+  'broker/keys/tokens/token-audit.ts',
   'broker/keys/tokens/workers/swapping-token.ts',
   'hsm-adapters/supervisor/token-supervisor.ts',
   'policy/decide/compile.ts',

@@ -1,13 +1,16 @@
-import type { ApprovalUse, Petition } from '../../broker/approvals/request/petition.ts';
+import type {
+  ApprovalRequirement,
+  ApprovalUse,
+} from '../../broker/approvals/request/approval-requirement.ts';
 import { canonicalize } from '../../broker/audit/entry/canonical.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 
 /** Agrees to exactly what was asked for. */
 export class People {
-  readonly asked: Petition[] = [];
+  readonly asked: ApprovalRequirement[] = [];
   readonly #approved = new Map<string, number>();
 
-  async take(petition: Petition): Promise<ApprovalUse> {
+  async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const act = canonicalize(JSON.parse(JSON.stringify(petition)));
     const uses = this.#approved.get(act) ?? 0;
     if (uses === 0) {
@@ -27,7 +30,7 @@ export class People {
     };
   }
 
-  approve(petition: Petition | undefined): void {
+  approve(petition: ApprovalRequirement | undefined): void {
     this.#approved.set(canonicalize(JSON.parse(JSON.stringify(petition))), 1);
   }
 

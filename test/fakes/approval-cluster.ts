@@ -2,8 +2,8 @@
 
 import type { ApprovalService } from '../../broker/approvals/approval-service.ts';
 import { SharedApprovals } from '../../broker/approvals/cluster/shared-approvals.ts';
-import type { Petition } from '../../broker/approvals/request/petition.ts';
-import type { ApprovalView, Notice } from '../../broker/approvals/views/approval-view.ts';
+import type { ApprovalRequirement } from '../../broker/approvals/request/approval-requirement.ts';
+import type { ApprovalNotification, ApprovalView } from '../../broker/approvals/views/approval-view.ts';
 import { portOf } from '../../broker/state/sqlite/port.ts';
 import { ApprovalRows } from '../../broker/state/tables/approval-rows.ts';
 import { SqliteWriter } from '../../broker/state/tables/writes.ts';
@@ -14,7 +14,7 @@ import { MemoryCluster, type MemoryMember } from './memory-cluster.ts';
 export class ApprovingBroker {
   readonly member: MemoryMember;
   readonly log: FakeLog;
-  readonly told: Notice[] = [];
+  readonly told: ApprovalNotification[] = [];
   readonly #fixture: ApprovalFixture;
   service!: ApprovalService;
   /** By how much its clock is ahead of the fixture's. */
@@ -45,7 +45,7 @@ export class ApprovingBroker {
   }
 
   /** The id of the approval that is needed. */
-  async ask(asked: Petition): Promise<string> {
+  async ask(asked: ApprovalRequirement): Promise<string> {
     const failure = await failureOf(this.service.take(asked));
     if (failure.reason !== 'APPROVAL_REQUIRED') throw failure;
     return failure.metadata['approval']!;

@@ -5,10 +5,14 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { CompactSign } from 'jose';
 import { ApprovalService, type ApprovalServiceOptions } from '../../broker/approvals/approval-service.ts';
-import { contentProof, JWS_TYPE, type VoteSignature } from '../../broker/approvals/request/act.ts';
-import type { Petition } from '../../broker/approvals/request/petition.ts';
-import type { ApprovalLog } from '../../broker/approvals/state-against-log.ts';
-import type { ApprovalView, Notice } from '../../broker/approvals/views/approval-view.ts';
+import {
+  contentProof,
+  JWS_TYPE,
+  type VoteSignature,
+} from '../../broker/approvals/request/approval-request.ts';
+import type { ApprovalRequirement } from '../../broker/approvals/request/approval-requirement.ts';
+import type { ApprovalLog } from '../../broker/approvals/state-check.ts';
+import type { ApprovalNotification, ApprovalView } from '../../broker/approvals/views/approval-view.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { asPort } from '../../broker/state/sqlite/port.ts';
@@ -82,14 +86,14 @@ export class ApprovalFixture {
   /** Ids of approvers, and SPIFFE IDs. */
   readonly frozen = new Set<string>();
   readonly tokenKeys: Uint8Array[] = [];
-  readonly notices: Notice[] = [];
+  readonly notices: ApprovalNotification[] = [];
   approvers = new Map<string, Approver>(this.people.map((person) => [person.id, person.approver]));
   groups = new Map<string, ReadonlySet<string>>([['treasury', new Set(this.people.map(({ id }) => id))]]);
   /** What `authorityOf` says of a rule. */
   meanings = new Map<string, string>([['treasury-moves-funds', 'as it was']]);
   ownRequests: (approver: string, spiffeId: string) => boolean = (approver, spiffeId) =>
     this.approvers.get(approver)?.spiffeId === spiffeId;
-  notify: ((notice: Notice) => Promise<void>) | undefined = (notice) => {
+  notify: ((notice: ApprovalNotification) => Promise<void>) | undefined = (notice) => {
     this.notices.push(notice);
     return Promise.resolve();
   };
@@ -184,7 +188,7 @@ export class ApprovalFixture {
   }
 
   /** Asks for a use that nobody has approved yet, and says which approval is needed. */
-  async ask(asked: Petition = petition()): Promise<string> {
+  async ask(asked: ApprovalRequirement = petition()): Promise<string> {
     const { reason, performed, metadata } = await failureOf(this.service.take(asked));
     if (reason !== 'APPROVAL_REQUIRED' || performed !== 'no')
       throw new Error(`refused by ${reason}, performed: ${performed}`);
@@ -271,9 +275,9 @@ export const failureOf = (promise: Promise<unknown>): Promise<Failure> => reject
 
 export function petition(
   text = 'pay 100 to DE02',
-  more: Partial<Petition> = {},
+  more: Partial<ApprovalRequirement> = {},
   quorum: Partial<Quorum> = {},
-): Petition {
+): ApprovalRequirement {
   return {
     requester: SETTLE,
     operation: 'sign',

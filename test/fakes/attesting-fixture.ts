@@ -6,16 +6,16 @@ import { Router } from '../../broker/api/wire/router.ts';
 import { keyUseHandlers } from '../../broker/api/workload/key-use-service.ts';
 import { unaryProof } from '../../broker/client/proof/make-proof.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
-import type { Connected } from '../../broker/identity/caller.ts';
-import { strangerOf } from '../../broker/identity/credential/holder.ts';
-import { Proofs } from '../../broker/identity/proof/proofs.ts';
+import type { ConnectedPeer } from '../../broker/identity/caller.ts';
+import { asUnauthenticatedPeer } from '../../broker/identity/credential/holder.ts';
+import { ProofVerifier } from '../../broker/identity/proof/proofs.ts';
 import type { Appraisal } from '../../broker/identity/verifier/appraiser.ts';
 import { trustBundleFromPem } from '../../broker/identity/x509/trust-bundle.ts';
 import { verifyX509Svid } from '../../broker/identity/x509/x509-svid.ts';
 import { codec } from '../../broker/proto/codec.ts';
 import { attestSigningInput, signWithKey } from '../../broker/proto/key-signature.ts';
 import { METHODS, type Method } from '../../broker/proto/methods.ts';
-import { type Attesting, openAttesting } from '../../broker/server/wiring/attesting.ts';
+import { type AttestationComponents, openAttestation } from '../../broker/server/wiring/attestation.ts';
 import type { StateStore } from '../../broker/state/sqlite/database.ts';
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { FakeStorage } from './fake-storage.ts';
@@ -28,7 +28,7 @@ const pki = await createTestPki({ trustDomain: 'example.org' });
 
 export interface Party {
   readonly connection: number;
-  readonly connected: Connected;
+  readonly connected: ConnectedPeer;
   readonly key: KeyObject;
 }
 
@@ -57,15 +57,15 @@ export class AttestingFixture extends KeyUseFixture {
   readonly removed = new Set<string>();
   /** What gateways were told of their connections. */
   readonly told: string[] = [];
-  attesting!: Attesting;
+  attesting!: AttestationComponents;
   #router!: Router;
   readonly #minted = new Map<string, Appraisal>();
-  readonly #connections: Connected[] = [];
+  readonly #connections: ConnectedPeer[] = [];
 
   /** A broker that starts on this state; connections stay. */
   start(store: StateStore = this.store): this {
     const policy = () => this.policy;
-    this.attesting = openAttesting({
+    this.attesting = openAttestation({
       settings: () => this.settings,
       appraiser: {
         appraise: async ({ content }) =>
@@ -98,7 +98,7 @@ export class AttestingFixture extends KeyUseFixture {
       },
       attestation: this.attesting.handlers,
       credentials: this.attesting.credentials,
-      prove: new Proofs(() => BROKER).prove,
+      prove: new ProofVerifier(() => BROKER).prove,
       operators: operatorHandlers(operatorServicesOf(this)),
       audit: this.log,
       onAuthenticated: (connection, spiffeId) => this.told.push(`${connection} is ${spiffeId}`),
@@ -117,7 +117,7 @@ export class AttestingFixture extends KeyUseFixture {
     const { chain, keyPem } = await pki.issue({ spiffeId: API, selfSigned, ...options });
     const peer = '192.0.2.1:4711';
     const connected = selfSigned
-      ? strangerOf({ chain, peer })!
+      ? asUnauthenticatedPeer({ chain, peer })!
       : { identity: verifyX509Svid(chain, this.tls.bundles, Date.now()), peer, certificate: chain[0] };
     const connection = this.#connections.push(connected) - 1;
     this.#router.opened(connection, connected);

@@ -3,11 +3,11 @@
 import { generateKeyPairSync, type KeyObject } from 'node:crypto';
 import { FlattenedSign } from 'jose';
 import {
-  actDigest,
+  approvalDigest,
   JWS_TYPE,
   SSHSIG_NAMESPACE,
   type VoteSignature,
-} from '../../broker/approvals/request/act.ts';
+} from '../../broker/approvals/request/approval-request.ts';
 import { readApproverKey } from '../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../policy/quorum.ts';
 import { makePasskey, passkeyAssertion } from './passkey.ts';
@@ -52,7 +52,7 @@ export function passkeyVoter(): Voter {
     key: { method: 'webauthn', credentialId: passkey.credentialId, publicKey: passkey.publicKey },
     sign: async (document) => ({
       method: 'webauthn',
-      ...passkeyAssertion(passkey, { ...page, challenge: actDigest(document) }),
+      ...passkeyAssertion(passkey, { ...page, challenge: approvalDigest(document) }),
     }),
   };
 }

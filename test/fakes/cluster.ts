@@ -10,7 +10,7 @@ import { rm, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import { promisify } from 'node:util';
 import type { Document } from 'yaml';
-import { memberKey } from '../../broker/server/cluster/member-key.ts';
+import { ensureMemberKey } from '../../broker/server/cluster/member-key.ts';
 import { words } from '../conformance/lastmile-program.ts';
 import { MAIN, type RunningInstance, serveInstance, startInstance } from './instance.ts';
 import { operator, type ProfileName, workload } from './instance-clients.ts';
@@ -157,7 +157,7 @@ async function layOut(
   }
   const members: object[] = [];
   for (const { directory, origin } of brokers)
-    members.push({ origin, public_key: await memberKey(join(directory, 'secrets/cluster.key')) });
+    members.push({ origin, public_key: await ensureMemberKey(join(directory, 'secrets/cluster.key')) });
   for (const [i, broker] of brokers.entries())
     await editYaml(broker, (yaml) => {
       const hosts = (directPorts ?? broker.path.ports).map((port) => `127.0.0.1:${port}`);

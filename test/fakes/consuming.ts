@@ -1,17 +1,17 @@
-/** A broker of a cluster in memory as far as limits, guards and repeated requests go: uses as `Steps` makes them, without a token. */
+/** A broker of a cluster in memory as far as limits, guards and repeated requests go: uses as `KeyUseSteps` makes them, without a token. */
 
 import { hash } from 'node:crypto';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Approvals } from '../../broker/approvals/request/petition.ts';
+import type { Approvals } from '../../broker/approvals/request/approval-requirement.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import { parseEntry } from '../../broker/audit/entry/entry-format.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
-import { type OpenConsumption, openConsumption } from '../../broker/keyuse/enforcement/open-consumption.ts';
-import { Answers } from '../../broker/keyuse/idempotency/answers.ts';
+import { type Enforcement, openEnforcement } from '../../broker/keyuse/enforcement/open-enforcement.ts';
+import { ResponseCache } from '../../broker/keyuse/idempotency/response-cache.ts';
 import type { Performed } from '../../broker/proto/reasons.ts';
-import { Differences } from '../../broker/server/recovery/differences.ts';
+import { StateDifferences } from '../../broker/server/recovery/differences.ts';
 import type { Allowance } from '../../policy/decision.ts';
 import { formatEntry } from './entry-text.ts';
 import { FakeLog } from './fake-log.ts';
@@ -31,16 +31,16 @@ interface Asked {
 export class Consuming {
   readonly member: MemoryMember;
   readonly log: FakeLog;
-  readonly differences: Differences;
+  readonly differences: StateDifferences;
   /** What was signed with the key. */
   readonly signed: string[] = [];
-  readonly #open: OpenConsumption;
-  readonly #answers: Answers;
+  readonly #open: Enforcement;
+  readonly #answers: ResponseCache;
   readonly #directory: string;
 
   private constructor(
     { member, log, differences }: Pick<Consuming, 'member' | 'log' | 'differences'>,
-    open: OpenConsumption,
+    open: Enforcement,
     directory: string,
   ) {
     this.member = member;
@@ -48,7 +48,7 @@ export class Consuming {
     this.differences = differences;
     this.#open = open;
     this.#directory = directory;
-    this.#answers = new Answers({
+    this.#answers = new ResponseCache({
       requests: open.requests,
       now: Date.now,
       refuse: async (_caller, _call, _method, failure) => failure,
@@ -58,7 +58,7 @@ export class Consuming {
   /** @param log of an earlier life */
   static async open(member: MemoryMember, log: FakeLog = new FakeLog()): Promise<Consuming> {
     const directory = mkdtempSync(join(tmpdir(), 'lastmile-consuming-'));
-    const differences = new Differences();
+    const differences = new StateDifferences();
     const bytesOf = (leaf: number) =>
       Buffer.from(
         formatEntry(log.entries[leaf]!, { leaf, time: new Date().toISOString(), salt: '', seq: 0, prev: '' }),
@@ -70,7 +70,7 @@ export class Consuming {
           yield { leafIndex, bytes: bytesOf(leafIndex), entry: parseEntry(bytesOf(leafIndex)) };
       },
     };
-    const open = await openConsumption({
+    const open = await openEnforcement({
       ...member,
       audit: Object.assign(log, { reader }),
       stateDirectory: directory,

@@ -9,7 +9,12 @@ import {
   voteDraft,
 } from '../../broker/approvals/audit/approval-entries.ts';
 import { useRecord } from '../../broker/approvals/audit/used-approval.ts';
-import { type Act, actDocument, actTime, approvalId } from '../../broker/approvals/request/act.ts';
+import {
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+  approvalTimestamp,
+} from '../../broker/approvals/request/approval-request.ts';
 import type { CastVote } from '../../broker/approvals/signatures/tally.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import { exportPage } from '../../broker/audit/export/export-page.ts';
@@ -20,7 +25,7 @@ import { parseTreeHead } from '../../broker/audit/tlog/checkpoint.ts';
 import { formatKeyList, KEY_LIST_OPERATION } from '../../broker/audit/tlog/key-list.ts';
 import { parseNote } from '../../broker/audit/tlog/note.ts';
 import { systemClock } from '../../broker/audit/write/clock.ts';
-import { type AskForPage, fetchBundle } from '../../broker/cli/audit/bundle/fetch.ts';
+import { type FetchTrailPage, fetchBundle } from '../../broker/cli/audit/bundle/fetch.ts';
 import type { Voter } from './bundle-voters.ts';
 import { FakeStorage } from './fake-storage.ts';
 import { makeLogSigner } from './log-signer.ts';
@@ -54,7 +59,7 @@ export class ExportingLog implements AsyncDisposable {
       indexPath: ':memory:',
       signer,
       clock,
-      limits: { freshDelayMs: 0, giveUpMs: 60_000 },
+      limits: { freshDelayMs: 0, writeTimeoutMs: 60_000 },
     });
     return opened;
   }
@@ -97,8 +102,8 @@ export class ExportingLog implements AsyncDisposable {
     } as const;
     const at = Date.parse(this.now);
     const authority = hash('sha256', 'authority', 'base64url');
-    const times = { notBefore: actTime(at), notAfter: actTime(at + 60_000) };
-    const act: Act = {
+    const times = { notBefore: approvalTimestamp(at), notAfter: approvalTimestamp(at + 60_000) };
+    const act: ApprovalRequest = {
       ...USE,
       ...times,
       v: 1,
@@ -110,7 +115,7 @@ export class ExportingLog implements AsyncDisposable {
       uses: 1,
       nonce: 'A'.repeat(22),
     };
-    const id = approvalId(actDocument(act));
+    const id = approvalId(approvalDocument(act));
     const quorum = { ...asked, groups: ['treasury'], emergency: false };
     const copy = requestCopyDraft(id, act, quorum, 7);
     const from = { origin: elsewhere?.copiedFrom ?? act.origin, leaf: 7 };
@@ -119,7 +124,12 @@ export class ExportingLog implements AsyncDisposable {
     );
     const votes: CastVote[] = [];
     for (const [n, { key, sign }] of voters.entries()) {
-      const vote = { number: n + 1, approver: `approver-${n}`, key, signature: await sign(actDocument(act)) };
+      const vote = {
+        number: n + 1,
+        approver: `approver-${n}`,
+        key,
+        signature: await sign(approvalDocument(act)),
+      };
       const draft =
         elsewhere === undefined
           ? voteDraft(id, act, { spiffeId: '' }, vote)
@@ -173,7 +183,7 @@ export class ExportingLog implements AsyncDisposable {
     return next;
   }
 
-  asBroker(subject = SETTLE, more: Partial<Disclosure> = {}): AskForPage {
+  asBroker(subject = SETTLE, more: Partial<Disclosure> = {}): FetchTrailPage {
     const ask = pagesOf(this.log, subject, this.kept, more);
     return async (question) => {
       const page = await ask(question);
@@ -199,7 +209,7 @@ export function pagesOf(
   subject: string,
   kept: ReadonlyMap<string, Uint8Array>,
   more: Partial<Disclosure> = {},
-): AskForPage {
+): FetchTrailPage {
   const disclosure: Disclosure = {
     isShown: () => true,
     attachment: async ({ type, name }) =>

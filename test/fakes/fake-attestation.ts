@@ -2,7 +2,7 @@
 
 import { randomBytes, X509Certificate } from 'node:crypto';
 import type { AttestRequest__Output } from '../../broker/proto/gen/lastmile/v1/AttestRequest.ts';
-import { attestSigningInput, isSignedWithKey, keyThumbprint } from '../../broker/proto/key-signature.ts';
+import { attestSigningInput, keyThumbprint, verifyWithKey } from '../../broker/proto/key-signature.ts';
 import { type FakeBroker, refusal } from './fake-broker.ts';
 
 export const unsignedJwt = (claims: object): string =>
@@ -37,7 +37,7 @@ export class FakeAttestation {
       const certificate = new X509Certificate(peerCertificate!.raw);
       if (
         !challenges.delete(request.challenge.toString('hex')) ||
-        !isSignedWithKey(certificate.publicKey, attestSigningInput(request), request.keySignature)
+        !verifyWithKey(certificate.publicKey, attestSigningInput(request), request.keySignature)
       )
         throw refusal('EVIDENCE_WRONG_HOLDER', 'no');
       this.attempts++;

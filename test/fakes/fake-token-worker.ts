@@ -9,7 +9,7 @@ import type {
 } from '../../hsm-adapters/processes/child-process.ts';
 import { FrameChannel } from '../../hsm-adapters/processes/frame-channel.ts';
 import { WorkerFrame } from '../../hsm-adapters/protocol/worker-frames.ts';
-import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/login-ledger.ts';
 import type { WorkerProcess } from '../../hsm-adapters/supervisor/token-supervisor.ts';
 
 /** For tests: a clock that moves when it is told to. */
@@ -234,7 +234,7 @@ export class FakeWorker implements WorkerProcess {
 
   stop(options: StopOptions = {}): Promise<void> {
     this.#isWanted = false;
-    if (this.#broker !== undefined) options.farewell?.(this.#broker);
+    if (this.#broker !== undefined) options.requestShutdown?.(this.#broker);
     if (this.#own !== undefined && !this.lingers) this.exit({ code: 0 });
     return Promise.resolve();
   }

@@ -102,7 +102,7 @@ export class FakeToken implements TokenAdapter {
   #stranger: string | undefined;
   knownSerial: string | undefined;
   readonly devices: Device[] = [];
-  isOccupied = false;
+  isGeneratingKey = false;
   #inFlight = 0;
   #loginGeneration = 1;
   readonly #listeners = new Set<(token: TokenAdapter) => void>();

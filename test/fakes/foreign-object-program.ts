@@ -7,7 +7,7 @@ import {
   mechanism,
   type ObjectHandle,
 } from '../../hsm-adapters/pkcs11/cryptoki/cryptoki.ts';
-import { readPublicKey } from '../../hsm-adapters/pkcs11/objects/public-half.ts';
+import { readPublicKey } from '../../hsm-adapters/pkcs11/objects/find-public-key.ts';
 import { findToken } from '../../hsm-adapters/pkcs11/sessions/token.ts';
 import { type ChildUser, dropPrivileges } from '../../hsm-adapters/processes/child-side.ts';
 

@@ -1,11 +1,15 @@
 import { mkdtemp, rm, writeFile } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { ApprovalUse, AskedApprovals, Petition } from '../../broker/approvals/request/petition.ts';
+import type {
+  ApprovalRequirement,
+  ApprovalUse,
+  ProposalApprovals,
+} from '../../broker/approvals/request/approval-requirement.ts';
 import { canonicalize } from '../../broker/audit/entry/canonical.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { PolicyHistory, policyHash } from '../../broker/server/policy/history.ts';
-import { PolicyHolder } from '../../broker/server/policy/policy-in-force.ts';
+import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
 import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { asPort } from '../../broker/state/sqlite/port.ts';
 import { PolicyRows, type PolicyStore } from '../../broker/state/tables/policy-rows.ts';
@@ -41,8 +45,8 @@ export const UNGOVERNED: string = policy('sign', '');
 export const hashOf = (text: string): string => policyHash(Buffer.from(text));
 
 /** People who agree to what they are shown, and to nothing else: an approval is found by the whole petition but its `why`. */
-class People implements AskedApprovals {
-  readonly asked: Petition[] = [];
+class People implements ProposalApprovals {
+  readonly asked: ApprovalRequirement[] = [];
   /** Calls of `take`. */
   taken = 0;
   /** What ends every approval, also one that is in use. */
@@ -50,7 +54,7 @@ class People implements AskedApprovals {
   readonly #ids: string[] = [];
   readonly #approved = new Map<string, number>();
 
-  async ask(petition: Petition) {
+  async ask(petition: ApprovalRequirement) {
     // Why it is asked for is no part of what is signed.
     const act = canonicalize(JSON.parse(JSON.stringify({ ...petition, why: undefined })));
     if (!this.#ids.includes(act)) {
@@ -61,7 +65,7 @@ class People implements AskedApprovals {
     return { id, isApproved: this.left(id) > 0 };
   }
 
-  async take(petition: Petition): Promise<ApprovalUse> {
+  async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     this.taken++;
     const { id } = await this.ask(petition);
     const uses = this.#approved.get(id) ?? 0;

@@ -26,7 +26,7 @@ export async function openLogOf(directory: string, more: Partial<AuditLogOptions
     origin: config.audit.origin,
     verifierKeys: verifierKeysIn(catalog, config),
     indexPath: join(config.state, 'audit-index.db'),
-    limits: { giveUpMs: 120_000 },
+    limits: { writeTimeoutMs: 120_000 },
     ...more,
   });
 }

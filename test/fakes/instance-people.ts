@@ -4,7 +4,7 @@ import { once } from 'node:events';
 import { mkdir, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { addClient } from '../../broker/server/dev/add-client.ts';
-import { loopbackReach } from '../../broker/server/dev/client-profiles.ts';
+import { loopbackConnectionSettings } from '../../broker/server/dev/client-profiles.ts';
 import { ADMINISTRATOR } from '../../broker/server/dev/demo-identities.ts';
 import { MAIN } from './instance.ts';
 import type { At } from './instance-clients.ts';
@@ -35,7 +35,11 @@ export async function makePerson(
   const keyFile = join(directory, 'approvers', `${id}.pem`);
   await writeFile(keyFile, privateKey.export({ type: 'pkcs8', format: 'pem' }), { mode: 0o600 });
   if (spiffeId !== ADMINISTRATOR)
-    await addClient(directory, { name: id, spiffeId }, loopbackReach({ workloadsPort: 0, controlPort: 0 }));
+    await addClient(
+      directory,
+      { name: id, spiffeId },
+      loopbackConnectionSettings({ workloadsPort: 0, controlPort: 0 }),
+    );
   const jwk = JSON.stringify(publicKey.export({ format: 'jwk' }));
   const block = `  - { id: ${id}, spiffeId: ${spiffeId}, keys: [{ method: jws, publicKey: '${jwk}' }] }\n`;
   return { id, spiffeId, privateKey, keyFile, block };

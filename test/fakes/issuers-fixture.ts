@@ -1,12 +1,12 @@
-/** `IssuersInForce` with the verifier's code in this process, JWKS URLs answered from memory, and a clock of the test's. */
+/** `IssuerReloader` with the verifier's code in this process, JWKS URLs answered from memory, and a clock of the test's. */
 
 import { Failure } from '../../broker/common/errors/failure.ts';
 import { readSpiffeBundle } from '../../broker/identity/bundles/spiffe-bundle.ts';
 import { appraiseJwt } from '../../broker/identity/verifier/child/appraise-jwt.ts';
-import { readAnswer } from '../../broker/identity/verifier/parent/answers.ts';
-import type { Answer, Authority } from '../../broker/identity/verifier/protocol.ts';
+import { parseVerifierResponse } from '../../broker/identity/verifier/parent/responses.ts';
+import type { Authority, VerifierResponse } from '../../broker/identity/verifier/protocol.ts';
 import { parseConfig } from '../../broker/server/config/config.ts';
-import { IssuersInForce } from '../../broker/server/reload/issuers-in-force.ts';
+import { IssuerReloader } from '../../broker/server/reload/issuer-reloader.ts';
 import { FakeClock } from './fake-clock.ts';
 import { AUDIENCE, FakeIssuer } from './issuers.ts';
 import { SMALLEST_CONFIG } from './smallest-config.ts';
@@ -31,7 +31,7 @@ attestation: ${JSON.stringify({ audience: AUDIENCE, jwt_svid: true, issuers, ...
 /** `tamper` plays a verifier that was taken over. `'process'`: the real one runs. */
 export async function openIssuers(
   settings: Settings = {},
-  tamper: 'process' | ((answer: Answer) => object) = (answer) => answer,
+  tamper: 'process' | ((answer: VerifierResponse) => object) = (answer) => answer,
 ) {
   /** By host. */
   const served = new Map<string, string | Promise<string>>(
@@ -61,7 +61,7 @@ export async function openIssuers(
       },
     },
   };
-  const inForce = await IssuersInForce.open({
+  const inForce = await IssuerReloader.open({
     config: configWith(settings),
     tls,
     log: (_level, message) => lines.push(message),
@@ -73,7 +73,9 @@ export async function openIssuers(
           authorities = structuredClone(next);
         },
         ask: async (question) =>
-          readAnswer(Buffer.from(JSON.stringify(tamper(await appraiseJwt(question, authorities))))),
+          parseVerifierResponse(
+            Buffer.from(JSON.stringify(tamper(await appraiseJwt(question, authorities)))),
+          ),
       },
     }),
   });

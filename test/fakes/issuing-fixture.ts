@@ -7,7 +7,7 @@ import type { KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { KeyState } from '../../broker/keys/key-state.ts';
 import { distinctPublicKeys } from '../../broker/keys/public-keys.ts';
 import { certificateRequest } from '../../broker/keyuse/certificates/issuance/sign-certificate.ts';
-import type { CertificateOutlet, CertificateUpdate } from '../../broker/proto/certificate-update.ts';
+import type { CertificateUpdate, SendCertificateUpdate } from '../../broker/proto/certificate-update.ts';
 import type { RevokeCertificatesResponse__Output } from '../../broker/proto/gen/lastmile/v1/RevokeCertificatesResponse.ts';
 import { input, NONE, SELF } from './certificate-fixture.ts';
 import { API, callerOf, callFor, KeyUseFixture, OTHER, policyOf } from './key-use-fixture.ts';
@@ -35,7 +35,7 @@ export class IssuingFixture extends KeyUseFixture {
   readonly updates: CertificateUpdate[] = [];
   #parent!: ParentCa;
   #documents!: StaticDocuments;
-  #outlet: CertificateOutlet | undefined;
+  #outlet: SendCertificateUpdate | undefined;
 
   async start(parent: ParentCa, algorithm = 'ES256'): Promise<this> {
     this.#parent = parent;

@@ -1,11 +1,11 @@
 import { KeyUse, type KeyUseOptions } from '../../broker/api/workload/key-use.ts';
-import type { Approvals } from '../../broker/approvals/request/petition.ts';
+import type { Approvals } from '../../broker/approvals/request/approval-requirement.ts';
 import type { SignatureVerifier } from '../../broker/common/crypto/signature-verifier.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
 import type { Log, LogLevel } from '../../broker/common/telemetry/log.ts';
 import type { Caller } from '../../broker/identity/caller.ts';
 import type { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
-import type { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
+import type { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../broker/keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
@@ -13,7 +13,7 @@ import { Regions } from '../../broker/keys/regions/regions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
 import { Certificates } from '../../broker/keyuse/certificates/certificates.ts';
-import { Consumption, type ConsumptionOptions } from '../../broker/keyuse/enforcement/consumption.ts';
+import { Enforcer, type EnforcerOptions } from '../../broker/keyuse/enforcement/enforcer.ts';
 import { Call } from '../../broker/keyuse/idempotency/call.ts';
 import { freshnessOf } from '../../broker/state/cluster/freshness.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
@@ -124,7 +124,7 @@ export class KeyUseFixture {
   /** @param costs what uses are paid from; without it, what costs something is refused */
   constructor(
     tokenNames: readonly string[] = ['one', 'two'],
-    costs: (store: StateStore) => Partial<ConsumptionOptions> = () => ({}),
+    costs: (store: StateStore) => Partial<EnforcerOptions> = () => ({}),
   ) {
     this.tokens = tokenNames.map((name) => new FakeToken(name));
     this.catalog = catalogIn(this.store);
@@ -162,12 +162,12 @@ export class KeyUseFixture {
       audit: this.log,
       verifier: this.verifier,
       encryptions: this.encryptions,
-      consumption: new Consumption({
+      consumption: new Enforcer({
         ...withoutLimits(this.store),
         ...costs(this.store),
         approvals: {
           take: (petition) => this.people.take(petition),
-          takenBefore: (petition, used) => this.people.takenBefore(petition, used),
+          revalidateUse: (petition, used) => this.people.revalidateUse(petition, used),
           isApproved: (petition) => this.people.isApproved(petition),
           approved: (id, signal) => this.people.approved(id, signal),
         },
@@ -261,13 +261,13 @@ export function requestsIn(store: StateStore): KeyUseOptions['requests'] {
 const busy = (what: string): Promise<never> => Promise.reject(new Failure('BUSY', `${what} now`));
 const NOBODY: Approvals = {
   take: () => busy('approvals cannot be looked up'),
-  takenBefore: () => busy('approvals cannot be looked up'),
+  revalidateUse: () => busy('approvals cannot be looked up'),
   isApproved: async () => false,
   approved: () => busy('approvals cannot be looked up'),
 };
 
 /** For uses of which no rule has limits or wants people to agree: whatever needs that is refused. */
-export function withoutLimits(store: StateStore): ConsumptionOptions {
+export function withoutLimits(store: StateStore): EnforcerOptions {
   return {
     limits: {
       consume: () => busy('limits cannot be counted'),

@@ -6,13 +6,13 @@ import { SharedKeys } from '../../broker/keys/cluster/shared-keys.ts';
 import { SharedUses } from '../../broker/keys/cluster/shared-uses.ts';
 import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
 import { Destructions } from '../../broker/keys/destruction/destructions.ts';
-import { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
+import { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
 import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
-import { openRotating } from '../../broker/server/wiring/rotating.ts';
+import { openRotationComponents } from '../../broker/server/wiring/rotation.ts';
 import type { StateStore } from '../../broker/state/sqlite/database.ts';
 import { portOf } from '../../broker/state/sqlite/port.ts';
 import { ConsumerRows } from '../../broker/state/tables/consumer-rows.ts';
@@ -96,9 +96,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
   const base = { cluster, catalog, audit, encryptions, clock, reader, log };
   const keys = new TokenKeys({ ...base, tokens: [token], origin: cluster.origin, onChange: log });
   opened.defer(() => keys.settled());
-  const sharedKeys = opened.use(
-    new SharedKeys({ ...base, keys, onProven: log, isReplacedAtOnce: () => true }),
-  );
+  const sharedKeys = opened.use(new SharedKeys({ ...base, keys, onProven: log, isAutoReplaced: () => true }));
   const consumers = await KeyConsumers.open({
     ...base,
     store: portOf(ConsumerRows, store),
@@ -117,7 +115,7 @@ async function openKeys(member: MemoryMember, all: Pick<KeysCluster, 'token' | '
     administration: new KeyAdministration(catalog, keys, encryptions, 'lastmile/log', undefined, sharedKeys),
   };
   const { rotations, plans } = opened.use(
-    await openRotating({ ...parts, store, policy, generation: () => 0, tell: log }),
+    await openRotationComponents({ ...parts, store, policy, generation: () => 0, tell: log }),
   );
   const destructions = await Destructions.open({
     ...parts,

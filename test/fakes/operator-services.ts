@@ -20,7 +20,7 @@ roles:
 
 const NO_ROTATIONS: OperatorServices['rotations'] = {
   list: () => [],
-  consumersAwaitedBy: () => '',
+  blockingConsumers: () => '',
   begin: () => Promise.reject(new Error('not asked here')),
   pause: () => Promise.reject(new Error('not asked here')),
   rollBack: () => Promise.reject(new Error('not asked here')),

@@ -4,13 +4,17 @@ import { randomUUID } from 'node:crypto';
 import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { actDocument, approvalId } from '../../broker/approvals/request/act.ts';
-import type { ApprovalUse, AskedApprovals, Petition } from '../../broker/approvals/request/petition.ts';
+import { approvalDocument, approvalId } from '../../broker/approvals/request/approval-request.ts';
+import type {
+  ApprovalRequirement,
+  ApprovalUse,
+  ProposalApprovals,
+} from '../../broker/approvals/request/approval-requirement.ts';
 import { Failure } from '../../broker/common/errors/failure.ts';
-import type { Rollout } from '../../broker/server/policy/cluster/changing.ts';
 import { ClusterPolicy } from '../../broker/server/policy/cluster/cluster-policy.ts';
+import type { Rollout } from '../../broker/server/policy/cluster/policy-changes.ts';
 import { PolicyHistory } from '../../broker/server/policy/history.ts';
-import { PolicyHolder } from '../../broker/server/policy/policy-in-force.ts';
+import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
 import { asPort, portOf } from '../../broker/state/sqlite/port.ts';
 import { ActivatedRows, type Agreement } from '../../broker/state/tables/activated-rows.ts';
 import type { ApprovalRow, ApprovalVoteRow } from '../../broker/state/tables/approval-rows.ts';
@@ -36,16 +40,16 @@ export function signing(keys: readonly string[], isGoverned = false): string {
 }
 
 /** An approval is found by what it shows, and can be used once. */
-class Signers implements AskedApprovals {
+class Signers implements ProposalApprovals {
   readonly acts = new Map<string, string>();
   readonly #ids = new Map<string, string>();
   readonly #votes = new Map<string, Agreement['votes']>();
   readonly unused = new Set<string>();
 
-  async ask({ requester, operation, key, version, algorithm, content, allowance }: Petition) {
+  async ask({ requester, operation, key, version, algorithm, content, allowance }: ApprovalRequirement) {
     const shown = JSON.stringify(content);
     if (!this.#ids.has(shown)) {
-      const act = actDocument({
+      const act = approvalDocument({
         ...{
           v: 1,
           origin: 'a',
@@ -67,7 +71,7 @@ class Signers implements AskedApprovals {
     return { id, isApproved: this.unused.has(id) };
   }
 
-  async take(petition: Petition): Promise<ApprovalUse> {
+  async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const { id } = await this.ask(petition);
     if (!this.unused.delete(id)) throw new Failure('APPROVAL_REQUIRED', 'approvals are missing');
     const giveBack = async () => void this.unused.add(id);

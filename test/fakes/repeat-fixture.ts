@@ -7,17 +7,17 @@ import { keyUseHandlers } from '../../broker/api/workload/key-use-service.ts';
 import { ApprovalService } from '../../broker/approvals/approval-service.ts';
 import type { EntryDraft } from '../../broker/audit/entry/entry.ts';
 import { parseEntry } from '../../broker/audit/entry/entry-format.ts';
-import type { LoggedEntry } from '../../broker/audit/query/questions.ts';
+import type { LoggedEntry } from '../../broker/audit/query/queries.ts';
 import type { Caller } from '../../broker/identity/caller.ts';
-import type { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
+import type { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyAdministration } from '../../broker/keys/key-administration.ts';
 import type { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { TokenKeys } from '../../broker/keys/token-keys.ts';
 import { TokenPool } from '../../broker/keys/tokens/token-pool.ts';
-import { type OpenConsumption, openConsumption } from '../../broker/keyuse/enforcement/open-consumption.ts';
+import { type Enforcement, openEnforcement } from '../../broker/keyuse/enforcement/open-enforcement.ts';
 import { Call } from '../../broker/keyuse/idempotency/call.ts';
 import { codec } from '../../broker/proto/codec.ts';
-import { Differences } from '../../broker/server/recovery/differences.ts';
+import { StateDifferences } from '../../broker/server/recovery/differences.ts';
 import type { Freezes } from '../../broker/state/freezes.ts';
 import { StateStore } from '../../broker/state/sqlite/database.ts';
 import { asPort } from '../../broker/state/sqlite/port.ts';
@@ -106,7 +106,7 @@ export class RepeatFixture {
   readonly #pool: TokenPool;
   readonly #verifier = inlineVerifier();
   readonly #encryptions: EncryptionCounter;
-  #counters!: OpenConsumption;
+  #counters!: Enforcement;
   #isRecording = false;
 
   private constructor(
@@ -162,17 +162,17 @@ export class RepeatFixture {
   async #open(): Promise<void> {
     const { log, store } = this;
     const people = (): ApprovalService => this.approvals;
-    this.#counters = await openConsumption({
+    this.#counters = await openEnforcement({
       audit: log,
       store,
       stateDirectory: this.#directory,
       approvals: {
         take: (petition) => people().take(petition),
-        takenBefore: (petition, used) => people().takenBefore(petition, used),
+        revalidateUse: (petition, used) => people().revalidateUse(petition, used),
         isApproved: (petition) => people().isApproved(petition),
         approved: (id, signal) => people().approved(id, signal),
       },
-      differences: new Differences(),
+      differences: new StateDifferences(),
       log: () => undefined,
     });
     this.approvals = new ApprovalService({

@@ -8,8 +8,8 @@ import { rowOf } from '../../broker/audit/write/batch.ts';
 import { KeyLifecycle } from '../../broker/keys/lifecycle/key-lifecycle.ts';
 import type { LogSigners } from '../../broker/keys/log-key/log-signers.ts';
 import type { PlanSources } from '../../broker/keys/rotation/bulk/sources.ts';
-import type { PolicyHolder } from '../../broker/server/policy/policy-in-force.ts';
-import { openRotating, type Rotating } from '../../broker/server/wiring/rotating.ts';
+import type { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
+import { openRotationComponents, type RotationComponents } from '../../broker/server/wiring/rotation.ts';
 import { asPort } from '../../broker/state/sqlite/port.ts';
 import { KeySetAgeRows } from '../../broker/state/tables/key-set-age-rows.ts';
 import { People } from './agreeing-people.ts';
@@ -31,7 +31,7 @@ export class RotatingFixture {
   readonly entries: Entry[] = [];
   readonly notices: object[] = [];
   readonly people = new People();
-  rotating!: Rotating;
+  rotating!: RotationComponents;
   generation = 0;
   #onPolicy = (): void => undefined;
 
@@ -109,7 +109,7 @@ export class RotatingFixture {
         this.#onPolicy = follower;
       },
     };
-    this.rotating = await openRotating({
+    this.rotating = await openRotationComponents({
       ...keys,
       policy,
       ...(signers && { signers }),

@@ -167,9 +167,9 @@ export class SharedDevice {
         }),
     });
     const nothing = async (): Promise<void> => undefined;
-    tokens.proveWith({
+    tokens.setTokenKeys({
       settled: nothing,
-      proveIn: nothing,
+      selfTestInWorker: nothing,
       report: () => ({ proven: [], unusable: new Map() }),
     } as never);
     const crashWorker = () => workers.findLast(({ isRunning }) => isRunning)!.kill(new Error('it crashes'));
@@ -181,7 +181,7 @@ export class SharedDevice {
 
   async stop(broker: DeviceBroker): Promise<void> {
     this.#running.delete(broker);
-    await Promise.all([broker.tokens.workers.close(), broker.tokens.close(), broker.tokens.closeJournal()]);
+    await Promise.all([broker.tokens.workers.close(), broker.tokens.close(), broker.tokens.flushAudit()]);
     await this.cluster.stop(broker.member);
   }
 

@@ -1,9 +1,9 @@
 /** What the broker holds in memory of its state, over a database that a test has opened. */
 import { KeyConsumers } from '../../broker/keys/consumers/key-consumers.ts';
-import { EncryptionCounter } from '../../broker/keys/gcm-uses.ts';
+import { EncryptionCounter } from '../../broker/keys/gcm-limits.ts';
 import { KeyCatalog } from '../../broker/keys/key-catalog.ts';
 import { MinDecryptVersions } from '../../broker/keys/lifecycle/min-decrypt-versions.ts';
-import { StoredLedger } from '../../broker/keys/tokens/login-ledger.ts';
+import { PinRetryLedger } from '../../broker/keys/tokens/pin-retry-ledger.ts';
 import { Freezes } from '../../broker/state/freezes.ts';
 import { RestrictionWrites } from '../../broker/state/restriction-writes.ts';
 import type { StateStore } from '../../broker/state/sqlite/database.ts';
@@ -52,7 +52,12 @@ export function ledgerIn(
   store: StateStore,
   writes: RestrictionWrites = new RestrictionWrites(),
   reach: (port: TokenStore) => TokenStore = (port) => port,
-): StoredLedger {
+): PinRetryLedger {
   const labels = new KnownTokenRows(store);
-  return new StoredLedger({ store: reach(asPort(new TokenRows(store))), labels, writes, untold: new Set() });
+  return new PinRetryLedger({
+    store: reach(asPort(new TokenRows(store))),
+    labels,
+    writes,
+    untold: new Set(),
+  });
 }

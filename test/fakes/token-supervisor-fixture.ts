@@ -6,7 +6,7 @@ import {
   type TokenState,
 } from '../../hsm-adapters/adapter.ts';
 import { WorkerFrame } from '../../hsm-adapters/protocol/worker-frames.ts';
-import type { LoginLedger } from '../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../hsm-adapters/supervisor/login-ledger.ts';
 import { createTokenAdapter } from '../../hsm-adapters/supervisor/token-supervisor.ts';
 import { FAKE_CONFIG, FAKE_INFO, FakeLedger, FakeTimers, FakeWorker } from './fake-token-worker.ts';
 import { rejectionOf } from './rejection.ts';

@@ -3,7 +3,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { openTransport } from '../../broker/client/identity/open.ts';
 import type { SvidFiles } from '../../broker/client/transport/svid.ts';
-import type { ConnectOptions, Transport, TransportSeams } from '../../broker/client/transport/transport.ts';
+import type {
+  ConnectOptions,
+  Transport,
+  TransportTestHooks,
+} from '../../broker/client/transport/transport.ts';
 import { unaryMethod } from '../../broker/client/unary-method.ts';
 import type { GenerateRandomRequest } from '../../broker/proto/gen/lastmile/v1/GenerateRandomRequest.ts';
 import type { GenerateRandomResponse__Output } from '../../broker/proto/gen/lastmile/v1/GenerateRandomResponse.ts';
@@ -41,7 +45,7 @@ export class TransportFixture {
     return new TransportFixture(directory, files, broker);
   }
 
-  async open(options: Partial<ConnectOptions> = {}, seams: TransportSeams = {}): Promise<Transport> {
+  async open(options: Partial<ConnectOptions> = {}, seams: TransportTestHooks = {}): Promise<Transport> {
     this.#transport = await openTransport(
       { target: options.target ?? this.broker.target, brokerId: BROKER, svid: this.files, ...options },
       4 << 20,

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { PassThrough } from 'node:stream';
 import { afterAll, expect, it } from 'vitest';
-import { rewriteBeginning, writeOutput } from '../../broker/cli/input/files.ts';
+import { replaceFileHeader, writeOutput } from '../../broker/cli/input/files.ts';
 
 const cwd = mkdtempSync(join(tmpdir(), 'file-attributes-'));
 afterAll(() => rmSync(cwd, { recursive: true }));
@@ -33,7 +33,7 @@ function createFile() {
 it.each([
   [
     're-encrypt',
-    () => rewriteBeginning(path, async () => ({ length: 3, make: async () => Buffer.from('new') })),
+    () => replaceFileHeader(path, async () => ({ length: 3, make: async () => Buffer.from('new') })),
   ],
   ['--out', () => writeOutput(context, 'f', [Buffer.from('new rest')])],
 ])('%s keeps the owner, mode, ACL and extended attributes', async (_name, rewrite) => {

@@ -5,13 +5,13 @@
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
 import type { Actor } from '../../approvals/audit/approval-entries.ts';
-import type { VoteSignature } from '../../approvals/request/act.ts';
+import type { VoteSignature } from '../../approvals/request/approval-request.ts';
 import type { ApprovalView } from '../../approvals/views/approval-view.ts';
-import type { Voter } from '../../approvals/voting.ts';
+import type { Voter } from '../../approvals/vote-handler.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import type { Standing } from '../../identity/standing.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { AcceptStateRequest__Output } from '../../proto/gen/lastmile/v1/AcceptStateRequest.ts';
 import type { ApproveRequest__Output } from '../../proto/gen/lastmile/v1/ApproveRequest.ts';
@@ -27,7 +27,7 @@ import { message, reply } from '../wire/messages.ts';
 
 interface ApprovalsServices {
   readonly approvals: ApprovalService;
-  readonly standing: Pick<Standing, 'identify'>;
+  readonly standing: Pick<CallerValidator, 'identify'>;
   readonly decideMethod: (question: { spiffeId: string; method: string }) => MethodDecision;
   readonly audit: {
     readonly origin: string;

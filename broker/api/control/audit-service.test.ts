@@ -9,7 +9,7 @@ import {
   policyOf,
 } from '../../../test/fakes/key-use-fixture.ts';
 import { ALICE, OPERATORS_POLICY, operatorServicesOf } from '../../../test/fakes/operator-services.ts';
-import { KeptEvidence } from '../../audit/write/kept-evidence.ts';
+import { EvidenceStore } from '../../audit/write/evidence-store.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import { codec } from '../../proto/codec.ts';
 import { type OperatorServices, operatorHandlers } from '../operator-service.ts';
@@ -159,7 +159,7 @@ it('uses of a version are counted and listed within the scope of the role, on re
 it('evidence, and what was done with it, is found by its digest within the scope of the role, on record', async () => {
   const logged = new AuditLogFixture();
   const log = await logged.open();
-  const evidence = new KeptEvidence(logged.storage, log);
+  const evidence = new EvidenceStore(logged.storage, log);
   const [subject, content] = ['spiffe://other.example/job', Buffer.from('e30.e30')];
   const digest = hash('sha256', content);
   await evidence.keep(subject, 'oidc', content);

@@ -10,7 +10,7 @@ import { useTotals } from '../../audit/reader/use-totals.ts';
 import { TlogError } from '../../audit/tlog/hash.ts';
 import { parseSnapshotPath } from '../../audit/tlog/heads/snapshot.ts';
 import { PRUNED } from '../../audit/tlog/pruned.ts';
-import { KEPT, type KeptEvidence } from '../../audit/write/kept-evidence.ts';
+import { EVIDENCE_ENTRY, type EvidenceStore } from '../../audit/write/evidence-store.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { CountUsesRequest__Output } from '../../proto/gen/lastmile/v1/CountUsesRequest.ts';
@@ -19,10 +19,10 @@ import type { GetEntryRequest__Output } from '../../proto/gen/lastmile/v1/GetEnt
 import type { GetEvidenceRequest__Output } from '../../proto/gen/lastmile/v1/GetEvidenceRequest.ts';
 import type { GetProofRequest__Output } from '../../proto/gen/lastmile/v1/GetProofRequest.ts';
 import type { ReadTileRequest__Output } from '../../proto/gen/lastmile/v1/ReadTileRequest.ts';
-import { whileWanted } from '../wire/while-wanted.ts';
-import { instant } from './filter-values.ts';
+import { withCallSignal } from '../wire/call-signal.ts';
+import { normalizeTimestamp } from './filter-values.ts';
 import { startOfLog } from './log-start.ts';
-import { bounded, type OperatorMethods } from './operator-methods.ts';
+import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
 
 /** Read access to the audit log for auditors. */
 interface PublishedLog extends Pick<LogReader, 'questions'> {
@@ -43,7 +43,7 @@ interface PublishedLog extends Pick<LogReader, 'questions'> {
 export interface AuditServices {
   readonly reader: PublishedLog;
   readonly heads: { commit(): Promise<unknown>; readonly history: Pick<HeadsHistory, 'readSnapshot'> };
-  readonly evidence: Pick<KeptEvidence, 'read'>;
+  readonly evidence: Pick<EvidenceStore, 'read'>;
   readonly catalog: KeyCatalog;
   /** Returns the C2SP vkeys of the current signing keys. */
   readonly verifierKeys: () => readonly string[];
@@ -64,7 +64,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       (scope === undefined && services.catalog.find(key, version) === undefined)
     )
       throw new Failure('REQUEST_INVALID', `the key does not exist or has no version ${version}`);
-    const since = request.since === '' ? undefined : instant(request.since);
+    const since = request.since === '' ? undefined : normalizeTimestamp(request.since);
     await auditRead(permission, { key, version });
     const question = {
       key,
@@ -78,7 +78,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
       totals,
       continueBefore = 0,
       isFromCreation,
-    } = await whileWanted(call, (signal) => useTotals(services.reader, question, halfTime, signal));
+    } = await withCallSignal(call, (signal) => useTotals(services.reader, question, halfTime, signal));
     const start = continueBefore > 0 || isFromCreation ? undefined : await startOfLog(services.reader);
     return { totals, continueBefore, scoped: scope !== undefined, start };
   });
@@ -98,12 +98,12 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
     await auditRead(permission, { evidence: digest });
     // Scan the whole log, because a truncated scan would look like missing evidence.
     const filter = {
-      ...KEPT,
+      ...EVIDENCE_ENTRY,
       credential: digest,
       limit: 1,
       isVisible: compileScope(permission.decision.scope),
     };
-    const { entries } = await whileWanted(call, (signal) =>
+    const { entries } = await withCallSignal(call, (signal) =>
       services.reader.queryPage(filter, signal, Number.POSITIVE_INFINITY),
     );
     if (entries[0] === undefined)
@@ -159,7 +159,7 @@ export function serveAudit({ serve, auditRead }: OperatorMethods, services: Audi
         'your role has a scope: reading whole entry bundles needs an unscoped role',
       );
     }
-    if (isPrivate) await auditRead(permission, { tile: bounded(path) });
+    if (isPrivate) await auditRead(permission, { tile: truncateForAudit(path) });
     let content: Uint8Array | undefined;
     try {
       content = await (snapshotSize === undefined

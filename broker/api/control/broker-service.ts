@@ -6,7 +6,7 @@
 import { Failure } from '../../common/errors/failure.ts';
 import type { DrainBrokerRequest__Output } from '../../proto/gen/lastmile/v1/DrainBrokerRequest.ts';
 import type { UpgradeBrokerRequest__Output } from '../../proto/gen/lastmile/v1/UpgradeBrokerRequest.ts';
-import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface BrokerControl {
   readonly isDraining: boolean;
@@ -36,11 +36,15 @@ export function serveBroker({ serve, change, position }: OperatorMethods, broker
   ] as const)
     serve<UpgradeBrokerRequest__Output>('Admin', method, async ({ reason }, permission) => {
       requireReason(reason);
-      const { value, leafIndex } = await change(permission, { why: bounded(reason) }, async (note) => {
-        const { id, program } = await broker.replace(by);
-        note({ upgrade: id, program });
-        return { id, program };
-      });
+      const { value, leafIndex } = await change(
+        permission,
+        { why: truncateForAudit(reason) },
+        async (note) => {
+          const { id, program } = await broker.replace(by);
+          note({ upgrade: id, program });
+          return { id, program };
+        },
+      );
       return { ...value, log: position(leafIndex) };
     });
 
@@ -50,7 +54,7 @@ export function serveBroker({ serve, change, position }: OperatorMethods, broker
     requireReason(reason);
     if (afterSeconds > MAX_DRAIN_SECONDS)
       throw new Failure('REQUEST_INVALID', 'a drain may last at most one hour');
-    const { leafIndex } = await change(permission, { why: bounded(reason), afterSeconds }, () =>
+    const { leafIndex } = await change(permission, { why: truncateForAudit(reason), afterSeconds }, () =>
       broker.drain(afterSeconds * 1000),
     );
     return { log: position(leafIndex) };

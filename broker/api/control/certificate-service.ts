@@ -3,7 +3,7 @@
 import { randomUUID } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
-import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/query/questions.ts';
+import { DEFAULT_LIMIT, MAX_LIMIT } from '../../audit/query/queries.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
@@ -19,12 +19,12 @@ import type {
   Revocation,
   RevokedCertificate,
 } from '../../state/tables/certificate-rows.ts';
-import { instant, requireExactNames } from './filter-values.ts';
+import { normalizeTimestamp, requireExactNames } from './filter-values.ts';
 import {
-  bounded,
   type OperatorMethods,
   type OperatorMethodsServices,
   requireReason,
+  truncateForAudit,
 } from './operator-methods.ts';
 
 /** The size limit of an entry's `detail`, minus space for the operator's reason. */
@@ -55,7 +55,7 @@ export function serveCertificates(
       permission,
       { version },
       () => issuerCsrs(keyUse.ownSigning, policy().certificateProfiles, catalog.versions(key), version),
-      { key: bounded(key) },
+      { key: truncateForAudit(key) },
     );
     return { ...value, log: position(leafIndex) };
   });
@@ -91,7 +91,7 @@ export function serveCertificates(
       const { rows, adopted, ...page } = await toRevoke(services, request);
       const found = [...rows, ...adopted.map((one) => ({ ...one, revokedAt: 0, reasonCode: 0 }))];
       const fresh = found.filter(({ revokedAt }) => revokedAt === 0);
-      const why = bounded(request.reason);
+      const why = truncateForAudit(request.reason);
       if (request.dryRun || fresh.length === 0)
         await auditRead(permission, { why, dryRun: request.dryRun, found: found.length });
       if (request.dryRun)
@@ -196,9 +196,12 @@ async function toRevoke(services: CertificateServices, request: RevokeCertificat
   for (const what of ['serials', 'certificates'] as const)
     if (request[what].length > MAX_REVOKED[what])
       throw invalid(`one call accepts at most ${MAX_REVOKED[what]} ${what}`);
-  const { findNamed } = await import('../../keyuse/certificates/named-certificates.ts');
+  const { findCertificates } = await import('../../keyuse/certificates/find-certificates.ts');
   const issuers = await certificates.keys.of(policy().certificateProfiles);
-  return { ...(await findNamed(certificates.store, issuers, request, filter.liveAt)), continueBefore: 0 };
+  return {
+    ...(await findCertificates(certificates.store, issuers, request, filter.liveAt)),
+    continueBefore: 0,
+  };
 }
 
 async function pageOf(
@@ -226,7 +229,7 @@ function filterOf(
     credential: credential || undefined,
     key: key || undefined,
     version: version || undefined,
-    since: since === '' ? undefined : Date.parse(instant(since)),
+    since: since === '' ? undefined : Date.parse(normalizeTimestamp(since)),
   };
 }
 

@@ -4,7 +4,7 @@
  */
 
 import type { DiffConfigurationRequest__Output } from '../../proto/gen/lastmile/v1/DiffConfigurationRequest.ts';
-import { bounded, type OperatorMethods, operatorOf } from './operator-methods.ts';
+import { type OperatorMethods, operatorOf, truncateForAudit } from './operator-methods.ts';
 
 export interface OperatorConfiguration {
   /** Returns a ReloadConfigurationResponse without `log`. @throws Failure CONFLICT if the file is rejected */
@@ -23,7 +23,7 @@ export function serveConfiguration(
   serve<DiffConfigurationRequest__Output>('Admin', 'DiffConfiguration', ({ content, file }) =>
     file === '' && content.length === 0
       ? configuration().diff()
-      : configuration().diff(content, bounded(file)),
+      : configuration().diff(content, truncateForAudit(file)),
   );
   serve('Admin', 'ReloadConfiguration', async (_request, permission) => {
     const { value, leafIndex } = await change(permission, {}, () =>

@@ -42,7 +42,7 @@ export function requireExactNames({
 }
 
 /** Normalises a timestamp to the audit entry format, UTC with milliseconds. @throws Failure REQUEST_INVALID */
-export function instant(text: string): string {
+export function normalizeTimestamp(text: string): string {
   const time = parseInstant(text);
   if (time === undefined)
     throw new Failure(

@@ -7,7 +7,7 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { FreezeRequest__Output } from '../../proto/gen/lastmile/v1/FreezeRequest.ts';
 import { FREEZE_KINDS, type FreezeKind, type Freezes } from '../../state/freezes.ts';
-import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface FreezeServices {
   readonly policy: () => PolicySet;
@@ -28,7 +28,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const row = {
       kind: what,
       subject: freezeSubject(services, what, subject),
-      reason: bounded(reason),
+      reason: truncateForAudit(reason),
       by,
       since: new Date().toISOString(),
       ...(permission.decision.tenant && { replacesOnly: services.freezes.get(what, subject)?.by ?? by }),
@@ -54,17 +54,18 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
     const row =
       services.freezes.get(what, subject) ??
       (what === 'token' ? services.freezes.ofToken(tokenNamed(services, subject)?.name ?? '') : undefined);
-    if (row === undefined) throw new Failure('REQUEST_INVALID', `${kind} ${bounded(subject)} is not frozen`);
+    if (row === undefined)
+      throw new Failure('REQUEST_INVALID', `${kind} ${truncateForAudit(subject)} is not frozen`);
     // Read the freeze before auditing and lift it afterwards. Access is never restored unaudited, and a newer freeze
     // survives.
     const { leafIndex } = await change(
       permission,
-      { what, whom: row.subject, why: bounded(reason) },
+      { what, whom: row.subject, why: truncateForAudit(reason) },
       async () => {
         if (!(await services.freezes.lift(row)))
           throw new Failure(
             'REQUEST_INVALID',
-            `${kind} ${bounded(subject)} was frozen again or lifted meanwhile`,
+            `${kind} ${truncateForAudit(subject)} was frozen again or lifted meanwhile`,
           );
       },
       { kind: 'unfreeze' },

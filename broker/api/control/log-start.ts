@@ -1,7 +1,7 @@
 /** Finds where the audit log starts, for responses that must report whether they are complete. */
 
 import { logStartOf } from '../../audit/query/completeness.ts';
-import type { LogStart } from '../../audit/query/questions.ts';
+import type { LogStart } from '../../audit/query/queries.ts';
 import type { LogReader } from '../../audit/reader/log-reader.ts';
 
 /** Ignores the caller's scope, because every role must learn that a response is incomplete. */

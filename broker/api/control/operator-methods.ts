@@ -2,8 +2,8 @@
 
 import { randomUUID } from 'node:crypto';
 import type { MethodDecision, PolicySet } from '../../../policy/decision.ts';
+import { type AddAuditDetail, auditedChange } from '../../audit/entry/audited-change.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from '../../audit/entry/entry.ts';
-import { type Note, recordedChange } from '../../audit/entry/recorded-change.ts';
 import { isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
@@ -57,7 +57,7 @@ export interface OperatorMethods {
   change<T>(
     permission: Permission,
     detail: Detail,
-    run: (note: Note) => T | Promise<T>,
+    run: (note: AddAuditDetail) => T | Promise<T>,
     more?: ChangeOptions,
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
@@ -113,13 +113,13 @@ export function operatorMethods(
   async function change<T>(
     permission: Permission,
     detail: Detail,
-    run: (note: Note) => T | Promise<T>,
+    run: (note: AddAuditDetail) => T | Promise<T>,
     { isRestrictive = false, ...more }: ChangeOptions = {},
   ): Promise<{ readonly value: T; readonly leafIndex: number }> {
     const draft = { ...entryOf(permission), ...more, detail };
     try {
       if (more.kind !== 'freeze' && services.audit.failure !== undefined) throw services.audit.failure;
-      return await recordedChange(services.audit, draft, run);
+      return await auditedChange(services.audit, draft, run);
     } catch (error) {
       // An AuditError means that the first entry failed, and so `run` was not called.
       if (!isRestrictive || !(error instanceof AuditError) || error.reason !== 'AUDIT_UNAVAILABLE')
@@ -131,7 +131,7 @@ export function operatorMethods(
   /** Makes a restrictive change while the audit log is unavailable, and queues its entries. Always throws. */
   async function restrictUnlogged(
     draft: EntryDraft,
-    run: (note: Note) => unknown,
+    run: (note: AddAuditDetail) => unknown,
     cause: AuditError,
   ): Promise<never> {
     let detail = { ...draft.detail, appliedAt: new Date().toISOString() };
@@ -145,7 +145,7 @@ export function operatorMethods(
       unstored = error;
     }
     services.writes.forbidAgain(`entry ${randomUUID()}`, () =>
-      recordedChange(services.audit, { ...draft, detail }, (note) => note(unstored?.metadata ?? {})),
+      auditedChange(services.audit, { ...draft, detail }, (note) => note(unstored?.metadata ?? {})),
     );
     throw new Failure(
       'AUDIT_UNAVAILABLE',
@@ -196,7 +196,7 @@ function denialReason({ decision, caller, method }: Permission): string {
 }
 
 /** Truncates caller-supplied text to fit in an audit entry. */
-export function bounded(text: string): string {
+export function truncateForAudit(text: string): string {
   return Buffer.byteLength(text) <= MAX_REASON_BYTES ? text : `${text.slice(0, 200)}…`;
 }
 

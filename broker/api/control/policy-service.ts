@@ -1,7 +1,7 @@
 /** Implements the Admin RPCs that read, check, propose and activate policies. */
 
 import { createHash } from 'node:crypto';
-import { AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';
+import { AskedRequestError, buildExplainQuery } from '../../../policy/decide/explain-query.ts';
 import type { PolicySet } from '../../../policy/decision.ts';
 import type { PolicyCheck } from '../../../policy/load/check.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -62,7 +62,7 @@ interface StagePlan {
 }
 
 /** The cluster's replacements for some `PolicyVersions` methods. Stages are PolicyStage messages (admin.proto). */
-export interface PolicyOfCluster extends Pick<PolicyVersions, 'read'> {
+export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
   propose(content: Uint8Array | undefined, by: string, why: string, isAtOnce: boolean): Promise<Proposal>;
   activate(
     hash: string,
@@ -101,7 +101,7 @@ export function servePolicies(
   }: {
     readonly keyUse: Pick<KeyUse, 'foresight'>;
     readonly clock: OperatorClock;
-    readonly clusterPolicy?: PolicyOfCluster | undefined;
+    readonly clusterPolicy?: ClusterPolicyControl | undefined;
   },
 ): void {
   serve<ExplainPolicyRequest__Output>('Admin', 'ExplainPolicy', async (request) => {
@@ -170,7 +170,7 @@ export function servePolicies(
     if (typeof rollout === 'object' && clusterPolicy === undefined)
       throw new Failure('REQUEST_INVALID', NOT_CLUSTERED);
     const by = permission.caller.identity.spiffeId.id;
-    const { value, leafIndex } = await change<Awaited<ReturnType<PolicyOfCluster['activate']>>>(
+    const { value, leafIndex } = await change<Awaited<ReturnType<ClusterPolicyControl['activate']>>>(
       permission,
       { policy: policyHash, why: reason },
       () => clusterPolicy?.activate(policyHash, by, reason, rollout) ?? policies().activate(policyHash, by),
@@ -214,9 +214,11 @@ function rolloutOf({ stages, atOnce }: ActivatePolicyRequest__Output): StagePlan
 }
 
 /** @throws Failure REQUEST_INVALID */
-function parseExplainRequest(...asked: Parameters<typeof questionOf>): ReturnType<typeof questionOf> {
+function parseExplainRequest(
+  ...asked: Parameters<typeof buildExplainQuery>
+): ReturnType<typeof buildExplainQuery> {
   try {
-    return questionOf(...asked);
+    return buildExplainQuery(...asked);
   } catch (cause) {
     if (!(cause instanceof AskedRequestError)) throw cause;
     throw new Failure('REQUEST_INVALID', cause.message, { cause });

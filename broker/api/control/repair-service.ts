@@ -6,7 +6,7 @@
 import { Failure } from '../../common/errors/failure.ts';
 import type { GoOnWithoutRequest__Output } from '../../proto/gen/lastmile/v1/GoOnWithoutRequest.ts';
 import type { RewriteJournalRequest__Output } from '../../proto/gen/lastmile/v1/RewriteJournalRequest.ts';
-import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface Repairs {
   /**
@@ -50,7 +50,11 @@ export function serveRepairs(
       const cluster = requireCluster(reason);
       if (origins.length > MAX_ORIGINS)
         throw new Failure('REQUEST_INVALID', `a cluster has at most ${MAX_ORIGINS} brokers`);
-      const detail = { why: bounded(reason), without: bounded(origins.join(' ')), nothingLost };
+      const detail = {
+        why: truncateForAudit(reason),
+        without: truncateForAudit(origins.join(' ')),
+        nothingLost,
+      };
       const { value, leafIndex } = await change(permission, detail, async (note) => {
         const usedUp = await cluster.goOnWithout(origins, nothingLost);
         const { voidApprovals, spentRules, frozenRules } = usedUp;
@@ -64,7 +68,7 @@ export function serveRepairs(
 
   serve<RewriteJournalRequest__Output>('Admin', 'RewriteJournal', async ({ reason }, permission) => {
     const cluster = requireCluster(reason);
-    const { value, leafIndex } = await change(permission, { why: bounded(reason) }, async (note) => {
+    const { value, leafIndex } = await change(permission, { why: truncateForAudit(reason) }, async (note) => {
       const version = await cluster.rewriteJournal();
       note({ version });
       return version;

@@ -5,7 +5,7 @@ import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-serv
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
-import { Differences } from '../../server/recovery/differences.ts';
+import { StateDifferences } from '../../server/recovery/differences.ts';
 import { KeySettingsReplay } from '../../server/recovery/keys.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 
@@ -62,7 +62,7 @@ it.each(CHANGES)('%s that was never stored is recovered from the audit log', asy
   const replay = new KeySettingsReplay(new KeyRows(ca.store));
   for (const [leaf, draft] of ca.log.entries.entries())
     replay.look({ ...draft, leaf, time: 'then' } as Entry);
-  replay.settle(new Differences());
+  replay.settle(new StateDifferences());
   expect(stored()).toBe(state);
 });
 

@@ -13,11 +13,11 @@ import { callAdmin, operatorServicesOf } from '../../../test/fakes/operator-serv
 import { ANNA, BEN, file, person, x } from '../../../test/fakes/quorum-policy.ts';
 import { id, ruleOf, tenant, withTenants } from '../../../test/fakes/tenant-policy.ts';
 import { codec } from '../../proto/codec.ts';
-import type { PolicyHolder } from '../../server/policy/policy-in-force.ts';
+import type { PolicyHolder } from '../../server/policy/policy-holder.ts';
 import { SharedFreezes } from '../../state/cluster/shared-freezes.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { operatorHandlers } from '../operator-service.ts';
-import type { PolicyOfCluster, PolicyVersions } from './policy-service.ts';
+import type { ClusterPolicyControl, PolicyVersions } from './policy-service.ts';
 import { Confinement } from './tenants/confinement.ts';
 
 let keys: KeyUseFixture;
@@ -104,11 +104,11 @@ describe('an owner', () => {
       read: async () => bytes,
       check: async () => ({ issues: [], warnings: [], summary: undefined }),
     };
-    const cluster: Partial<PolicyOfCluster> = { amend: async () => ({ hash: 'next', isStaged }) };
+    const cluster: Partial<ClusterPolicyControl> = { amend: async () => ({ hash: 'next', isStaged }) };
     const handler = operatorHandlers(
       operatorServicesOf(keys, {
         policies: () => policies as PolicyVersions,
-        clusterPolicy: cluster as PolicyOfCluster,
+        clusterPolicy: cluster as ClusterPolicyControl,
       }),
     ).get('/lastmile.v1.Admin/SetTenantPolicy')!;
     const request = codec('lastmile.v1.SetTenantPolicyRequest').encode({ content: file({}), reason: 'test' });

@@ -12,18 +12,18 @@ import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { GetTenantPolicyRequest__Output } from '../../proto/gen/lastmile/v1/GetTenantPolicyRequest.ts';
 import type { SetTenantPolicyRequest__Output } from '../../proto/gen/lastmile/v1/SetTenantPolicyRequest.ts';
 import {
-  bounded,
   type OperatorMethods,
   operatorOf,
   type Permission,
   requireReason,
+  truncateForAudit,
 } from './operator-methods.ts';
-import type { PolicyOfCluster, PolicyVersions } from './policy-service.ts';
+import type { ClusterPolicyControl, PolicyVersions } from './policy-service.ts';
 
 interface TenantServices {
   readonly policy: () => PolicySet;
   readonly policies: () => PolicyVersions;
-  readonly clusterPolicy?: Pick<PolicyOfCluster, 'amend'> | undefined;
+  readonly clusterPolicy?: Pick<ClusterPolicyControl, 'amend'> | undefined;
   readonly catalog: Pick<KeyCatalog, 'names'>;
 }
 
@@ -156,15 +156,15 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     const { content, reason, dryRun } = request;
     const tenant = tenantOf(request.tenant, permission);
     const file = { tenant, bytes: content };
-    const name = bounded(request.file) || tenant;
+    const name = truncateForAudit(request.file) || tenant;
     if (dryRun) return { tenant, warnings: await check(file, name) };
     requireReason(reason);
     const { value, leafIndex } = await change(
       permission,
-      { tenant, file: `sha256:${hash('sha256', content)}`, why: bounded(reason) },
+      { tenant, file: `sha256:${hash('sha256', content)}`, why: truncateForAudit(reason) },
       async () => ({
         warnings: await check(file, name),
-        ...(await apply(file, permission, bounded(reason))),
+        ...(await apply(file, permission, truncateForAudit(reason))),
       }),
     );
     return { tenant, ...value, log: position(leafIndex) };

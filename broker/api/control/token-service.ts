@@ -4,14 +4,14 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
-import { type LossSources, lossesOf } from '../../keys/tokens/loss-of-token.ts';
+import { type LossSources, tokenLossImpact } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenLoad } from '../../keys/tokens/token-pool.ts';
 import type { AcceptTokenRequest__Output } from '../../proto/gen/lastmile/v1/AcceptTokenRequest.ts';
 import type { DrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/DrainTokenRequest.ts';
 import type { UnblockTokenRequest__Output } from '../../proto/gen/lastmile/v1/UnblockTokenRequest.ts';
 import type { UndrainTokenRequest__Output } from '../../proto/gen/lastmile/v1/UndrainTokenRequest.ts';
 import type { Freezes } from '../../state/freezes.ts';
-import { bounded, type OperatorMethods, requireReason } from './operator-methods.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface TokenServices {
   readonly catalog: KeyCatalog;
@@ -35,7 +35,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: bounded(token), why: bounded(reason) },
+      { token: truncateForAudit(token), why: truncateForAudit(reason) },
       () => services.unblockToken(token),
       {
         kind: 'token',
@@ -47,7 +47,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: bounded(token), serial: bounded(serial), why: bounded(reason) },
+      { token: truncateForAudit(token), serial: truncateForAudit(serial), why: truncateForAudit(reason) },
       () => services.acceptToken(token, serial),
       { kind: 'token' },
     );
@@ -57,7 +57,11 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { value, leafIndex } = await change(
       permission,
-      { token: bounded(token), why: bounded(reason), ...(stranded === 0 ? {} : { stranded }) },
+      {
+        token: truncateForAudit(token),
+        why: truncateForAudit(reason),
+        ...(stranded === 0 ? {} : { stranded }),
+      },
       () => services.drainToken(token, () => requireStranded(services, token, stranded)),
       { kind: 'token', isRestrictive: true },
     );
@@ -67,7 +71,7 @@ export function serveTokens({ serve, change, position }: OperatorMethods, servic
     requireReason(reason);
     const { leafIndex } = await change(
       permission,
-      { token: bounded(token), why: bounded(reason) },
+      { token: truncateForAudit(token), why: truncateForAudit(reason) },
       () => services.undrainToken(token),
       { kind: 'token' },
     );
@@ -79,7 +83,7 @@ const MAX_LISTED_KEYS = 16;
 
 /** @throws Failure CONFLICT unless `stranded` equals the number of keys that the drain would leave without a token */
 function requireStranded(services: LossSources, name: string, stranded: number): void {
-  const loss = [...lossesOf(services)].find(([token]) => token.name === name)?.[1];
+  const loss = [...tokenLossImpact(services)].find(([token]) => token.name === name)?.[1];
   // The token is already drained.
   if (loss === undefined) return;
   const { soleKeys } = loss;
@@ -99,7 +103,7 @@ export function describeTokens(
   services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'tokenLoad'>,
 ): object[] {
   const { keys, tokenLoad } = services;
-  const losses = lossesOf(services);
+  const losses = tokenLossImpact(services);
   return keys.tokens.map((token) => {
     const load = tokenLoad(token);
     const loss = losses.get(token);

@@ -11,7 +11,12 @@ import type { ChangePinRequest__Output } from '../../proto/gen/lastmile/v1/Chang
 import type { HoldLoginsRequest__Output } from '../../proto/gen/lastmile/v1/HoldLoginsRequest.ts';
 import type { ReleaseLoginsRequest__Output } from '../../proto/gen/lastmile/v1/ReleaseLoginsRequest.ts';
 import type { SwapModuleRequest__Output } from '../../proto/gen/lastmile/v1/SwapModuleRequest.ts';
-import { bounded, type OperatorMethods, type Permission, requireReason } from './operator-methods.ts';
+import {
+  type OperatorMethods,
+  type Permission,
+  requireReason,
+  truncateForAudit,
+} from './operator-methods.ts';
 
 export interface WorkerServices {
   readonly workers: () => TokenWorkers;
@@ -36,7 +41,7 @@ export function serveWorkers(
     const detail = {
       token: token.name,
       serial: token.knownSerial ?? '',
-      why: bounded(request.reason),
+      why: truncateForAudit(request.reason),
       ...more,
     };
     const { leafIndex } = await change(permission, detail, () => run(token), { kind: 'token' });
@@ -69,7 +74,7 @@ export function serveWorkers(
       const named = [...new Set(tokens.map((word) => workers().named(word)))];
       const { value, leafIndex } = await change(
         permission,
-        { tokens: named.map(({ name }) => name), trialSeconds, why: bounded(reason) },
+        { tokens: named.map(({ name }) => name), trialSeconds, why: truncateForAudit(reason) },
         () => workers().modules.swap(named, trialSeconds * 1000),
         { kind: 'token' },
       );

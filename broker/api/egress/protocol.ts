@@ -1,7 +1,7 @@
 /** Defines the frames between the broker and the egress process, and that process's configuration. */
 
 import type { Egress } from '../../common/http/proxy.ts';
-import type { NoticeType } from './notice.ts';
+import type { NotificationType } from './notification.ts';
 import type { CollectorConfig } from './otlp-protocol.ts';
 import type { SinkConfig, SinkSource } from './sink-protocol.ts';
 
@@ -10,7 +10,7 @@ import type { SinkConfig, SinkSource } from './sink-protocol.ts';
  *
  * | frame      | sender | id           | payload |
  * | ---        | ---    | ---          | --- |
- * | Configure  | broker | 0            | JSON `CourierConfiguration` |
+ * | Configure  | broker | 0            | JSON `EgressProcessConfiguration` |
  * | Ready      | egress | 0            | JSON `{ queued }`: the previous process's queue is loaded |
  * | Failed     | egress | 0            | UTF-8: why the process cannot start. It then exits |
  * | Tell       | broker | notification | JSON `Notice` |
@@ -27,7 +27,7 @@ import type { SinkConfig, SinkSource } from './sink-protocol.ts';
  * A dry run reads the files and does not touch the queue. It responds with `Failed`, or with `Ready` and one UTF-8 line
  * for each unreachable peer.
  */
-export const CourierFrame = {
+export const EgressFrame = {
   Configure: 1,
   Ready: 2,
   Failed: 3,
@@ -46,7 +46,7 @@ export const CourierFrame = {
 export interface WebhookDestination {
   readonly kind: 'webhook';
   readonly name: string;
-  readonly events: readonly NoticeType[];
+  readonly events: readonly NotificationType[];
   /** An https URL, or an http URL on a loopback address. */
   readonly url: string;
   /** A file with one secret per line. Every delivery is signed with all of them, which allows secret rotation. */
@@ -59,7 +59,7 @@ export interface WebhookDestination {
 export interface HookDestination {
   readonly kind: 'hook';
   readonly name: string;
-  readonly events: readonly NoticeType[];
+  readonly events: readonly NotificationType[];
   /**
    * The program's absolute path and its arguments. It runs without a shell and reads the notification from standard
    * input.
@@ -70,7 +70,7 @@ export interface HookDestination {
 
 export type Destination = WebhookDestination | HookDestination;
 
-export interface CourierConfiguration {
+export interface EgressProcessConfiguration {
   readonly destinations: readonly Destination[];
   readonly sinks?: { readonly source: SinkSource; readonly all: readonly SinkConfig[] };
   /** A failing delivery is abandoned after this long. */

@@ -53,7 +53,7 @@ import { BROKEN_RULES } from '../../identity/identity.ts';
  * Each SignStream message is a separate Request. The gateway owns the stream. It stops reading while
  * `maxStreamInFlight` messages are pending or the client is slow to read responses.
  */
-export const EdgeFrame = {
+export const GatewayFrame = {
   Configure: 1,
   Listening: 2,
   ListenFailed: 3,
@@ -92,7 +92,7 @@ export const EdgeFrame = {
 } as const;
 
 /** The listening sockets that a gateway inherits. */
-export interface Inherited {
+export interface InheritedSockets {
   /** Bound sockets: first for `host` and `port`, then for the pages. The gateway has no other sockets. */
   readonly descriptors: readonly number[];
   /** True if another broker's gateways still accept on these sockets. This gateway starts at `Accept`. */
@@ -215,8 +215,8 @@ export function logFileHeaders(
 }
 
 /** The HTTP statuses that the publication gateway returns and counts. */
-export const ANSWERS = ['200', '304', '400', '404', '405', '421', '503'] as const;
-export type Answer = (typeof ANSWERS)[number];
+export const PUBLICATION_HTTP_STATUSES = ['200', '304', '400', '404', '405', '421', '503'] as const;
+export type PublicationHttpStatus = (typeof PUBLICATION_HTTP_STATUSES)[number];
 
 /** The reasons for which a gateway rejects a call without the broker. */
 export const SHED_REASONS = ['BUSY', 'REQUEST_INVALID', 'DEADLINE_EXCEEDED'] as const;
@@ -278,7 +278,7 @@ export interface RefusedPeer {
 /** Measured as JSON. */
 export const MAX_REFUSED_PEER_BYTES = 8 * 1024;
 
-export interface EdgeRequest {
+export interface GatewayRequest {
   /** Unique in the broker among open connections of all gateways. */
   readonly connection: number;
   readonly method: number;

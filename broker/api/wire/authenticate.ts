@@ -2,12 +2,12 @@
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
-import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
-import { holderOf } from '../../identity/credential/holder.ts';
+import { type Caller, type ConnectedPeer, callerName } from '../../identity/caller.ts';
+import { clientCertificateOf } from '../../identity/credential/holder.ts';
 import type { Method } from '../../proto/methods.ts';
 import type { IncomingRequest } from './handler.ts';
 
-export interface Authenticating {
+export interface AuthenticationServices {
   readonly credentials?: {
     /**
      * If `boundKey` is set, the credential is valid only with a proof signed by that key.
@@ -15,7 +15,7 @@ export interface Authenticating {
      */
     open(
       text: string,
-      connected: Connected,
+      connected: ConnectedPeer,
     ): { readonly identity: Caller['identity']; readonly boundKey: KeyObject | undefined };
   };
   /**
@@ -31,8 +31,8 @@ const FOR_WORKLOADS: ReadonlySet<Method['service']> = new Set(['KeyUse', 'Attest
 
 /** @throws Failure CREDENTIAL_*, PROOF_* */
 export function authenticate(
-  { credentials, prove }: Authenticating,
-  connected: Connected,
+  { credentials, prove }: AuthenticationServices,
+  connected: ConnectedPeer,
   request: IncomingRequest,
   method: Method,
 ): Caller {
@@ -53,30 +53,30 @@ export function authenticate(
     );
   }
   if (prove === undefined) throw new Failure('PROOF_INVALID', 'this broker does not verify proofs');
-  return prove(caller, shown.boundKey ?? holderOf(connected).publicKey, request, method);
+  return prove(caller, shown.boundKey ?? clientCertificateOf(connected).publicKey, request, method);
 }
 
 /**
  * Returns the name under which a request is queued until its proof is verified. A credential counts only on a
  * connection that holds its key, so a thief cannot fill the victim's queue.
  */
-export function nameBeforeProof(
-  { credentials }: Authenticating,
-  connected: Connected,
+export function queueNameBeforeProof(
+  { credentials }: AuthenticationServices,
+  connected: ConnectedPeer,
   { credential }: IncomingRequest,
 ): string {
-  if (credential === undefined || credentials === undefined) return nameOf(connected);
+  if (credential === undefined || credentials === undefined) return callerName(connected);
   try {
     const { identity, boundKey } = credentials.open(credential, connected);
-    const isOwn = boundKey === undefined || boundKey.equals(holderOf(connected).publicKey);
-    return isOwn ? identity.spiffeId.id : nameOf(connected);
+    const isOwn = boundKey === undefined || boundKey.equals(clientCertificateOf(connected).publicKey);
+    return isOwn ? identity.spiffeId.id : callerName(connected);
   } catch (_refusal) {
     // `authenticate` throws the same error when the request is dequeued.
-    return nameOf(connected);
+    return callerName(connected);
   }
 }
 
-function bySvid(connected: Connected): Caller {
+function bySvid(connected: ConnectedPeer): Caller {
   if (connected.identity !== undefined) return connected;
   throw new Failure(
     'CREDENTIAL_MISSING',

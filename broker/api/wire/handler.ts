@@ -1,7 +1,7 @@
 /** Defines the request and handler types that the router uses. */
 
 import type { Failure } from '../../common/errors/failure.ts';
-import type { Caller, Connected } from '../../identity/caller.ts';
+import type { Caller, ConnectedPeer } from '../../identity/caller.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
 
@@ -40,9 +40,9 @@ export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>
 
 /** The Attestation handlers. A connection without an identity can reach only GetChallenge and Attest. */
 export interface AttestationHandlers {
-  GetChallenge(connected: Connected, payload: Uint8Array): Uint8Array;
+  GetChallenge(connected: ConnectedPeer, payload: Uint8Array): Uint8Array;
   Attest(
-    connected: Connected,
+    connected: ConnectedPeer,
     payload: Uint8Array,
   ): Promise<{ readonly bytes: Uint8Array; readonly identity: Caller['identity'] }>;
   readonly GetIdentity: Handler;

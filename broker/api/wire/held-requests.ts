@@ -4,7 +4,7 @@
  */
 
 import { Failure } from '../../common/errors/failure.ts';
-import type { Connected } from '../../identity/caller.ts';
+import type { ConnectedPeer } from '../../identity/caller.ts';
 import { bytesOf, type IncomingRequest } from './handler.ts';
 import { type Reply, type Router, refuse } from './router.ts';
 
@@ -17,12 +17,12 @@ const OVERHEAD_BYTES = 1024;
 
 /** Deadlines are absolute and keep running. The gateway cancels a request whose deadline passes. */
 export class HeldRequests implements Routing {
-  readonly #callers = new Map<number, Connected>();
+  readonly #callers = new Map<number, ConnectedPeer>();
   readonly #held = new Map<Reply, { readonly request: IncomingRequest; readonly spiffeId: string }>();
   readonly #bytes = new Map<string, number>();
   #allBytes = 0;
 
-  opened(connection: number, caller: Connected): void {
+  opened(connection: number, caller: ConnectedPeer): void {
     this.#callers.set(connection, caller);
   }
 

@@ -3,9 +3,9 @@
 import { AuditError, type AuditLog, type EntryKind } from '../../audit/entry/entry.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
-import { type Connected, nameOf } from '../../identity/caller.ts';
+import { type ConnectedPeer, callerName } from '../../identity/caller.ts';
 import { callerFields } from '../../identity/caller-facts.ts';
-import { holderOf } from '../../identity/credential/holder.ts';
+import { clientCertificateOf } from '../../identity/credential/holder.ts';
 import { NonceNeeded } from '../../identity/proof/proofs.ts';
 import type { Method } from '../../proto/methods.ts';
 import { Unreadable } from './messages.ts';
@@ -22,7 +22,7 @@ const KINDS: Partial<Record<Method['service'], EntryKind>> = {
 export async function recordRefusal(
   { audit, log }: { readonly audit: AuditLog; readonly log?: Log },
   method: Method,
-  connected: Connected,
+  connected: ConnectedPeer,
   failure: Failure,
 ): Promise<Failure> {
   if (failure instanceof NonceNeeded) return failure;
@@ -30,7 +30,11 @@ export async function recordRefusal(
     const first = await audit.appendRefusal({
       kind: KINDS[method.service] ?? 'method',
       ...(connected.identity === undefined
-        ? { subject: nameOf(connected), credential: holderOf(connected).sha256, peer: connected.peer }
+        ? {
+            subject: callerName(connected),
+            credential: clientCertificateOf(connected).sha256,
+            peer: connected.peer,
+          }
         : callerFields(connected)),
       operation: `${method.service}.${method.name}`,
       decision: 'deny',

@@ -5,12 +5,12 @@ import type { AuditLog } from '../../audit/entry/entry.ts';
 import { asFailure, brokerEnding, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestTrace, Tracer } from '../../common/telemetry/traces/request-trace.ts';
-import { type Caller, type Connected, nameOf } from '../../identity/caller.ts';
-import { Leases } from '../../identity/credential/leases.ts';
+import { type Caller, type ConnectedPeer, callerName } from '../../identity/caller.ts';
+import { ConnectionLeases } from '../../identity/credential/leases.ts';
 import { Call } from '../../keyuse/idempotency/call.ts';
 import { type Method, methodByNumber } from '../../proto/methods.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import { type Authenticating, authenticate, nameBeforeProof } from './authenticate.ts';
+import { type AuthenticationServices, authenticate, queueNameBeforeProof } from './authenticate.ts';
 import {
   type AttestationHandlers,
   bytesOf,
@@ -22,8 +22,8 @@ import { checkHealth } from './health.ts';
 import { Unreadable } from './messages.ts';
 import { OpenRequests } from './open-requests.ts';
 import { failureOf, recordRefusal } from './refusal-entry.ts';
+import { RequestScheduler } from './request-scheduler.ts';
 import { encodeStatus, NO_SUCH_SERVICE, wireStatus } from './status.ts';
-import { Turns } from './turns.ts';
 
 export interface Reply {
   readonly trace?: RequestTrace | undefined;
@@ -31,7 +31,7 @@ export interface Reply {
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
 
-interface RouterOptions extends Authenticating {
+interface RouterOptions extends AuthenticationServices {
   readonly keyUse: KeyUseHandlers;
   readonly attestation?: AttestationHandlers;
   /** Called when a self-signed connection obtains or presents its first credential. */
@@ -39,7 +39,7 @@ interface RouterOptions extends Authenticating {
   /** The Admin and Audit handlers, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
   /** In a cluster, wraps each handler in `operators`. */
-  readonly amongBrokers?: ((method: Method, handler: Handler) => Handler) | undefined;
+  readonly clusterMiddleware?: ((method: Method, handler: Handler) => Handler) | undefined;
   readonly audit: AuditLog;
   readonly log?: Log;
   readonly tracer?: Tracer;
@@ -77,7 +77,7 @@ const LONG_WATCH_MS = 10_000;
  * `refusal`.
  */
 interface Authentication {
-  readonly connected: Connected;
+  readonly connected: ConnectedPeer;
   readonly caller?: Caller;
   readonly refusal?: Failure;
 }
@@ -97,11 +97,11 @@ interface OpenRequest {
 /** Dispatches each request and always reports the outcome as a status. No input makes it throw. */
 export class Router {
   readonly #options: RouterOptions;
-  readonly #callers = new Map<number, Connected>();
-  readonly #leases = new Leases();
+  readonly #callers = new Map<number, ConnectedPeer>();
+  readonly #leases = new ConnectionLeases();
   readonly #open = new TransientMap<Reply, OpenRequest>();
   readonly #workloads = new OpenRequests();
-  readonly #scheduler = new Turns();
+  readonly #scheduler = new RequestScheduler();
   #isHurried = false;
   #isClosed = false;
   readonly #whenIdle: (() => void)[] = [];
@@ -111,7 +111,7 @@ export class Router {
   }
 
   /** Registers a connection whose chain the broker has verified or found to be a single self-signed certificate. */
-  opened(connection: number, caller: Connected): void {
+  opened(connection: number, caller: ConnectedPeer): void {
     this.#callers.set(connection, caller);
   }
 
@@ -195,8 +195,8 @@ export class Router {
     const authentication =
       request.proof === undefined ? this.#authenticate(connected, request, method) : undefined;
     const id = authentication
-      ? nameOf(authentication.caller ?? connected)
-      : nameBeforeProof(this.#options, connected, request);
+      ? callerName(authentication.caller ?? connected)
+      : queueNameBeforeProof(this.#options, connected, request);
     reply.trace?.admit(this.#options.tracer, id, method);
     const size = bytesOf(request);
     if (!this.#workloads.take(id, size, method)) {
@@ -225,7 +225,7 @@ export class Router {
     });
   }
 
-  #authenticate(connected: Connected, request: IncomingRequest, method: Method): Authentication {
+  #authenticate(connected: ConnectedPeer, request: IncomingRequest, method: Method): Authentication {
     if (method.service === 'Attestation' && method.name !== 'GetIdentity') return { connected };
     try {
       const caller = authenticate(this.#options, connected, request, method);
@@ -236,7 +236,11 @@ export class Router {
     }
   }
 
-  #authenticated({ connection }: IncomingRequest, connected: Connected, identity: Caller['identity']): void {
+  #authenticated(
+    { connection }: IncomingRequest,
+    connected: ConnectedPeer,
+    identity: Caller['identity'],
+  ): void {
     if (connected.identity === undefined && this.#leases.extend(connected, identity.credential.notAfter))
       this.#options.onAuthenticated?.(connection, identity.spiffeId.id);
   }
@@ -288,7 +292,7 @@ export class Router {
       const answerNow = (): void => {
         clearTimeout(timer);
         own.answerNow = undefined;
-        this.#scheduler.refusalForgone(id);
+        this.#scheduler.refundRefusal(id);
         answered();
       };
       own.answerNow = answerNow;
@@ -332,7 +336,7 @@ export class Router {
   #throttleDelay(spiffeId: string, { isWatch }: Method): number {
     const { requests, watches } = this.#workloads.of(spiffeId);
     return (isWatch ? requests : requests - watches) > 1
-      ? this.#scheduler.refusalWaits(spiffeId, performance.now())
+      ? this.#scheduler.refusalDelay(spiffeId, performance.now())
       : 0;
   }
 
@@ -378,7 +382,8 @@ export class Router {
         ? this.#options.keyUse[method.name as Exclude<keyof RouterOptions['keyUse'], 'signStream'>]
         : this.#options.operators.get(method.path);
     if (handler === undefined) throw new Failure('OPERATION_UNSUPPORTED', 'method is not served here');
-    const around = method.service === 'KeyUse' ? undefined : this.#options.amongBrokers?.(method, handler);
+    const around =
+      method.service === 'KeyUse' ? undefined : this.#options.clusterMiddleware?.(method, handler);
     return (around ?? handler)(caller, newCall(request.deadline), request.payload);
   }
 

@@ -4,7 +4,7 @@ import type { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
 import type { Status } from '../../proto/gen/google/rpc/Status.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import { retryAfterMs } from '../../proto/retry-advice.ts';
+import { retryAfterMs } from '../../proto/retry-delay.ts';
 
 /**
  * The only mapping from reasons to gRPC codes. Only identity failures produce UNAUTHENTICATED, only the policy produces

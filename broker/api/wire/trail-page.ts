@@ -2,13 +2,13 @@
 
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
-import { type ExportedLog, type ExportQuestion, exportPage } from '../../audit/export/export-page.ts';
+import { type ExportedLog, type ExportQuery, exportPage } from '../../audit/export/export-page.ts';
+import { ExportError } from '../../audit/export/page-token.ts';
 import type { Disclosure } from '../../audit/export/page-writer.ts';
-import { ExportError } from '../../audit/export/position.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 import type { GetTrailRequest__Output } from '../../proto/gen/lastmile/v1/GetTrailRequest.ts';
-import { whileWanted } from './while-wanted.ts';
+import { withCallSignal } from './call-signal.ts';
 
 export interface TrailSource {
   readonly exported: () => ExportedLog;
@@ -17,10 +17,10 @@ export interface TrailSource {
 }
 
 /** @throws Failure REQUEST_INVALID */
-export function trailQuestion(
+export function parseTrailRequest(
   subject: string,
   { since, until, pageToken }: GetTrailRequest__Output,
-): ExportQuestion {
+): ExportQuery {
   if (pageToken !== '') return { subject, pageToken };
   const from = parseInstant(since);
   const to = until === '' ? Number.POSITIVE_INFINITY : parseInstant(until);
@@ -37,7 +37,7 @@ export function trailQuestion(
 }
 
 /** Returns the `detail` of the entry that audits this read. */
-export function lookAt(question: ExportQuestion) {
+export function trailReadDetail(question: ExportQuery) {
   const workload = question.subject;
   return 'pageToken' in question
     ? { workload, continued: true }
@@ -47,12 +47,12 @@ export function lookAt(question: ExportQuestion) {
 /** Returns the response message. @throws Failure, AuditError */
 export async function trailPage(
   source: TrailSource,
-  question: ExportQuestion,
+  question: ExportQuery,
   disclosure: Disclosure,
   call: Call,
 ): Promise<object> {
   try {
-    const page = await whileWanted(call, (signal) =>
+    const page = await withCallSignal(call, (signal) =>
       exportPage(source.exported(), question, disclosure, signal),
     );
     return { ...page, subject: question.subject, verifierKeys: source.verifierKeys() };

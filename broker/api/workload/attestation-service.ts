@@ -4,8 +4,8 @@ import type { OwnRule } from '../../../policy/decision.ts';
 import type { AppraisedEvidence } from '../../../policy/names/attested.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { attestedOf, type Exchange } from '../../identity/credential/exchange.ts';
-import type { Standing } from '../../identity/standing.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
+import { attestedOf, type CredentialExchange } from '../../identity/credential/exchange.ts';
 import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRequest.ts';
 import type { AttestationHandlers } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
@@ -14,8 +14,8 @@ import { message, reply } from '../wire/messages.ts';
 const MAX_ATTEST_BYTES = 96 * 1024;
 
 interface AttestationServices {
-  readonly exchange: Exchange;
-  readonly standing: Pick<Standing, 'identify'>;
+  readonly exchange: CredentialExchange;
+  readonly standing: Pick<CallerValidator, 'identify'>;
   readonly rulesOf: (caller: Caller) => readonly OwnRule[];
   readonly now: () => number;
 }

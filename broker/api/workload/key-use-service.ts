@@ -7,7 +7,7 @@ import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
 import type { WatchedKey } from '../../keyuse/operations/key-watch.ts';
 import type { Signed } from '../../keyuse/operations/signing.ts';
-import type { Content } from '../../keyuse/request-form.ts';
+import type { Content } from '../../keyuse/request-validation.ts';
 import type { DecryptRequest__Output } from '../../proto/gen/lastmile/v1/DecryptRequest.ts';
 import type { EncryptRequest__Output } from '../../proto/gen/lastmile/v1/EncryptRequest.ts';
 import type { GenerateDataKeyRequest__Output } from '../../proto/gen/lastmile/v1/GenerateDataKeyRequest.ts';

@@ -7,14 +7,14 @@ import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor, callerFields } from '../../identity/caller-facts.ts';
-import type { Standing } from '../../identity/standing.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
 import type { GetTrailRequest__Output } from '../../proto/gen/lastmile/v1/GetTrailRequest.ts';
 import type { Handler } from '../wire/handler.ts';
 import { message, reply } from '../wire/messages.ts';
-import { lookAt, type TrailSource, trailPage, trailQuestion } from '../wire/trail-page.ts';
+import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../wire/trail-page.ts';
 
 interface OwnTrailOptions extends TrailSource {
-  readonly standing: Pick<Standing, 'identify'>;
+  readonly standing: Pick<CallerValidator, 'identify'>;
   readonly audit: Pick<AuditLog, 'append'>;
   /** Monotonic clock, in milliseconds. */
   readonly now?: () => number;
@@ -58,7 +58,7 @@ export function ownTrailHandler(options: OwnTrailOptions): Handler {
   return async (caller, call, payload) => {
     const asked = request.decode(payload);
     await standing.identify(caller, call, OPERATION);
-    const question = trailQuestion(caller.identity.spiffeId.id, asked);
+    const question = parseTrailRequest(caller.identity.spiffeId.id, asked);
     admit(question.subject);
     try {
       await audit.append({
@@ -67,7 +67,7 @@ export function ownTrailHandler(options: OwnTrailOptions): Handler {
         operation: OPERATION,
         decision: 'allow',
         performed: 'yes',
-        detail: lookAt(question),
+        detail: trailReadDetail(question),
       });
       const disclosure = {
         isShown: (entry: EntryDraft) => isForWorkload(entry, caller),

@@ -23,7 +23,7 @@ class RecordingKeyUse {
   }
 
   readonly typedSigning: TypedKeyUse['typedSigning'] = {
-    mayAskFor: () => this.#mayAsk,
+    mayRequest: () => this.#mayAsk,
     sign: async (_caller, _call, request) => {
       this.signed.push(request);
       return { result: Buffer.from('result'), version: 2, leafIndex: LOG.leafIndex };

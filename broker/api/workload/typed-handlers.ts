@@ -28,7 +28,7 @@ export interface TypedSources {
 }
 
 export interface TypedKeyUse extends Pick<KeyUse, 'once'> {
-  readonly typedSigning: Pick<KeyUse['typedSigning'], 'sign' | 'refuse' | 'mayAskFor'>;
+  readonly typedSigning: Pick<KeyUse['typedSigning'], 'sign' | 'refuse' | 'mayRequest'>;
 }
 
 /** Each handler builds a typed request and passes it to the key use pipeline. */
@@ -67,7 +67,7 @@ export function typedHandlers(
         const { key, version, algorithm, profile, lifetimeSeconds } = request;
         const typed = await buildRequest(caller, call, 'sign-certificate', request, async () => {
           // Loaded lazily, because most brokers issue no certificates.
-          const { certificateRequest, isSameFor } = await import(
+          const { certificateRequest, isProfileEquivalent } = await import(
             '../../keyuse/certificates/issuance/sign-certificate.ts'
           );
           const activeProfile = (): CertificateProfile | undefined => {
@@ -78,7 +78,7 @@ export function typedHandlers(
           // Rules check only the request's facts. The certificate profile supplies the rest, and may change while this
           // request waits.
           const stands = (publicKeys: readonly Uint8Array[]): boolean =>
-            isSameFor(publicKeys, made, activeProfile());
+            isProfileEquivalent(publicKeys, made, activeProfile());
           const at = (moment: number): TypedRequest => ({
             ...certificateRequest(
               // Copy field by field: a decoded message keeps its defaults on the prototype, which a spread omits.
@@ -87,7 +87,7 @@ export function typedHandlers(
               moment,
             ),
             stands,
-            atMoment: at,
+            rebuildAt: at,
           });
           return at(momentOf(call));
         });
@@ -120,7 +120,7 @@ export function typedHandlers(
   ): Promise<TypedRequest> {
     const { key, algorithm } = request;
     const asked = { operation, key, algorithm };
-    if (!keyUse.typedSigning.mayAskFor(caller, operation, key)) {
+    if (!keyUse.typedSigning.mayRequest(caller, operation, key)) {
       throw await keyUse.typedSigning.refuse(caller, call, asked, denied());
     }
     try {

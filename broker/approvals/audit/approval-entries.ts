@@ -3,7 +3,7 @@
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
-import type { Act, VoteSignature } from '../request/act.ts';
+import type { ApprovalRequest, VoteSignature } from '../request/approval-request.ts';
 import type { CastVote } from '../signatures/tally.ts';
 
 /** The caller, as authenticated by its connection. */
@@ -43,7 +43,7 @@ export interface ApprovalDetail {
 
 export function openDraft(
   id: string,
-  act: Act,
+  act: ApprovalRequest,
   quorum: { approvals: number; groups: readonly string[]; methods: readonly string[]; emergency: boolean },
 ): EntryDraft {
   return {
@@ -61,7 +61,7 @@ export function openDraft(
 
 export function voteDraft(
   id: string,
-  act: Act,
+  act: ApprovalRequest,
   actor: Actor,
   vote: {
     readonly number: number;
@@ -90,7 +90,7 @@ export function voteDraft(
 /** Copies a request from entry `leaf` of the originating broker's audit log, so that local uses can cite it. */
 export function requestCopyDraft(
   id: string,
-  act: Act,
+  act: ApprovalRequest,
   quorum: Parameters<typeof openDraft>[2],
   leaf: number,
 ): EntryDraft {
@@ -100,7 +100,7 @@ export function requestCopyDraft(
 }
 
 /** Copies a vote from another entry. Only the original records the submitter and its address. */
-export function voteCopyDraft(id: string, act: Act, vote: CastVote): EntryDraft {
+export function voteCopyDraft(id: string, act: ApprovalRequest, vote: CastVote): EntryDraft {
   const { approver, key, signature, origin = act.origin, leafIndex: leaf } = vote;
   return {
     ...common(act, `approver/${approver}`, OPERATIONS.copyVote),
@@ -138,7 +138,7 @@ export function copiedFrom(
  */
 export function lostVoteDraft(
   id: string,
-  act: Act,
+  act: ApprovalRequest,
   { approver, leafIndex, origin }: Pick<CastVote, 'approver' | 'leafIndex' | 'origin'>,
   policy: string,
   left: { readonly approvals: number; readonly needed: number },
@@ -160,7 +160,7 @@ export function lostVoteDraft(
 export function closeDraft(
   operation: typeof OPERATIONS.reject | typeof OPERATIONS.withdraw,
   id: string,
-  act: Act,
+  act: ApprovalRequest,
   actor: Actor,
   approver: string | undefined,
   why: string,
@@ -228,7 +228,7 @@ function submittedBy({ spiffeId }: Actor): { readonly by?: string } {
   return spiffeId === '' ? {} : { by: spiffeId };
 }
 
-function common(act: Act, subject: string, operation: string): EntryDraft {
+function common(act: ApprovalRequest, subject: string, operation: string): EntryDraft {
   return {
     kind: 'approval',
     subject,
@@ -241,6 +241,6 @@ function common(act: Act, subject: string, operation: string): EntryDraft {
 }
 
 /** Embeds the request as an object instead of a string, so that the canonical entry contains the canonical document. */
-function entryAct(act: Act): { readonly [name: string]: EntryValue } {
+function entryAct(act: ApprovalRequest): { readonly [name: string]: EntryValue } {
   return { ...act, content: { ...act.content } };
 }

@@ -5,8 +5,8 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import type { ApprovalPolicy, Quorum } from '../../../policy/quorum.ts';
 import { ApprovalFixture, petition, QUORUM, SETTLE, START } from '../../../test/fakes/approval-fixture.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
-import type { Petition } from '../request/petition.ts';
-import { checkUse, type LoggedValue, type ProvenEntry, type UseEvidence } from './logged-use.ts';
+import type { ApprovalRequirement } from '../request/approval-requirement.ts';
+import { type LoggedValue, type ProvenEntry, type UseEvidence, verifyApprovalUse } from './logged-use.ts';
 import { citedApproval } from './used-approval.ts';
 
 const sha256 = (bytes: string | Uint8Array): string => createHash('sha256').update(bytes).digest('base64url');
@@ -39,7 +39,7 @@ const proven = (leafIndex: number): ProvenEntry => ({
 });
 
 /** Asked for, agreed to, used, and entered as key use does it. */
-async function used(asked: Petition, entry: object = {}): Promise<number> {
+async function used(asked: ApprovalRequirement, entry: object = {}): Promise<number> {
   const id = await fixture.ask(asked);
   await fixture.approve(id, 0, 1);
   const { record } = await fixture.service.take(asked);
@@ -77,7 +77,7 @@ async function check(leafIndex: number, { change, evidence }: Altered = {}): Pro
   const opened = structuredClone(proven(cited.opened!)) as typeof use;
   change?.({ use: use.entry, votes: votes.map(({ entry }) => entry), opened: opened.entry });
   const policy: ApprovalPolicy = fixture.policy;
-  const found = await checkUse({
+  const found = await verifyApprovalUse({
     use,
     origin: fixture.log.origin,
     votes,
@@ -307,7 +307,7 @@ describe('A8: an entry that used an approval', () => {
 });
 
 describe('A8: every kind of content', () => {
-  const typed = (text: string): Petition['content'] => ({
+  const typed = (text: string): ApprovalRequirement['content'] => ({
     kind: 'shown',
     type: 'dsse',
     text,

@@ -11,15 +11,22 @@ import type { ApprovalPolicy, ApproverKey, Quorum } from '../../../policy/quorum
 import { decodeInputs } from '../../../policy/replay/replay-inputs.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
-import { type Act, ActError, actDocument, actOf, approvalId, type VoteSignature } from '../request/act.ts';
-import { isWithin, type UseReport, uncovered } from '../request/coverage.ts';
-import { timelessFacts } from '../request/facts-for-approvers.ts';
 import {
-  approverObjection,
+  ActError,
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+  asApprovalRequest,
+  type VoteSignature,
+} from '../request/approval-request.ts';
+import { findCoverageGap, isWithin, type UseReport } from '../request/coverage.ts';
+import { factsWithoutTimestamps } from '../request/facts-for-approvers.ts';
+import {
   type CastVote,
-  isQuorate,
-  keyObjection,
-  presenceObjection,
+  checkApproverEligibility,
+  checkApproverKey,
+  checkUserPresence,
+  meetsQuorum,
   type TallyContext,
 } from '../signatures/tally.ts';
 import {
@@ -54,10 +61,10 @@ export interface UseEvidence {
   /** The entry that opened the approval. Undefined if the use does not cite one. */
   readonly opened: ProvenEntry | undefined;
   /** The policy under which the votes were counted. Undefined if it is unavailable. */
-  readonly policy: PolicyOfThen | undefined;
+  readonly policy: HistoricalPolicy | undefined;
 }
 
-export interface PolicyOfThen {
+export interface HistoricalPolicy {
   readonly policy: ApprovalPolicy;
   quorumOf(rule: string): Quorum | undefined;
 }
@@ -98,7 +105,7 @@ const MAX_USE_MS = 15 * 60_000;
 const MAX_LISTED = 8;
 
 /** @param evidence for an entry in which `citedApproval` finds an approval */
-export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
+export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedUse> {
   const { use, votes: entries } = evidence;
   const recorded = citedApproval(use.entry) ?? { id: '', votes: [] };
   const isLegacy = isLegacyRecord(recorded);
@@ -108,7 +115,7 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
   const untold: string[] = [];
   const votes: CheckedVote[] = [];
   const cast: { readonly vote: CastVote; readonly verification: VerifiedVote }[] = [];
-  let act: Act | undefined;
+  let act: ApprovalRequest | undefined;
   for (const [i, entry] of entries.entries()) {
     const checked = await checkVote(entry, cited, i, use);
     votes.push(checked.checked);
@@ -129,7 +136,7 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
     problems.push('the signatures of its votes differ from those that were counted');
   if (act !== undefined) {
     const report = reportOf(evidence, cited, act);
-    const difference = uncovered(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
+    const difference = findCoverageGap(act, isLegacy ? withoutUnrecorded(report, act, unrecorded) : report);
     if (difference?.finding === 'other') problems.push(`the approval request differs in: ${difference.part}`);
     if (difference?.finding === 'untold') untold.push(`${difference.part} of the use`);
     problems.push(...timeProblems(act, cited, use.entry));
@@ -152,12 +159,12 @@ export async function checkUse(evidence: UseEvidence): Promise<CheckedUse> {
  * Fills the fields that a legacy record lacks from the request, so that the rest can be compared. Lists them in
  * `unrecorded`.
  */
-function withoutUnrecorded(report: UseReport, act: Act, unrecorded: string[]): UseReport {
+function withoutUnrecorded(report: UseReport, act: ApprovalRequest, unrecorded: string[]): UseReport {
   const { content } = act;
   unrecorded.push("the request's own entry", "the digest of the rule's authority");
   if (report.rule === undefined) unrecorded.push('the rule');
   const filled = { ...report, rule: report.rule ?? act.rule, authority: act.authority };
-  // The entry of a raw signature has the digest of its input, which `uncovered` compares with the act.
+  // The entry of a raw signature has the digest of its input, which `findCoverageGap` compares with the act.
   if (content.kind === 'any' || (act.operation === 'sign' && report.content.input === undefined))
     return filled;
   if (act.operation !== 'sign') unrecorded.push('the digest of the content shown to the approvers');
@@ -173,12 +180,12 @@ async function checkVote(
 ): Promise<{
   readonly checked: CheckedVote;
   readonly cast?: { readonly vote: CastVote; readonly verification: VerifiedVote };
-  readonly act?: Act;
+  readonly act?: ApprovalRequest;
 }> {
   const detail = asObject(entry['detail']);
   const signature = detail['signature'] as VoteSignature;
   const key = detail['key'] as ApproverKey;
-  const page = pageOf(signature);
+  const page = passkeyOriginOf(signature);
   const about = {
     leafIndex,
     copiedFrom: copiedFrom(entry, OPERATIONS.copyVote),
@@ -188,14 +195,14 @@ async function checkVote(
   };
   const bad = (problem: string) => ({ checked: { ...about, problem } });
   if (!isAllowedEntry(entry, OPERATIONS.approve, about.copiedFrom)) return bad('is not an approving vote');
-  let act: Act;
+  let act: ApprovalRequest;
   try {
-    act = actOf(detail['act']);
+    act = asApprovalRequest(detail['act']);
   } catch (error) {
     if (error instanceof ActError) return bad(`has an invalid approval request: it ${error.message}`);
     throw error;
   }
-  const document = actDocument(act);
+  const document = approvalDocument(act);
   if (approvalId(document) !== cited.id) return bad('is for a different approval request');
   const given = Date.parse(String(entry['time']));
   if (leafIndex >= use.leafIndex) return bad('was given after the use');
@@ -229,7 +236,11 @@ function duplicateProblems(votes: readonly CheckedVote[]): string[] {
 }
 
 /** Extracts a `UseReport` from the use's audit entry. */
-function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, act: Act): UseReport {
+function reportOf(
+  { use, origin, opened }: UseEvidence,
+  cited: CitedApproval,
+  act: ApprovalRequest,
+): UseReport {
   const { entry } = use;
   const detail = asObject(entry['detail']);
   const common = {
@@ -264,7 +275,7 @@ function reportOf({ use, origin, opened }: UseEvidence, cited: CitedApproval, ac
           ...(act.operation === 'sign' ? { input: entry['input'] as DigestedContent | undefined } : {}),
           ...(typed === undefined
             ? {}
-            : { typed: { type: typed.type, facts: timelessFacts(typed.type, typed.facts) } }),
+            : { typed: { type: typed.type, facts: factsWithoutTimestamps(typed.type, typed.facts) } }),
         },
       };
     }
@@ -307,7 +318,7 @@ function mergeReported(one: string | undefined, other: string | undefined): stri
  * postdating.
  */
 function timeProblems(
-  { notBefore, notAfter }: Act,
+  { notBefore, notAfter }: ApprovalRequest,
   { at, doubt = 0 }: CitedApproval,
   entry: LoggedValue,
 ): string[] {
@@ -321,7 +332,7 @@ function timeProblems(
   return problems;
 }
 
-function openProblems(act: Act, { opened, votes, use }: UseEvidence): string[] {
+function openProblems(act: ApprovalRequest, { opened, votes, use }: UseEvidence): string[] {
   if (opened === undefined) return [];
   const { leafIndex, entry } = opened;
   const detail = asObject(entry['detail']);
@@ -342,9 +353,9 @@ function isAllowedEntry(
   return kind === 'approval' && decision === 'allow' && (operation === what || copy !== undefined);
 }
 
-function isSameAct(value: unknown, act: Act): boolean {
+function isSameAct(value: unknown, act: ApprovalRequest): boolean {
   try {
-    return canonicalize(value) === actDocument(act);
+    return canonicalize(value) === approvalDocument(act);
   } catch (error) {
     if (error instanceof TypeError) return false;
     throw error;
@@ -353,7 +364,7 @@ function isSameAct(value: unknown, act: Act): boolean {
 
 /** Repeats the broker's tally under the policy that was active at the time of use. */
 function tally(
-  act: Act,
+  act: ApprovalRequest,
   cast: readonly { readonly vote: CastVote; readonly verification: VerifiedVote }[],
   { use, opened, policy }: UseEvidence,
   cited: CitedApproval,
@@ -377,17 +388,21 @@ function tally(
     return;
   }
   problems.push(...quorumProblems(act, quorum, cited));
-  const context: TallyContext = { policy: policy.policy, isFrozen: () => false, isBrokersOwn: () => false };
+  const context: TallyContext = {
+    policy: policy.policy,
+    isFrozen: () => false,
+    isBrokerHeldKey: () => false,
+  };
   for (const { vote, verification } of cast) {
     const objection =
-      approverObjection(vote.approver, quorum, act, context) ??
-      keyObjection(vote.approver, vote.key, quorum, context) ??
-      presenceObjection(vote, verification, quorum);
+      checkApproverEligibility(vote.approver, quorum, act, context) ??
+      checkApproverKey(vote.approver, vote.key, quorum, context) ??
+      checkUserPresence(vote, verification, quorum);
     if (objection !== undefined)
       problems.push(`under the policy at the time, \`${vote.approver}\` ${objection}`);
   }
   if (
-    !isQuorate(
+    !meetsQuorum(
       cast.map(({ vote }) => vote),
       quorum,
     )
@@ -397,7 +412,7 @@ function tally(
 
 /** Lists the differences between the approval request and its rule's quorum at the time. */
 function quorumProblems(
-  { uses, notBefore, notAfter, content }: Act,
+  { uses, notBefore, notAfter, content }: ApprovalRequest,
   quorum: Quorum,
   cited: CitedApproval,
 ): string[] {
@@ -431,7 +446,7 @@ function timeOf(entry: LoggedValue): number | undefined {
 /**
  * Returns the web origin in a passkey assertion's client data. The auditor must decide whether to trust that origin.
  */
-export function pageOf(signature: VoteSignature | undefined): URL | undefined {
+export function passkeyOriginOf(signature: VoteSignature | undefined): URL | undefined {
   if (signature?.method !== 'webauthn') return undefined;
   try {
     const { origin } = JSON.parse(Buffer.from(signature.clientDataJson, 'base64url').toString('utf8')) as {

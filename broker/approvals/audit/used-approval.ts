@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import type { EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { VoteSignature } from '../request/act.ts';
+import type { VoteSignature } from '../request/approval-request.ts';
 import type { CastVote } from '../signatures/tally.ts';
 import { signatureDigest } from '../signatures/vote-signature.ts';
 

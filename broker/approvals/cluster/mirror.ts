@@ -4,13 +4,16 @@
  */
 
 import type { ApprovalRow, ApprovalRows } from '../../state/tables/approval-rows.ts';
-import type { AskingOptions } from '../asking.ts';
-import { howEnded } from '../asking-quota.ts';
-import { approvalOf, type Ending, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
-import { type Act, parseAct } from '../request/act.ts';
-import { placeOf } from '../signatures/tally.ts';
+import type { ApprovalRequestsOptions } from '../approval-requests.ts';
+import { type ApprovalOutcome, approvalOf, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
+import { type ApprovalRequest, parseApprovalRequest } from '../request/approval-request.ts';
+import { describeOutcome } from '../request-quota.ts';
+import { voteKeyOf } from '../signatures/tally.ts';
 
-type Options = Pick<AskingOptions, 'approvals' | 'quota' | 'votes' | 'validity' | 'notices' | 'clock'> & {
+type Options = Pick<
+  ApprovalRequestsOptions,
+  'approvals' | 'quota' | 'votes' | 'validity' | 'notices' | 'clock'
+> & {
   readonly copy: ApprovalRows;
   readonly origin: string;
 };
@@ -19,7 +22,7 @@ const PAGE = 500;
 /** How long the quota remembers requests and their outcomes. */
 const HOUR_MS = 3_600_000;
 
-export class Mirror {
+export class ApprovalMirror {
   readonly #options: Options;
   #change = 0;
   readonly #unverified = new Set<OpenApproval>();
@@ -37,7 +40,7 @@ export class Mirror {
     this.#change = copy.lastChange();
     for (const row of copy.openedSince(since))
       if (this.#markIfNew(`asked ${row.id}`, row.openedAt))
-        quota.countAsking(parseAct(row.act), row.openedAt);
+        quota.countRequest(parseApprovalRequest(row.act), row.openedAt);
     const ended = ['rejected', 'withdrawn'].flatMap((state) => copy.closedSince(state, since));
     for (const row of ended.sort((a, b) => a.closedAt - b.closedAt)) this.#applyRow(row);
     for (const row of copy.inStates(OPEN_STATES)) this.#applyRow(row);
@@ -75,23 +78,23 @@ export class Mirror {
     if (row.openedLeaf === null) return;
     const { approvals, copy, validity, origin } = this.#options;
     const known = approvals.get(row.id);
-    this.#count(row, known?.act ?? parseAct(row.act));
+    this.#count(row, known?.act ?? parseApprovalRequest(row.act));
     if (!OPEN_STATES.includes(row.state as 'open')) {
       if (known === undefined) return;
-      if (row.state !== 'used') known.ending ??= row as Ending;
+      if (row.state !== 'used') known.ending ??= row as ApprovalOutcome;
       approvals.forget(known);
       return;
     }
     const read = approvalOf(row, copy.votes([row.id]));
     if (known === undefined) {
-      read.isOfOtherPolicy = read.act.origin !== origin && !validity.fits(read);
+      read.isFromOtherPolicy = read.act.origin !== origin && !validity.fits(read);
       approvals.add(read);
     } else {
       // Keep the existing vote objects: signature verification is cached by object identity.
-      const here = new Set(known.votes.map(placeOf));
-      known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(placeOf(vote)))];
+      const here = new Set(known.votes.map(voteKeyOf));
+      known.votes = [...known.votes, ...read.votes.filter((vote) => !here.has(voteKeyOf(vote)))];
       known.isApproved = read.isApproved;
-      approvals.addAgain(known);
+      approvals.reopenApproval(known);
     }
     this.#unverified.add(known ?? read);
   }
@@ -100,11 +103,11 @@ export class Mirror {
    * Makes rate limits and cooldowns apply on every broker. Local requests were already counted before their row
    * existed.
    */
-  #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: Act): void {
+  #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: ApprovalRequest): void {
     const { quota, origin } = this.#options;
-    if (act.origin !== origin && this.#markIfNew(`asked ${id}`, openedAt)) quota.countAsking(act, openedAt);
+    if (act.origin !== origin && this.#markIfNew(`asked ${id}`, openedAt)) quota.countRequest(act, openedAt);
     if ((state === 'rejected' || state === 'withdrawn') && this.#markIfNew(`ended ${id}`, closedAt))
-      quota.countEnding(act, closedAt, howEnded(state, reason));
+      quota.countClosure(act, closedAt, describeOutcome(state, reason));
   }
 
   #markIfNew(name: string, at: number): boolean {

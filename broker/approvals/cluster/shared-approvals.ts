@@ -7,18 +7,18 @@ import { type Port, portOf } from '../../state/sqlite/port.ts';
 import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from '../../state/tables/approval-rows.ts';
 import { SharedApprovalRows } from '../../state/tables/shared-approval-rows.ts';
 import { WriteRows } from '../../state/tables/writes.ts';
-import type { SharedParts, Sharing } from '../approval-service.ts';
+import type { ClusterApprovalParts, ClusterApprovals } from '../approval-service.ts';
 import { lostVoteDraft } from '../audit/approval-entries.ts';
-import { lostBy } from '../lost-votes.ts';
+import type { ApprovalUses, ApprovalUsesOptions } from '../local-uses.ts';
+import { findLostVotes } from '../lost-votes.ts';
 import { approvalOf, OPEN_STATES, type OpenApproval } from '../open-approvals.ts';
-import { answered, appended, PUT_BACK } from '../refusals.ts';
-import type { Act } from '../request/act.ts';
-import { isQuorate, placeOf } from '../signatures/tally.ts';
-import type { ApprovalLog } from '../state-against-log.ts';
-import type { Uses, UsingOptions } from '../using.ts';
-import { Copies } from './copies.ts';
-import { Mirror } from './mirror.ts';
-import { type Deeds, deedsIn, isBehind } from './own-log.ts';
+import { appendApprovalEntry, awaitStore, REASON_STATE_RESTORED } from '../refusals.ts';
+import type { ApprovalRequest } from '../request/approval-request.ts';
+import { meetsQuorum, voteKeyOf } from '../signatures/tally.ts';
+import type { ApprovalLog } from '../state-check.ts';
+import { EntryCopies } from './entry-copies.ts';
+import { isRowBehindLog, type LoggedActions, readLoggedActions } from './logged-actions.ts';
+import { ApprovalMirror } from './mirror.ts';
 import { SharedUses } from './shared-uses.ts';
 
 /** Number of runs between two purges of old closed approvals. */
@@ -26,16 +26,16 @@ const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
 const MIN_SKEW_MS = 1000;
 
-export class SharedApprovals implements Sharing {
+export class SharedApprovals implements ClusterApprovals {
   readonly #cluster: Cluster;
   readonly #replica: ApprovalRows;
   readonly #shared: Port<SharedApprovalRows>;
   readonly #subscriptions = new DisposableStack();
-  #parts!: SharedParts;
-  #mirror!: Mirror;
-  #copies!: Copies;
+  #parts!: ClusterApprovalParts;
+  #mirror!: ApprovalMirror;
+  #copies!: EntryCopies;
   /** Actions from the local audit log. Undefined once the rows have been compared with them. */
-  #loggedActions: ReadonlyMap<string, Deeds> | undefined = new Map();
+  #loggedActions: ReadonlyMap<string, LoggedActions> | undefined = new Map();
   #runs = 0;
 
   constructor(cluster: Cluster, store: StateStore) {
@@ -44,18 +44,18 @@ export class SharedApprovals implements Sharing {
     this.#shared = portOf(SharedApprovalRows, store);
   }
 
-  join(parts: SharedParts & UsingOptions): Uses {
+  join(parts: ClusterApprovalParts & ApprovalUsesOptions): ApprovalUses {
     const all = { ...parts, copy: this.#replica, shared: this.#shared, origin: parts.audit.origin };
     this.#parts = parts;
-    this.#mirror = new Mirror(all);
-    this.#copies = new Copies(all);
+    this.#mirror = new ApprovalMirror(all);
+    this.#copies = new EntryCopies(all);
     return new SharedUses({ ...all, mirror: this.#mirror, copies: this.#copies });
   }
 
   async start(log: ApprovalLog): Promise<void> {
     const { store, approvals, notices } = this.#parts;
     const cluster = this.#cluster;
-    this.#loggedActions = await deedsIn(log, await store.progress());
+    this.#loggedActions = await readLoggedActions(log, await store.progress());
     await this.#mirror.load();
     const refresh = () => this.refresh();
     this.#subscriptions.use(cluster.follow(SharedApprovalRows, refresh));
@@ -98,7 +98,7 @@ export class SharedApprovals implements Sharing {
     return this.#loggedActions === undefined;
   }
 
-  requireReach(): void {
+  requireClusterWritable(): void {
     const { obstacle } = this.#cluster;
     if (obstacle !== undefined)
       throw new Failure(
@@ -122,20 +122,20 @@ export class SharedApprovals implements Sharing {
    * Voids approvals whose rows miss an audited action. Runs only after catching up: a stale replica also lags the audit
    * log, although nothing was lost.
    */
-  async #compareWithLog(deeds: ReadonlyMap<string, Deeds>): Promise<void> {
+  async #compareWithLog(deeds: ReadonlyMap<string, LoggedActions>): Promise<void> {
     const { store, notices, clock, log } = this.#parts;
     const at = clock.now();
     const closings = this.#replica
       .inStates(OPEN_STATES)
-      .filter((row) => deeds.has(row.id) && isBehind(row, deeds.get(row.id)!))
+      .filter((row) => deeds.has(row.id) && isRowBehindLog(row, deeds.get(row.id)!))
       .map(({ id }) => ({
         id,
         from: OPEN_STATES,
-        ending: { state: 'expired', reason: PUT_BACK, by: 'lastmile', at },
+        ending: { state: 'expired', reason: REASON_STATE_RESTORED, by: 'lastmile', at },
         notice: notices.row(id, 'expired', at),
       }));
     if (closings.length > 0) {
-      await answered(store.close(closings));
+      await awaitStore(store.close(closings));
       log(
         'error',
         'voided approvals: the audit log has a use or rejection that is missing from the shared state',
@@ -147,7 +147,7 @@ export class SharedApprovals implements Sharing {
     this.#loggedActions = undefined;
   }
 
-  lagMs({ origin, notBefore }: Pick<Act, 'origin' | 'notBefore'>): number {
+  lagMs({ origin, notBefore }: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     const { audit, clock } = this.#parts;
     if (origin === audit.origin) return 0;
     const skewMs = this.#cluster.peers().find((peer) => peer.origin === origin)?.skewMs ?? 0;
@@ -160,7 +160,7 @@ export class SharedApprovals implements Sharing {
     leaf: number,
     notice: ApprovalNoticeRow | undefined,
   ): Promise<string> {
-    const id = await answered(this.#shared.publish(row, attachment, leaf, notice));
+    const id = await awaitStore(this.#shared.publish(row, attachment, leaf, notice));
     await this.#mirror.refresh(id);
     return id;
   }
@@ -169,7 +169,7 @@ export class SharedApprovals implements Sharing {
     const row = this.#replica.find(id);
     if (row?.state !== 'used' || row.reason !== '') return undefined;
     // Ignore the local policy: another broker may have reserved the use under a different one.
-    const open = { ...approvalOf(row, []), isOfOtherPolicy: true };
+    const open = { ...approvalOf(row, []), isFromOtherPolicy: true };
     return this.#parts.validity.isOver(open) ? undefined : open;
   }
 
@@ -205,9 +205,9 @@ export class SharedApprovals implements Sharing {
     if (audit.failure !== undefined) return;
     const told = Map.groupBy(await this.#shared.lostVotes(), ({ approval }) => approval);
     const tallies = [...approvals.values()].flatMap((open) => {
-      if (open.votes.length === 0 || open.isOfOtherPolicy) return [];
+      if (open.votes.length === 0 || open.isFromOtherPolicy) return [];
       if (!approvals.stands(open) || validity.due(open) !== undefined) return [];
-      const lost = lostBy(open, policy()).map(placeOf);
+      const lost = findLostVotes(open, policy()).map(voteKeyOf);
       const before = (told.get(open.row.id) ?? []).map(({ place }) => place);
       const isSame = lost.length === before.length && lost.every((place) => before.includes(place));
       return isSame && (open.isApproved || !this.#isQuorate(open)) ? [] : this.#tally(open, lost);
@@ -221,12 +221,12 @@ export class SharedApprovals implements Sharing {
     const counting = votes.counting(open, quorum);
     const { hash } = policy();
     const toldAt = notices.row(row.id, 'approved', clock.now())?.at;
-    const isApproved = isQuorate(counting, quorum);
-    const gone = await answered(this.#shared.tally({ id: row.id, isApproved, lost, toldAt }));
+    const isApproved = meetsQuorum(counting, quorum);
+    const gone = await awaitStore(this.#shared.tally({ id: row.id, isApproved, lost, toldAt }));
     await this.refresh();
     const left = { approvals: counting.length, needed: quorum.approvals };
-    for (const vote of open.votes.filter((one) => gone.includes(placeOf(one))))
-      await appended(
+    for (const vote of open.votes.filter((one) => gone.includes(voteKeyOf(one))))
+      await appendApprovalEntry(
         audit,
         lostVoteDraft(row.id, act, { ...vote, origin: vote.origin ?? act.origin }, hash, left),
       );
@@ -234,6 +234,6 @@ export class SharedApprovals implements Sharing {
 
   #isQuorate(open: OpenApproval): boolean {
     const { approvals, votes } = this.#parts;
-    return approvals.stands(open) && isQuorate(votes.counting(open, open.quorum), open.quorum);
+    return approvals.stands(open) && meetsQuorum(votes.counting(open, open.quorum), open.quorum);
   }
 }

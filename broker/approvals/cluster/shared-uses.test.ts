@@ -13,9 +13,9 @@ import { AuditError, type EntryValue } from '../../audit/entry/entry.ts';
 import type { Failure } from '../../common/errors/failure.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
 import { RequestRows } from '../../state/tables/request-rows.ts';
-import { checkUse, type LoggedValue } from '../audit/logged-use.ts';
+import { type LoggedValue, verifyApprovalUse } from '../audit/logged-use.ts';
 import { citedApproval } from '../audit/used-approval.ts';
-import type { Petition } from '../request/petition.ts';
+import type { ApprovalRequirement } from '../request/approval-requirement.ts';
 
 let all: ApprovalCluster;
 let a: ApprovingBroker;
@@ -29,7 +29,7 @@ beforeEach(async () => {
 afterEach(() => all[Symbol.asyncDispose]());
 
 const ONCE = petition();
-const times = (uses: number, more: Partial<Petition> = {}) => petition(undefined, more, { uses });
+const times = (uses: number, more: Partial<ApprovalRequirement> = {}) => petition(undefined, more, { uses });
 
 /** Asked for at A, and voted on at B and C. */
 async function approved(asked = ONCE): Promise<string> {
@@ -60,7 +60,7 @@ function check(broker: ApprovingBroker, record: EntryValue, edit = (entry: Logge
     inputs,
   };
   const { votes, opened } = citedApproval({ inputs })!;
-  return checkUse({
+  return verifyApprovalUse({
     use: { leafIndex: 99, entry: { ...use, policy: fixture.policy.hash } },
     origin: broker.log.origin,
     votes: votes.map(proven),
@@ -99,7 +99,7 @@ describe('the budget', () => {
   });
 
   test('what is written beside a use has the number that it got, whoever was faster', async () => {
-    const named = (name: string): Petition =>
+    const named = (name: string): ApprovalRequirement =>
       times(3, {
         alongside: (_, use) => {
           const row = {
@@ -158,7 +158,7 @@ describe('a rejection or withdrawal at one broker', () => {
         metadata: { retry_after: '30s' },
       });
     expect(out.objection()?.message).toBe('the approval is rejected: not ours');
-    expect((await failureOf(a.service.takenBefore(times(5), out))).message).toContain('rejected');
+    expect((await failureOf(a.service.revalidateUse(times(5), out))).message).toContain('rejected');
   });
 
   test.each([
@@ -236,7 +236,7 @@ describe('the entry of a use', () => {
     await approved();
     const first = await b.service.take(ONCE);
     all.fixture.now += QUORUM.withinMs;
-    expect(await check(c, (await c.service.takenBefore(ONCE, first)).record)).toMatchObject(HOLDS);
+    expect(await check(c, (await c.service.revalidateUse(ONCE, first)).record)).toMatchObject(HOLDS);
   });
 
   test('is not preceded by a use while its copies cannot be written', async () => {

@@ -12,22 +12,34 @@ import type { SharedApprovalRows } from '../../state/tables/shared-approval-rows
 import type { Write } from '../../state/tables/writes.ts';
 import { citedApproval } from '../audit/used-approval.ts';
 import { type Entitled, Entitlement } from '../entitlement.ts';
+import {
+  type ApprovalUses,
+  type ApprovalUsesOptions,
+  checkReservedUse,
+  warnOfEmergency,
+} from '../local-uses.ts';
 import { approvalOf, type OpenApproval } from '../open-approvals.ts';
-import { answered, HAS_CHANGED, IS_OVER, JUST_CLOSED, required, requiredOfEnded } from '../refusals.ts';
-import type { ApprovalBefore, ApprovalUse, Petition } from '../request/petition.ts';
-import { objectionTo, type Uses, type UsingOptions, warnOfEmergency } from '../using.ts';
-import { VOID } from '../validity.ts';
-import type { Cited, Copies } from './copies.ts';
-import type { Mirror } from './mirror.ts';
+import {
+  approvalEndedFailure,
+  approvalRequiredFailure,
+  awaitStore,
+  JUST_CLOSED,
+  REASON_EXPIRED,
+  RULE_CHANGED_MESSAGE,
+} from '../refusals.ts';
+import type { ApprovalRequirement, ApprovalUse, PriorApprovalUse } from '../request/approval-requirement.ts';
+import { VOIDED_OUTCOME } from '../validity.ts';
+import type { CitedEntries, EntryCopies } from './entry-copies.ts';
+import type { ApprovalMirror } from './mirror.ts';
 
-interface Options extends UsingOptions {
+interface Options extends ApprovalUsesOptions {
   readonly copy: ApprovalRows;
   readonly shared: Port<SharedApprovalRows>;
-  readonly mirror: Mirror;
-  readonly copies: Copies;
+  readonly mirror: ApprovalMirror;
+  readonly copies: EntryCopies;
 }
 
-export class SharedUses implements Uses {
+export class SharedUses implements ApprovalUses {
   readonly #options: Options;
   readonly #entitlement: Entitlement;
   /** Number of reservations per approval that are being written to the journal. */
@@ -39,11 +51,11 @@ export class SharedUses implements Uses {
     this.#entitlement = new Entitlement(options);
   }
 
-  async take(petition: Petition): Promise<ApprovalUse> {
+  async take(petition: ApprovalRequirement): Promise<ApprovalUse> {
     const { asking, approvals, votes, copies, validity, log } = this.#options;
     const id = await asking.find(petition);
     const open = approvals.get(id);
-    if (open === undefined) throw required(id, JUST_CLOSED);
+    if (open === undefined) throw approvalRequiredFailure(id, JUST_CLOSED);
     await votes.verify(open);
     const entitled = this.#entitlement.now(open, petition);
     const cited = await copies.cite(open, entitled.counting);
@@ -52,7 +64,7 @@ export class SharedUses implements Uses {
       // Check again: the approval may have changed during the audit and journal writes.
       const objection = this.#rejectionOf(open);
       if (objection !== undefined) throw objection;
-      if (validity.isOver(open)) throw required(id, 'the approval has expired');
+      if (validity.isOver(open)) throw approvalRequiredFailure(id, 'the approval has expired');
       this.#entitlement.ever(open, petition);
     } catch (error) {
       // If a stored record assigns the use to this request, it stays spent.
@@ -79,7 +91,12 @@ export class SharedUses implements Uses {
    * Reserves one use. If the journal's response is lost, the use may be reserved and stays spent.
    * @throws Failure
    */
-  async #reserveOne(open: OpenApproval, petition: Petition, entitled: Entitled, cited: Cited) {
+  async #reserveOne(
+    open: OpenApproval,
+    petition: ApprovalRequirement,
+    entitled: Entitled,
+    cited: CitedEntries,
+  ) {
     const { copy, shared, writer, notices, mirror, clock } = this.#options;
     const { row, act, quorum } = open;
     const { id } = row;
@@ -94,15 +111,15 @@ export class SharedUses implements Uses {
     const notice = quorum.emergency ? notices.row(id, 'emergency-used', at) : undefined;
     const taking = { approval: id, number: likely.number, uses: act.uses, at, writes: likely.writes, notice };
     this.#pending.set(open, before + 1);
-    const number = await answered(shared.takeUse(taking)).finally(() =>
+    const number = await awaitStore(shared.takeUse(taking)).finally(() =>
       this.#pending.set(open, this.#pending.get(open)! - 1),
     );
     await mirror.refresh();
-    if (number === undefined) throw requiredOfEnded(id, copy.find(id));
+    if (number === undefined) throw approvalEndedFailure(id, copy.find(id));
     if (notice !== undefined) void notices.deliver();
     const { record, writes } = number === likely.number ? likely : told(number);
     if (number !== likely.number)
-      await answered(writer.write(writes)).catch(async (failure: Failure) => {
+      await awaitStore(writer.write(writes)).catch(async (failure: Failure) => {
         // The write was definitely refused, for example because another broker took over the request. No record assigns
         // the use, so release it.
         if (failure.reason !== 'STATE_UNAVAILABLE') await this.#release(open, number);
@@ -111,26 +128,31 @@ export class SharedUses implements Uses {
     return { number, record, isWritten: writes.length > 0 };
   }
 
-  #record(open: OpenApproval, entitled: Entitled, { opened, votes }: Cited, number: number): EntryValue {
+  #record(
+    open: OpenApproval,
+    entitled: Entitled,
+    { opened, votes }: CitedEntries,
+    number: number,
+  ): EntryValue {
     const row = { ...open.row, openedLeaf: opened };
     return this.#entitlement.record({ row }, { ...entitled, counting: votes }, number);
   }
 
   /** Accepts a use reserved at any broker. The returned record cites the local audit log. */
-  async takenBefore(
-    petition: Petition,
+  async revalidateUse(
+    petition: ApprovalRequirement,
     { id, use: number, record }: { readonly id: string; readonly use: number; readonly record: EntryValue },
-  ): Promise<ApprovalBefore> {
+  ): Promise<PriorApprovalUse> {
     const { others, copy, votes, copies, clock, requireState } = this.#options;
     requireState();
     await others!.catchUp();
     const row = copy.find(id);
-    if (row === undefined) throw required(id, 'the approval no longer exists');
+    if (row === undefined) throw approvalRequiredFailure(id, 'the approval no longer exists');
     const open = approvalOf(row, copy.votes([id]));
     await votes.verify(open);
     const entitled = this.#entitlement.ever(open, petition);
     if (number > row.taken || isReturned(row, number))
-      throw required(id, 'the approval has no record of this use');
+      throw approvalRequiredFailure(id, 'the approval has no record of this use');
     const objection = this.#rejectionOf(open);
     if (objection !== undefined) throw objection;
     const cited = await copies.cite(open, entitled.counting);
@@ -151,8 +173,9 @@ export class SharedUses implements Uses {
     const { id } = open.row;
     const row = copy.find(id);
     // Open and exhausted rows have no reason, and expiry does not stop a reserved use. Any other reason does.
-    if (row === undefined || (row.reason !== '' && row.reason !== IS_OVER)) return requiredOfEnded(id, row);
-    return validity.fits(open) ? objectionTo(open) : required(id, HAS_CHANGED);
+    if (row === undefined || (row.reason !== '' && row.reason !== REASON_EXPIRED))
+      return approvalEndedFailure(id, row);
+    return validity.fits(open) ? checkReservedUse(open) : approvalRequiredFailure(id, RULE_CHANGED_MESSAGE);
   }
 
   async #release(
@@ -162,7 +185,7 @@ export class SharedUses implements Uses {
   ): Promise<void> {
     const { validity, mirror, clock, log } = this.#options;
     const { id } = open.row;
-    const ending = validity.fits(open) ? undefined : { ...VOID, by: 'lastmile', at: clock.now() };
+    const ending = validity.fits(open) ? undefined : { ...VOIDED_OUTCOME, by: 'lastmile', at: clock.now() };
     try {
       await write([{ kind: 'give-uses', approval: id, numbers: [number], ending }]);
       await mirror.refresh();
@@ -174,7 +197,7 @@ export class SharedUses implements Uses {
     }
   }
 
-  returnDrawn(): Promise<void> {
+  releasePreReserved(): Promise<void> {
     return Promise.resolve();
   }
 }

@@ -1,13 +1,18 @@
 import { createHash } from 'node:crypto';
 import { describe, expect, it } from 'vitest';
-import { type Act, type ActContent, actDocument, approvalId } from './act.ts';
-import { type UseReport, uncovered } from './coverage.ts';
+import {
+  type ApprovalContent,
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+} from './approval-request.ts';
+import { findCoverageGap, type UseReport } from './coverage.ts';
 
 const sha256 = (bytes: string | Uint8Array): string => createHash('sha256').update(bytes).digest('base64url');
 const START = Date.parse('2026-03-01T12:00:00Z');
 
 /** One of each kind: a kind that is added does not compile until it is here. */
-const CONTENTS: { readonly [Kind in ActContent['kind']]: Extract<ActContent, { kind: Kind }> } = {
+const CONTENTS: { readonly [Kind in ApprovalContent['kind']]: Extract<ApprovalContent, { kind: Kind }> } = {
   shown: {
     kind: 'shown',
     type: 'jwt',
@@ -20,7 +25,10 @@ const CONTENTS: { readonly [Kind in ActContent['kind']]: Extract<ActContent, { k
   any: { kind: 'any' },
 };
 
-const actOf = (content: ActContent = CONTENTS.message, more: Partial<Act> = {}): Act => ({
+const actOf = (
+  content: ApprovalContent = CONTENTS.message,
+  more: Partial<ApprovalRequest> = {},
+): ApprovalRequest => ({
   v: 1,
   origin: 'log.example.org/test',
   requester: 'spiffe://example.org/ns/treasury/sa/settle',
@@ -38,8 +46,8 @@ const actOf = (content: ActContent = CONTENTS.message, more: Partial<Act> = {}):
   ...more,
 });
 
-const useOf = (act: Act, more: Partial<UseReport> = {}): UseReport => ({
-  approval: approvalId(actDocument(act)),
+const useOf = (act: ApprovalRequest, more: Partial<UseReport> = {}): UseReport => ({
+  approval: approvalId(approvalDocument(act)),
   origin: act.origin,
   requester: act.requester,
   operation: 'sign',
@@ -56,7 +64,7 @@ const useOf = (act: Act, more: Partial<UseReport> = {}): UseReport => ({
 });
 
 /** Another value for every member of an act: a member that is added does not compile until it is here. */
-const OTHER: { readonly [Part in keyof Act]-?: Required<Act>[Part] } = {
+const OTHER: { readonly [Part in keyof ApprovalRequest]-?: Required<ApprovalRequest>[Part] } = {
   v: 2 as 1,
   origin: 'log.example.org/other',
   requester: 'spiffe://example.org/ns/treasury/sa/settle2',
@@ -73,10 +81,12 @@ const OTHER: { readonly [Part in keyof Act]-?: Required<Act>[Part] } = {
   uses: 0,
   nonce: 'BBBBBBBBBBBBBBBBBBBBBB',
 };
-const parts = Object.keys(OTHER) as (keyof Act)[];
+const parts = Object.keys(OTHER) as (keyof ApprovalRequest)[];
 
 /** What a use can fail to tell; of the act itself nothing has to be told. */
-const UNTOLD: { readonly [Part in Exclude<keyof Act, 'v' | 'onBehalfOf'>]-?: Partial<UseReport> } = {
+const UNTOLD: {
+  readonly [Part in Exclude<keyof ApprovalRequest, 'v' | 'onBehalfOf'>]-?: Partial<UseReport>;
+} = {
   origin: { origin: undefined },
   requester: { requester: undefined },
   operation: { operation: undefined },
@@ -96,30 +106,30 @@ describe('A8: what an act covers', () => {
   it('is the very use that was agreed to, of every kind of content', () => {
     for (const content of Object.values(CONTENTS)) {
       const act = actOf(content);
-      expect(uncovered(act, useOf(act))).toBeUndefined();
+      expect(findCoverageGap(act, useOf(act))).toBeUndefined();
     }
   });
 
   it.each(parts)('is nothing that differs in its %s', (part) => {
     const act = actOf();
-    const other = { ...act, [part]: OTHER[part] } as Act;
+    const other = { ...act, [part]: OTHER[part] } as ApprovalRequest;
     // Under the id of the other act as well: what differs is found by itself, not by the id alone.
-    const use = useOf(act, { approval: approvalId(actDocument(other)) });
-    if (part === 'nonce') expect(uncovered(other, useOf(act))).toEqual({ part, finding: 'other' });
-    else expect(uncovered(other, use)).toEqual({ part, finding: 'other' });
-    expect(uncovered(other, useOf(act))).toBeDefined();
+    const use = useOf(act, { approval: approvalId(approvalDocument(other)) });
+    if (part === 'nonce') expect(findCoverageGap(other, useOf(act))).toEqual({ part, finding: 'other' });
+    else expect(findCoverageGap(other, use)).toEqual({ part, finding: 'other' });
+    expect(findCoverageGap(other, useOf(act))).toBeDefined();
   });
 
   it.each(Object.entries(UNTOLD))('is nothing that does not tell its %s', (part, missing) => {
     const act = actOf();
-    const found = uncovered(act, useOf(act, missing));
+    const found = findCoverageGap(act, useOf(act, missing));
     expect(found?.finding).toBe('untold');
     expect(part === 'notAfter' ? 'notBefore' : part).toBe(found?.part);
   });
 
   it('is told apart before what is not told', () => {
     const act = actOf();
-    expect(uncovered(act, useOf(act, { origin: undefined, key: 'other' }))).toEqual({
+    expect(findCoverageGap(act, useOf(act, { origin: undefined, key: 'other' }))).toEqual({
       part: 'key',
       finding: 'other',
     });
@@ -127,29 +137,35 @@ describe('A8: what an act covers', () => {
 
   it('is no use 7 of 2, none without a number, and no half one', () => {
     const act = actOf();
-    expect(uncovered(act, useOf(act, { number: 2 }))).toBeUndefined();
+    expect(findCoverageGap(act, useOf(act, { number: 2 }))).toBeUndefined();
     for (const number of [7, 3, 0, -1, 1.5, Number.NaN])
-      expect(uncovered(act, useOf(act, { number }))).toEqual({ part: 'uses', finding: 'other' });
+      expect(findCoverageGap(act, useOf(act, { number }))).toEqual({ part: 'uses', finding: 'other' });
   });
 
   it('ends with its time, and a clock in doubt shortens it', () => {
     const act = actOf();
     const end = Date.parse(act.notAfter);
-    expect(uncovered(act, useOf(act, { at: end - 1 }))).toBeUndefined();
+    expect(findCoverageGap(act, useOf(act, { at: end - 1 }))).toBeUndefined();
     for (const told of [{ at: end }, { at: end - 1, doubtMs: 1 }, { at: end + 11 * 30 * 86_400_000 }])
-      expect(uncovered(act, useOf(act, told))).toEqual({ part: 'notAfter', finding: 'other' });
-    expect(uncovered(act, useOf(act, { at: START - 1 }))).toEqual({ part: 'notBefore', finding: 'other' });
-    expect(uncovered(act, useOf(act, { at: START - 1, doubtMs: 1 }))).toBeUndefined();
+      expect(findCoverageGap(act, useOf(act, told))).toEqual({ part: 'notAfter', finding: 'other' });
+    expect(findCoverageGap(act, useOf(act, { at: START - 1 }))).toEqual({
+      part: 'notBefore',
+      finding: 'other',
+    });
+    expect(findCoverageGap(act, useOf(act, { at: START - 1, doubtMs: 1 }))).toBeUndefined();
   });
 
   it('is by what was shown, and by what the key was used on', () => {
     const input = { kind: 'message', bytes: 5, sha256: sha256('pay 1') } as const;
     const told = (more: object) =>
       useOf(actOf(), { content: { shownSha256: input.sha256, input: { ...input, ...more } } });
-    expect(uncovered(actOf(), told({}))).toBeUndefined();
+    expect(findCoverageGap(actOf(), told({}))).toBeUndefined();
     for (const more of [{ sha256: sha256('pay 2') }, { kind: 'digest' }, { bytes: 6 }])
-      expect(uncovered(actOf(), told(more))).toEqual({ part: 'content', finding: 'other' });
-    expect(uncovered(actOf(), told({ sha256: undefined }))).toEqual({ part: 'content', finding: 'untold' });
+      expect(findCoverageGap(actOf(), told(more))).toEqual({ part: 'content', finding: 'other' });
+    expect(findCoverageGap(actOf(), told({ sha256: undefined }))).toEqual({
+      part: 'content',
+      finding: 'untold',
+    });
   });
 
   it('is a digest by itself, and by the SHA-256 of it', () => {
@@ -160,8 +176,8 @@ describe('A8: what an act covers', () => {
         content: { shownSha256: sha256(digest), input: { kind: 'digest', bytes: 32, sha256: sha } },
       });
     for (const sha of [digest.toString('base64url'), sha256(digest)])
-      expect(uncovered(act, told(sha))).toBeUndefined();
-    expect(uncovered(act, told(Buffer.alloc(32, 2).toString('base64url')))).toMatchObject({
+      expect(findCoverageGap(act, told(sha))).toBeUndefined();
+    expect(findCoverageGap(act, told(Buffer.alloc(32, 2).toString('base64url')))).toMatchObject({
       part: 'content',
     });
   });
@@ -171,13 +187,13 @@ describe('A8: what an act covers', () => {
     const facts = { sub: 's', aud: ['a'], lifetime: 60, header: { typ: 'JWT' } };
     const told = (more: object, type = 'jwt') =>
       useOf(act, { content: { ...useOf(act).content, typed: { type, facts: { ...facts, ...more } } } });
-    expect(uncovered(act, told({}))).toBeUndefined();
+    expect(findCoverageGap(act, told({}))).toBeUndefined();
     for (const use of [
       told({ sub: 't' }),
       told({ admin: true }),
       told({ aud: ['a', 'b'] }),
       told({}, 'x509'),
     ])
-      expect(uncovered(act, use)).toEqual({ part: 'content', finding: 'other' });
+      expect(findCoverageGap(act, use)).toEqual({ part: 'content', finding: 'other' });
   });
 });

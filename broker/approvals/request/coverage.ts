@@ -2,14 +2,19 @@
  * Compares an approval request with a use, field by field. The broker runs this just before the use, and offline
  * verifiers run it on the audit entry.
  *
- * `PARTS` and `CONTENTS` take their keys from `Act`, so a new member or content kind does not compile until it has a
+ * `PARTS` and `CONTENTS` take their keys from `ApprovalRequest`, so a new member or content kind does not compile until it has a
  * comparison here. `coverage.test.ts` exercises each one.
  */
 
 import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { DigestedContent } from '../../audit/entry/entry.ts';
-import { type Act, type ActContent, actDocument, approvalId } from './act.ts';
+import {
+  type ApprovalContent,
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+} from './approval-request.ts';
 import { factsInText } from './facts-for-approvers.ts';
 
 /** A use, as described by a request or an audit entry. Undefined members are unknown. */
@@ -51,7 +56,7 @@ interface ContentReport {
 type Comparison = 'other' | 'untold' | undefined;
 
 interface Uncovered {
-  readonly part: keyof Act;
+  readonly part: keyof ApprovalRequest;
   readonly finding: 'other' | 'untold';
 }
 
@@ -59,9 +64,9 @@ interface Uncovered {
  * Returns the first field that differs, or else the first that is unknown. Returns undefined if the request covers the
  * use.
  */
-export function uncovered(act: Act, use: UseReport): Uncovered | undefined {
+export function findCoverageGap(act: ApprovalRequest, use: UseReport): Uncovered | undefined {
   let untold: Uncovered | undefined;
-  for (const part of Object.keys(PARTS) as (keyof Act)[]) {
+  for (const part of Object.keys(PARTS) as (keyof ApprovalRequest)[]) {
     const finding = PARTS[part](act, use);
     if (finding === 'other') return { part, finding };
     if (finding === 'untold') untold ??= { part, finding };
@@ -71,7 +76,7 @@ export function uncovered(act: Act, use: UseReport): Uncovered | undefined {
 
 /** True if `at + doubtMs`, the latest possible true time, is within the validity period. */
 export function isWithin(
-  { notBefore, notAfter }: Pick<Act, 'notBefore' | 'notAfter'>,
+  { notBefore, notAfter }: Pick<ApprovalRequest, 'notBefore' | 'notAfter'>,
   at: number,
   doubtMs: number,
 ): boolean {
@@ -79,16 +84,18 @@ export function isWithin(
 }
 
 /** True unless `at` is certainly before `notBefore`. */
-function hasStarted({ notBefore }: Pick<Act, 'notBefore'>, at: number, doubtMs: number): boolean {
+function hasStarted({ notBefore }: Pick<ApprovalRequest, 'notBefore'>, at: number, doubtMs: number): boolean {
   return at + doubtMs >= Date.parse(notBefore);
 }
 
 /** True only if `at` is certainly before `notAfter`. */
-function isUnexpired({ notAfter }: Pick<Act, 'notAfter'>, at: number, doubtMs: number): boolean {
+function isUnexpired({ notAfter }: Pick<ApprovalRequest, 'notAfter'>, at: number, doubtMs: number): boolean {
   return at + doubtMs < Date.parse(notAfter);
 }
 
-const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Comparison } = {
+const PARTS: {
+  readonly [Part in keyof ApprovalRequest]-?: (act: ApprovalRequest, use: UseReport) => Comparison;
+} = {
   v: ({ v }) => same(v, 1),
   origin: ({ origin }, use) => same(origin, use.origin),
   requester: ({ requester }, use) => same(requester, use.requester),
@@ -113,12 +120,12 @@ const PARTS: { readonly [Part in keyof Act]-?: (act: Act, use: UseReport) => Com
         : 'other',
   // The nonce distinguishes otherwise identical requests. A use reports it only through the approval id.
   nonce: (act, use) =>
-    use.approval === undefined ? 'untold' : same(approvalId(actDocument(act)), use.approval),
+    use.approval === undefined ? 'untold' : same(approvalId(approvalDocument(act)), use.approval),
 };
 
-type ContentOf<Kind extends ActContent['kind']> = Extract<ActContent, { readonly kind: Kind }>;
+type ContentOf<Kind extends ApprovalContent['kind']> = Extract<ApprovalContent, { readonly kind: Kind }>;
 const CONTENTS: {
-  readonly [Kind in ActContent['kind']]: (content: ContentOf<Kind>, use: ContentReport) => Comparison;
+  readonly [Kind in ApprovalContent['kind']]: (content: ContentOf<Kind>, use: ContentReport) => Comparison;
 } = {
   any: () => undefined,
   message: ({ sha256, bytes }, use) => contentAnd(sha256, use, compareInput('message', sha256, bytes, use)),
@@ -128,9 +135,9 @@ const CONTENTS: {
   shown: ({ type, text, sha256 }, use) => contentAnd(sha256, use, compareTyped(type, text, use)),
 };
 
-function compareContent(content: ActContent, use: ContentReport): Comparison {
+function compareContent(content: ApprovalContent, use: ContentReport): Comparison {
   // TypeScript cannot correlate `content.kind` with the parameter type of its comparison.
-  const compare = CONTENTS[content.kind] as (content: ActContent, use: ContentReport) => Comparison;
+  const compare = CONTENTS[content.kind] as (content: ApprovalContent, use: ContentReport) => Comparison;
   return compare(content, use);
 }
 
@@ -138,7 +145,7 @@ function chainOf({ onBehalfOf }: Pick<UseReport, 'onBehalfOf'>): string {
   return JSON.stringify([onBehalfOf?.subject, onBehalfOf?.priorActors]);
 }
 
-function isGrant({ content }: Act): boolean {
+function isGrant({ content }: ApprovalRequest): boolean {
   return content.kind === 'any';
 }
 

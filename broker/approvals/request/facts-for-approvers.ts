@@ -14,7 +14,7 @@ const TIMESTAMP_FACTS: Readonly<Record<string, readonly string[]>> = {
 const POLICY_CHANGE = /^in force: (.*)\nproposed: (.*)\n/;
 
 /** Returns the typed-signing facts without absolute timestamps. The lifetime is kept. */
-export function timelessFacts(type: string, facts: object): Readonly<Record<string, unknown>> {
+export function factsWithoutTimestamps(type: string, facts: object): Readonly<Record<string, unknown>> {
   const moments = TIMESTAMP_FACTS[type] ?? [];
   return Object.fromEntries(
     Object.entries(facts)

@@ -6,12 +6,12 @@
 import { hash } from 'node:crypto';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { type Act, ANY, contentProblem, type Requesting } from './act.ts';
-import type { Petition } from './petition.ts';
+import { ANY, type ApprovalRequest, contentProblem, type RequesterChain } from './approval-request.ts';
+import type { ApprovalRequirement } from './approval-requirement.ts';
 
 /** An approval request without its origin, validity period and nonce. */
-export type ActTerms = Pick<
-  Act,
+export type ApprovalTerms = Pick<
+  ApprovalRequest,
   | 'requester'
   | 'onBehalfOf'
   | 'operation'
@@ -30,9 +30,9 @@ export type ActTerms = Pick<
  * @throws Failure REQUEST_INVALID, POLICY_DENIED
  */
 export function termsOf(
-  petition: Petition,
-  authority: (rule: string, who: Requesting, key: string, catalogEntry: string) => string,
-): ActTerms {
+  petition: ApprovalRequirement,
+  authority: (rule: string, who: RequesterChain, key: string, catalogEntry: string) => string,
+): ApprovalTerms {
   const { requester, onBehalfOf, operation, key, version, algorithm, content, attachment, allowance } =
     petition;
   const { rule, quorum } = allowance;
@@ -75,20 +75,20 @@ export function termsOf(
 }
 
 /** Builds the approval request for the broker whose audit log is `origin`. */
-export function actOf(
+export function buildApprovalRequest(
   origin: string,
-  terms: ActTerms,
-  { notBefore, notAfter, nonce }: Pick<Act, 'notBefore' | 'notAfter' | 'nonce'>,
-): Act {
+  terms: ApprovalTerms,
+  { notBefore, notAfter, nonce }: Pick<ApprovalRequest, 'notBefore' | 'notAfter' | 'nonce'>,
+): ApprovalRequest {
   return { v: 1, origin, ...terms, notBefore, notAfter, nonce };
 }
 
 /** Returns a key that is equal for identical requests. */
-export function requestKeyOf(terms: ActTerms): string {
+export function requestKeyOf(terms: ApprovalTerms): string {
   return hash('sha256', canonicalize(terms), 'base64url');
 }
 
-/** Computes `Act.authority` from the rule's definition in the policy and the key's catalog entry. */
+/** Computes `ApprovalRequest.authority` from the rule's definition in the policy and the key's catalog entry. */
 export function authorityDigest(meaning: string, catalogEntry: string): string {
   return hash('sha256', canonicalize({ rule: meaning, catalogEntry }), 'base64url');
 }

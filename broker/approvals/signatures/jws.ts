@@ -4,10 +4,10 @@ import { createPublicKey, type KeyObject } from 'node:crypto';
 import { decodeProtectedHeader } from 'jose/decode/protected_header';
 import { JOSEError } from 'jose/errors';
 import { flattenedVerify } from 'jose/jws/flattened/verify';
-import { currentName } from '../../../hsm-adapters/algorithms.ts';
+import { canonicalAlgorithmName } from '../../../hsm-adapters/algorithms.ts';
 import { jwkKindFor } from '../../../policy/load/approver-key.ts';
-import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
-import { JWS_TYPE } from '../request/act.ts';
+import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
+import { JWS_TYPE } from '../request/approval-request.ts';
 
 const MAX_JWS_BYTES = 40 * 1024;
 
@@ -73,7 +73,8 @@ export async function verifyJws(compact: string, enrolled: string, document: str
   const encoded = Buffer.from(document).toString('base64url');
   if (payload !== '' && (isUnencoded || payload !== encoded)) return false;
   const jwk = JSON.parse(enrolled) as { readonly alg?: string; readonly kty?: string; readonly crv?: string };
-  if (jwk.alg !== undefined && currentName(jwk.alg) !== currentName(algorithm)) return false;
+  if (jwk.alg !== undefined && canonicalAlgorithmName(jwk.alg) !== canonicalAlgorithmName(algorithm))
+    return false;
   const key = jwkToKey(enrolled);
   // RFC 7518, section 3; RFC 8037; RFC 9864.
   if (jwkKindFor(algorithm) !== (jwk.crv ?? jwk.kty)) return false;

@@ -2,7 +2,7 @@
 
 import { createHash, createPublicKey, type KeyObject } from 'node:crypto';
 import { parseSshKey, SshFormatError, type SshKey } from '../../../policy/load/ssh-key.ts';
-import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
 
 export function sshString(value: Uint8Array | string): Buffer {
   const bytes = Buffer.from(value as Uint8Array);

@@ -2,7 +2,7 @@
 
 import type { ApprovalPolicy, Approver, ApproverKey, Quorum } from '../../../policy/quorum.ts';
 import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
-import type { Requesting, VoteSignature } from '../request/act.ts';
+import type { RequesterChain, VoteSignature } from '../request/approval-request.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
 /** A submitted vote. */
@@ -18,7 +18,7 @@ export interface CastVote {
 }
 
 /** Returns a key that is unique among an approval's votes. Leaf indexes alone can collide across logs. */
-export function placeOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 'leafIndex'>): string {
+export function voteKeyOf({ origin = '', leafIndex }: Pick<CastVote, 'origin' | 'leafIndex'>): string {
   return `${origin} ${leafIndex}`;
 }
 
@@ -29,14 +29,14 @@ export interface TallyContext {
   /** Matches by approver id, SPIFFE ID or trust domain, so that approvers without a SPIFFE ID can also be frozen. */
   readonly isFrozen: IsFrozen;
   /** True if the key is in a token that the broker can log in to. The broker could forge votes with such a key. */
-  readonly isBrokersOwn: (key: ApproverKey) => boolean;
+  readonly isBrokerHeldKey: (key: ApproverKey) => boolean;
 }
 
 /** Returns the reason why this approver may not vote on the request, or undefined if they may. */
-export function approverObjection(
+export function checkApproverEligibility(
   id: string,
   quorum: Pick<Quorum, 'groups'>,
-  { requester, onBehalfOf }: Requesting,
+  { requester, onBehalfOf }: RequesterChain,
   { policy, isFrozen }: TallyContext,
 ): string | undefined {
   const approver = policy.approvers.get(id);
@@ -54,11 +54,11 @@ export function approverObjection(
 }
 
 /** Returns the reason why votes signed with this key do not count, or undefined if they do. */
-export function keyObjection(
+export function checkApproverKey(
   id: string,
   key: ApproverKey,
   quorum: Pick<Quorum, 'methods'>,
-  { policy, isBrokersOwn }: TallyContext,
+  { policy, isBrokerHeldKey: isBrokersOwn }: TallyContext,
 ): string | undefined {
   if (!quorum.methods.includes(key.method))
     return `signs with the method ${key.method}, which the rule does not allow`;
@@ -68,7 +68,7 @@ export function keyObjection(
 }
 
 /** Returns a rejection reason if the signature lacks the user presence or verification that the rule requires. */
-export function presenceObjection(
+export function checkUserPresence(
   vote: Pick<CastVote, 'signature'>,
   { presence }: VerifiedVote,
   quorum: Pick<Quorum, 'withoutPresence'>,
@@ -87,7 +87,7 @@ export function presenceObjection(
 export function countingVotes(
   votes: readonly CastVote[],
   quorum: Quorum,
-  who: Requesting,
+  who: RequesterChain,
   context: TallyContext,
   verified: (vote: CastVote) => VerifiedVote | undefined,
 ): readonly CastVote[] {
@@ -97,9 +97,9 @@ export function countingVotes(
     const verification = verified(vote);
     if (
       verification === undefined ||
-      presenceObjection(vote, verification, quorum) !== undefined ||
-      approverObjection(vote.approver, quorum, who, context) !== undefined ||
-      keyObjection(vote.approver, vote.key, quorum, context) !== undefined
+      checkUserPresence(vote, verification, quorum) !== undefined ||
+      checkApproverEligibility(vote.approver, quorum, who, context) !== undefined ||
+      checkApproverKey(vote.approver, vote.key, quorum, context) !== undefined
     )
       continue;
     people.set(vote.approver, vote);
@@ -108,7 +108,7 @@ export function countingVotes(
 }
 
 /** A quorum below one is never met. The policy loader also rejects such a rule. */
-export function isQuorate(counting: readonly CastVote[], quorum: Quorum): boolean {
+export function meetsQuorum(counting: readonly CastVote[], quorum: Quorum): boolean {
   return (
     Number.isSafeInteger(quorum.approvals) && quorum.approvals >= 1 && counting.length >= quorum.approvals
   );

@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, test } from 'vitest';
 import { ApprovalFixture, failureOf, SshPerson } from '../../../test/fakes/approval-fixture.ts';
 import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
-import { actDigest, type VoteSignature } from '../request/act.ts';
+import { approvalDigest, type VoteSignature } from '../request/approval-request.ts';
 import { sshString } from './ssh-wire.ts';
 import { voteFault } from './vote-fault.ts';
 
@@ -94,7 +94,7 @@ describe('F13: an approver whose signature does not count is told why', () => {
     } as const;
     const sign = (act: string, origin = 'https://example.org') => ({
       method: 'webauthn' as const,
-      ...passkeyAssertion(passkey, { challenge: actDigest(act), rpId: party.id, origin }),
+      ...passkeyAssertion(passkey, { challenge: approvalDigest(act), rpId: party.id, origin }),
     });
     const kindOf = async (signature: VoteSignature, keys = [key]) =>
       (await voteFault(signature, keys, 'act', party)).kind;

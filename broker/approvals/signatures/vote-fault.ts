@@ -5,7 +5,7 @@
  */
 
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
+import { approvalDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/approval-request.ts';
 import { payloadOf, verifyJws } from './jws.ts';
 import type { RelyingParty } from './passkey.ts';
 import { keyFingerprint, parseSshPublicKey } from './ssh-wire.ts';
@@ -103,7 +103,7 @@ function passkeyFault(
   };
   if (!party.origins.some((known) => known === origin))
     return { kind: 'page', text: `was not made on the approvers' pages, ${party.origins.join(', ')}` };
-  return challenge === Buffer.from(actDigest(document)).toString('base64url')
+  return challenge === Buffer.from(approvalDigest(document)).toString('base64url')
     ? { kind: 'key', text: 'does not verify with the enrolled passkey' }
     : OTHER_DOCUMENT;
 }

@@ -8,7 +8,12 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { ApproverKey } from '../../../policy/quorum.ts';
 import { makePasskey, passkeyAssertion } from '../../../test/fakes/passkey.ts';
 import { skPublicKey, skSignature } from '../../../test/fakes/ssh-sk.ts';
-import { actDigest, JWS_TYPE, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
+import {
+  approvalDigest,
+  JWS_TYPE,
+  SSHSIG_NAMESPACE,
+  type VoteSignature,
+} from '../request/approval-request.ts';
 import { spkiOf, VoteFormatError, verifyVote } from './vote-signature.ts';
 
 const DOCUMENT = '{"act":"one"}';
@@ -236,7 +241,7 @@ describe('passkeys', () => {
   const made = (options: Parameters<typeof passkeyAssertion>[1] = {}): VoteSignature => ({
     method: 'webauthn',
     ...passkeyAssertion(passkey, {
-      challenge: actDigest(DOCUMENT),
+      challenge: approvalDigest(DOCUMENT),
       rpId: party.id,
       origin: party.origins[0]!,
       flags: 5,

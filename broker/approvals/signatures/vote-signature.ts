@@ -6,7 +6,7 @@
 import { createHash } from 'node:crypto';
 import { SshFormatError } from '../../../policy/load/ssh-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
-import { actDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/act.ts';
+import { approvalDigest, SSHSIG_NAMESPACE, type VoteSignature } from '../request/approval-request.ts';
 import { detached, JwsFormatError, jwkToKey, verifyJws } from './jws.ts';
 import { AssertionFormatError, coseToSpki, type RelyingParty, verifyAssertion } from './passkey.ts';
 import { parseSshPublicKey } from './ssh-wire.ts';
@@ -51,7 +51,7 @@ export async function verifyVote(
       case 'webauthn': {
         if (key.method !== 'webauthn' || key.credentialId !== signature.credentialId || party === undefined)
           return undefined;
-        return await verifyAssertion(signature, key.publicKey, actDigest(document), party);
+        return await verifyAssertion(signature, key.publicKey, approvalDigest(document), party);
       }
       default:
         return signature satisfies never;
@@ -65,7 +65,7 @@ export async function verifyVote(
  * Returns the stored form of a verified signature. Rows and audit entries already hold the document, so a JWS is
  * detached.
  */
-export function keptSignature(signature: VoteSignature): VoteSignature {
+export function storedSignature(signature: VoteSignature): VoteSignature {
   return signature.method === 'jws' ? { method: 'jws', signature: detached(signature.signature) } : signature;
 }
 

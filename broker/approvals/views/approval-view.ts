@@ -1,15 +1,20 @@
 /** Builds the API view of an approval and the payload of its notifications. */
 
-import { visible } from '../../../policy/names/visible.ts';
+import { escapeHidden } from '../../../policy/names/display-text.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
 import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/tables/approval-rows.ts';
-import { type Act, type ApprovalState, parseAct, type VoteSignature } from '../request/act.ts';
-import { type CastVote, placeOf } from '../signatures/tally.ts';
+import {
+  type ApprovalRequest,
+  type ApprovalState,
+  parseApprovalRequest,
+  type VoteSignature,
+} from '../request/approval-request.ts';
+import { type CastVote, voteKeyOf } from '../signatures/tally.ts';
 
 export interface ApprovalView {
   readonly id: string;
   readonly state: ApprovalState;
-  readonly act: Act;
+  readonly act: ApprovalRequest;
   /** The exact text that approvers sign. */
   readonly document: string;
   readonly quorum: Quorum;
@@ -48,11 +53,11 @@ export function viewOf(
   counting: readonly CastVote[],
   objections?: ReadonlyMap<string, string | undefined>,
 ): ApprovalView {
-  const places = new Set(counting.map(placeOf));
+  const places = new Set(counting.map(voteKeyOf));
   return {
     id: row.id,
     state,
-    act: parseAct(row.act),
+    act: parseApprovalRequest(row.act),
     document: row.act,
     quorum,
     votes: votes.flatMap(({ approver, signature, leaf, origin }) =>
@@ -64,8 +69,8 @@ export function viewOf(
               method: (JSON.parse(signature) as VoteSignature).method,
               leafIndex: leaf,
               ...(origin ? { origin } : {}),
-              counts: places.has(placeOf({ origin, leafIndex: leaf })),
-              lost: objections?.get(placeOf({ origin, leafIndex: leaf })) ?? '',
+              counts: places.has(voteKeyOf({ origin, leafIndex: leaf })),
+              lost: objections?.get(voteKeyOf({ origin, leafIndex: leaf })) ?? '',
             },
           ],
     ),
@@ -80,7 +85,7 @@ export function viewOf(
   };
 }
 
-export type NoticeKind =
+export type ApprovalNotificationKind =
   | 'opened'
   | 'reminder'
   | 'approved'
@@ -91,10 +96,10 @@ export type NoticeKind =
   | 'emergency-used';
 
 /** A notification about an approval. It identifies the request but never includes its content. */
-export interface Notice {
+export interface ApprovalNotification {
   /** Stable across redeliveries, so that receivers can deduplicate. */
   readonly id: string;
-  readonly kind: NoticeKind;
+  readonly kind: ApprovalNotificationKind;
   /** RFC 3339. */
   readonly at: string;
   readonly approval: string;
@@ -114,11 +119,11 @@ export interface Notice {
   readonly reason: string;
 }
 
-export function noticeOf(row: ApprovalNoticeRow, view: ApprovalView): Notice {
+export function approvalNotificationOf(row: ApprovalNoticeRow, view: ApprovalView): ApprovalNotification {
   const { act, quorum } = view;
   return {
     id: `${row.approval}:${row.kind}:${row.at}`,
-    kind: row.kind as NoticeKind,
+    kind: row.kind as ApprovalNotificationKind,
     at: new Date(row.at).toISOString(),
     approval: row.approval,
     origin: act.origin,
@@ -132,6 +137,6 @@ export function noticeOf(row: ApprovalNoticeRow, view: ApprovalView): Notice {
     approvalsNeeded: quorum.approvals,
     groups: quorum.groups,
     isEmergency: quorum.emergency,
-    reason: visible(view.reason),
+    reason: escapeHidden(view.reason),
   };
 }

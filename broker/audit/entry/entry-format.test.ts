@@ -4,9 +4,9 @@ import { describe, expect, it } from 'vitest';
 import { formatEntry } from '../../../test/fakes/entry-text.ts';
 import { canonicalize } from './canonical.ts';
 import type { EntryDraft } from './entry.ts';
-import { BOUNDS, boundString, type EntryPlace, parseEntry } from './entry-format.ts';
+import { BOUNDS, boundString, parseEntry, type SequencerFields } from './entry-format.ts';
 
-const place: EntryPlace = {
+const place: SequencerFields = {
   leaf: 7,
   seq: 3,
   prev: 'cHJldg',

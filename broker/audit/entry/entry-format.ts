@@ -13,7 +13,7 @@ import {
 import type { JsonBytes } from './json-bytes.ts';
 
 /** The fields that the sequencer adds to a draft. */
-export interface EntryPlace {
+export interface SequencerFields {
   readonly leaf: number;
   /** RFC 3339, UTC, milliseconds. */
   readonly time: string;
@@ -178,7 +178,7 @@ function callerText(value: object, field: 'attested' | 'authorities'): string {
  *
  * @throws TypeError for a non-integer number, so that the operation fails closed. `out` then holds a partial entry.
  */
-export function writeEntry(out: JsonBytes, draft: EntryDraft, place: EntryPlace): void {
+export function writeEntry(out: JsonBytes, draft: EntryDraft, place: SequencerFields): void {
   const start = out.length;
   if (draft.algorithm !== undefined) text(out, ',"algorithm":', draft.algorithm, BOUNDS.short);
   if (draft.attempts !== undefined) attempts(out, ',"attempts":', draft.attempts);

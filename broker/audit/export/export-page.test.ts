@@ -8,7 +8,7 @@ import { fetchBundle } from '../../cli/audit/bundle/fetch.ts';
 import { Archive } from '../retention/archive.ts';
 import { restoreArchived } from '../retention/restore.ts';
 import { systemClock } from '../write/clock.ts';
-import { formatPosition } from './position.ts';
+import { formatPageToken } from './page-token.ts';
 
 it('goes on over pages, with a policy larger than any and more evidence than is remembered', async () => {
   await using log = await ExportingLog.open();
@@ -110,8 +110,8 @@ it("gives nobody else's entries for a made-up page token, and refuses a malforme
     recent: { policy: [], evidence: [], cited: [] },
   };
   const ask = (pageToken: string) => log.asBroker()({ pageToken });
-  expect((await ask(formatPosition(whole))).content).toHaveLength(0);
+  expect((await ask(formatPageToken(whole))).content).toHaveLength(0);
   const wrong = [{ treeSize: 99 }, { before: 99 }, { from: -1 }, { recent: {} as never }];
-  for (const token of ['x', ...wrong.map((more) => formatPosition({ ...whole, ...more }))])
+  for (const token of ['x', ...wrong.map((more) => formatPageToken({ ...whole, ...more }))])
     await expect(ask(token)).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
 });

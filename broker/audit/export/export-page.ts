@@ -2,13 +2,13 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { LogHeads } from '../heads/log-heads.ts';
-import { firstEntries, MAX_LIMIT } from '../query/questions.ts';
+import { firstEntries, MAX_LIMIT } from '../query/queries.ts';
 import type { LogReader } from '../reader/log-reader.ts';
 import { encodeText, formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import type { Commitment } from '../tlog/heads/commitment.ts';
 import { parseKeyList } from '../tlog/key-list.ts';
+import { ExportError, formatPageToken, parsePageToken } from './page-token.ts';
 import { type Disclosure, PageWriter, textOf } from './page-writer.ts';
-import { ExportError, formatPosition, parsePosition } from './position.ts';
 
 export interface ExportedLog {
   readonly reader: LogReader;
@@ -22,7 +22,7 @@ interface Period {
   readonly until?: string | undefined;
 }
 
-export type ExportQuestion = { readonly subject: string } & (Period | { readonly pageToken: string });
+export type ExportQuery = { readonly subject: string } & (Period | { readonly pageToken: string });
 
 interface ExportedPage {
   readonly origin: string;
@@ -41,7 +41,7 @@ const TURN_MS = 2;
 /** @throws ExportError, AuditError, or the signal's reason */
 export async function exportPage(
   log: ExportedLog,
-  question: ExportQuestion,
+  question: ExportQuery,
   disclosure: Disclosure,
   signal?: AbortSignal,
 ): Promise<ExportedPage> {
@@ -50,12 +50,12 @@ export async function exportPage(
     'pageToken' in question ? await resume(log, question.pageToken) : await begin(log, question, signal);
   const { position } = page;
   if (position.from < position.before) await fill(page, reader, question.subject, disclosure, signal);
-  const nextPageToken = position.from < position.before ? formatPosition(position) : '';
+  const nextPageToken = position.from < position.before ? formatPageToken(position) : '';
   return { origin: reader.origin, content: page.content, nextPageToken, until };
 }
 
 async function resume({ reader }: ExportedLog, pageToken: string) {
-  const position = parsePosition(pageToken, (await reader.getCheckpoint())?.treeSize ?? 0);
+  const position = parsePageToken(pageToken, (await reader.getCheckpoint())?.treeSize ?? 0);
   return { page: new PageWriter(position, reader.nodes()), until: '' };
 }
 

@@ -1,13 +1,13 @@
 /** Writes one page of a bundle export: entries with their inclusion proofs, each preceded by its attachments. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import type { LoggedEntry } from '../query/questions.ts';
+import type { LoggedEntry } from '../query/queries.ts';
 import { formatHashes, formatRecord } from '../tlog/bundle/records.ts';
 import { membersOf, RECENT, type Reference, referencesOf } from '../tlog/bundle/references.ts';
 import { shortProof } from '../tlog/bundle/short-proof.ts';
 import { encodeBase64, leafHash } from '../tlog/hash.ts';
 import type { ReadNode } from '../tlog/tile.ts';
-import type { Position } from './position.ts';
+import type { ExportCursor } from './page-token.ts';
 
 /** Decides which content the caller may see. */
 export interface Disclosure {
@@ -25,13 +25,13 @@ const PAGE_BYTES = 1 << 20;
 
 /** Advances `position` as it writes. */
 export class PageWriter {
-  readonly position: Position;
+  readonly position: ExportCursor;
   readonly #nodes: ReadNode;
   readonly #lines: string[] = [];
   #bytes = 0;
   #provenLast: number | undefined;
 
-  constructor(position: Position, nodes: ReadNode) {
+  constructor(position: ExportCursor, nodes: ReadNode) {
     this.position = position;
     this.#nodes = nodes;
   }

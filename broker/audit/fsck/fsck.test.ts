@@ -2,7 +2,7 @@ import { beforeAll, beforeEach, expect, it } from 'vitest';
 import { AgedLog, signatureDraft } from '../../../test/fakes/aged-log.ts';
 import type { FakeStorage } from '../../../test/fakes/fake-storage.ts';
 import { Archive } from '../retention/archive.ts';
-import { KeptEvidence } from '../write/kept-evidence.ts';
+import { EvidenceStore } from '../write/evidence-store.ts';
 import { fsck, fsckAndRepair } from './fsck.ts';
 
 const aged = new AgedLog();
@@ -13,7 +13,7 @@ let archived: FakeStorage;
 beforeAll(async () => {
   const log = await aged.begin();
   await log.retention.run();
-  await new KeptEvidence(aged.storage, log).keep('spiffe://example.org/a', 'oidc', Buffer.alloc(90));
+  await new EvidenceStore(aged.storage, log).keep('spiffe://example.org/a', 'oidc', Buffer.alloc(90));
   await aged.age(log);
   log.setSigner(undefined);
   await log.append(signatureDraft('a', 'unsigned'));

@@ -4,8 +4,8 @@ import type { Archive } from '../retention/archive.ts';
 import { type Finding, Findings } from '../tlog/findings.ts';
 import { tilePath } from '../tlog/tile.ts';
 import { type LogReport, type Verdict, verifyLog } from '../tlog/verify/verify-log.ts';
+import { AtomicFileWriter, INCOMING, removeIncoming } from '../write/atomic-files.ts';
 import { filesIn, type Storage } from '../write/storage.ts';
-import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
 import { OtherFiles } from './other-files.ts';
 
 export interface FsckReport extends Pick<LogReport, 'origin' | 'entries' | 'prunedBefore' | 'findings'> {
@@ -77,7 +77,7 @@ export async function fsckAndRepair(
   if (!found.isRepairable) return { ...found, repaired };
   await storage.makeDirectory(INCOMING);
   await removeIncoming(storage);
-  const files = new WholeFiles(storage);
+  const files = new AtomicFileWriter(storage);
   await verifyLog({
     ...filesIn(storage),
     readArchived: archive && ((index) => archive.readBundle(index)),

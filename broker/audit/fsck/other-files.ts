@@ -7,19 +7,19 @@ import { hash } from 'node:crypto';
 import { parseEntry } from '../entry/entry-format.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TREE_HEAD } from '../publish/publisher.ts';
-import { type Archive, inSegment } from '../retention/archive.ts';
-import { beginningOf } from '../retention/restore.ts';
+import { type Archive, archivePath } from '../retention/archive.ts';
+import { readSegmentStartFiles } from '../retention/restore.ts';
 import { parseTreeHead } from '../tlog/checkpoint.ts';
 import type { Findings } from '../tlog/findings.ts';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
 import { parseSnapshot, parseSnapshotPath, SNAPSHOTS, snapshotPath } from '../tlog/heads/snapshot.ts';
 import { MissingError, type PublishedLog, readTile, requireTile } from '../tlog/published.ts';
 import { parseTilePath, splitBundle, TILE_WIDTH, type TileName, tileWidth } from '../tlog/tile.ts';
-import { EVIDENCE_FILE, KEPT } from '../write/kept-evidence.ts';
+import { EVIDENCE_ENTRY, EVIDENCE_FILE } from '../write/evidence-store.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from '../write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
 
-const EVIDENCE_MARK = Buffer.from(`"operation":"${KEPT.operation}"`);
+const EVIDENCE_MARK = Buffer.from(`"operation":"${EVIDENCE_ENTRY.operation}"`);
 const TILE_DIRECTORY = /^tile\/(entries|\d{1,2})(\/x\d{3})*(\/\d{3}\.p)?$/;
 
 /** Ignores a file that disappears between listing and reading, because a running broker may remove it. */
@@ -46,7 +46,7 @@ export class OtherFiles {
     for (const bytes of this.#evidenceEntries.splice(0))
       await this.#runCheck('evidence', async () => {
         const { kind, operation, credential = '', detail, leaf } = parseEntry(bytes);
-        if (kind !== KEPT.kind || operation !== KEPT.operation) return;
+        if (kind !== EVIDENCE_ENTRY.kind || operation !== EVIDENCE_ENTRY.operation) return;
         const path = String(detail?.['file']);
         if (this.#evidence?.path !== path) {
           const file = EVIDENCE_FILE.test(path) ? await this.#log.read(path) : undefined;
@@ -155,15 +155,15 @@ export class OtherFiles {
     for (const [i, first] of segments.entries()) {
       await this.#runCheck('the archive', async () => {
         if ((await archive.seal(first)) === undefined)
-          throw new MissingError(`${inSegment(first, 'seal')} is missing`);
-        if (first > 0) await beginningOf({ ...this.#log, read }, archive, first);
+          throw new MissingError(`${archivePath(first, 'seal')} is missing`);
+        if (first > 0) await readSegmentStartFiles({ ...this.#log, read }, archive, first);
       });
       for (
         let index = Math.ceil(first / TILE_WIDTH);
         index < (segments[i + 1] ?? prunedBefore) / TILE_WIDTH;
         index++
       ) {
-        const path = inSegment(first, bundlePath(index));
+        const path = archivePath(first, bundlePath(index));
         await this.#runCheck(`${path} of the archive`, async () => {
           const bundle = await readIfPresent(archive.storage, path);
           if (bundle === undefined) throw new MissingError('it is missing');

@@ -80,7 +80,7 @@ export class HeadsHistory {
   }
 
   /** Writes a snapshot at `size`, so that earlier entries can be pruned. @throws TlogError, StorageError */
-  async keepFrom(size: number): Promise<void> {
+  async saveSnapshotAt(size: number): Promise<void> {
     await this.#write(size, (await this.headsAt(size)).all());
   }
 

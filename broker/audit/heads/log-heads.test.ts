@@ -132,7 +132,7 @@ it('needs no entries from before a kept snapshot, and neither does a verifier', 
   const commitment = await log.heads.commit();
   await log.close();
   log = await fixture.open();
-  await log.heads.history.keepFrom(256);
+  await log.heads.history.saveSnapshotAt(256);
   await fixture.storage.remove('tile/entries/000');
   expect(await provenSeq(commitment, 'early')).toBe(0);
   expect((await verified()).commitments.count).toBe(1);

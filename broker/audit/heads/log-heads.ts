@@ -4,7 +4,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { type Appended, AuditError, type EntryDraft } from '../entry/entry.ts';
 import { parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
-import { type LogReader, missingFrom } from '../reader/log-reader.ts';
+import { type LogReader, missingDataError } from '../reader/log-reader.ts';
 import { TlogError } from '../tlog/hash.ts';
 import {
   type Commitment,
@@ -170,7 +170,7 @@ export class LogHeads {
         throw new TlogError(`entry ${leaf} commits to chain heads that do not match the log`);
       return map;
     } catch (cause) {
-      if (cause instanceof MissingError) throw missingFrom(cause);
+      if (cause instanceof MissingError) throw missingDataError(cause);
       throw cause instanceof TlogError ? new AuditError('AUDIT_INCONSISTENT', cause.message, cause) : cause;
     }
   }

@@ -16,7 +16,7 @@ interface DirectoryWatchOptions {
   readonly limits: { readonly publishIntervalMs: number };
   readonly publisher: Pick<Publisher, 'treeSize'>;
   readonly writer: Pick<SegmentWriter, 'requireOwnSegments'>;
-  readonly onDisturbed: (finding: string) => void;
+  readonly onModified: (finding: string) => void;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
@@ -59,14 +59,14 @@ export class DirectoryWatch {
   }
 
   /**
-   * @throws TlogError, after calling `onDisturbed`, if the directory was modified; StorageError if it cannot be checked
+   * @throws TlogError, after calling `onModified`, if the directory was modified; StorageError if it cannot be checked
    */
   async check(): Promise<void> {
     try {
       await this.#options.writer.requireOwnSegments();
       await this.#requirePublished();
     } catch (error) {
-      if (error instanceof TlogError && !this.#isStopped) this.#options.onDisturbed(error.message);
+      if (error instanceof TlogError && !this.#isStopped) this.#options.onModified(error.message);
       throw error;
     }
   }

@@ -15,10 +15,10 @@ import {
   tileWidth,
 } from '../tlog/tile.ts';
 import type { HashTile, TreeEdge } from '../tlog/tree-edge.ts';
+import { AtomicFileWriter, type FileToWrite } from '../write/atomic-files.ts';
 import type { Batch } from '../write/batch.ts';
 import { encodeBatch } from '../write/segment.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
-import { type WholeFile, WholeFiles } from '../write/whole-files.ts';
 import { Backlog } from './backlog.ts';
 import { PrunedPrefix } from './pruned-prefix.ts';
 import { type CheckpointSigner, signNote } from './signers.ts';
@@ -72,7 +72,7 @@ const ENTRIES_PER_TURN = 1024;
 export class Publisher {
   readonly pruned: PrunedPrefix;
   /** Writes files in the log directory. Fails after `stop`. */
-  readonly files: WholeFiles;
+  readonly files: AtomicFileWriter;
   readonly #options: PublisherOptions;
   #edge: TreeEdge;
   #bundle: Uint8Array;
@@ -92,7 +92,7 @@ export class Publisher {
   constructor(published: Published, options: PublisherOptions) {
     this.#options = options;
     this.pruned = new PrunedPrefix(published.pruned);
-    this.files = new WholeFiles(options.storage, () => this.#requireRunning());
+    this.files = new AtomicFileWriter(options.storage, () => this.#requireRunning());
     this.#edge = published.edge;
     this.#bundle = published.bundle;
     this.#checkpoint = published.checkpoint;
@@ -124,7 +124,7 @@ export class Publisher {
   }
 
   /** Resolves the next time that waiting entries are published. */
-  whenTaken(): Promise<void> {
+  whenPublished(): Promise<void> {
     return this.#taken.promise;
   }
 
@@ -149,7 +149,7 @@ export class Publisher {
   }
 
   /** Returns the root hash that the tree will have at `size`, which must be between `treeSize` and `durableSize`. */
-  rootAhead(size: number): Uint8Array {
+  pendingRootAt(size: number): Uint8Array {
     const edge = this.#edge.clone();
     for (let i = 0; i < this.#backlog.size && edge.size < size; i++)
       edge.append(this.#backlog.hash(i), () => undefined);
@@ -204,7 +204,7 @@ export class Publisher {
     this.#options.onPublishing();
     await this.#options.checkDirectory?.();
     const edge = this.#edge.clone();
-    const files: WholeFile[] = [];
+    const files: FileToWrite[] = [];
     const addTile = (tile: HashTile): void => {
       files.push({ path: tilePath(tile), bytes: tile.bytes });
     };

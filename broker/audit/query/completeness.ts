@@ -1,8 +1,8 @@
 /** Decides whether an audit log covers the period of a query. Every command that answers from the log uses `gapsIn`. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import { type Coverage, firstEntries, type LogStart, type Questions } from './questions.ts';
-import type { NamedLog } from './several.ts';
+import type { NamedLog } from './multi-log.ts';
+import { type Coverage, firstEntries, type LogQueries, type LogStart } from './queries.ts';
 
 /** RFC 3339 in UTC with milliseconds, as in entries. An absent or empty bound is open. */
 export interface Period {
@@ -93,7 +93,7 @@ async function predecessorCopy(
  * query.
  */
 export async function logStartOf(
-  log: Questions,
+  log: LogQueries,
   { start, prunedBefore }: Pick<Coverage, 'start' | 'prunedBefore'>,
 ): Promise<LogStart> {
   if (start !== undefined) return start;

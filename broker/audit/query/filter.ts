@@ -26,7 +26,7 @@ export type Filter = { readonly [Name in Dimension]?: Values | undefined } & {
  * The entries that `Audit.Tail` omits. Each Tail call is audited, so its entry would otherwise wake the next call in an
  * endless loop.
  */
-export const TAIL_LOOKS: Filter = { kind: 'method', operation: 'Audit.Tail', decision: 'allow' };
+export const TAIL_CALLS_FILTER: Filter = { kind: 'method', operation: 'Audit.Tail', decision: 'allow' };
 
 export interface Condition {
   readonly dimension: Dimension;

@@ -43,7 +43,7 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
 };
 
 /** Returns an error message if `value` is not valid for the dimension, otherwise undefined. */
-export function valueObjection(dimension: Dimension, value: string): string | undefined {
+export function checkDimensionValue(dimension: Dimension, value: string): string | undefined {
   const form = FORMS[dimension];
   if (value === '' || form === undefined || form[0](value)) return undefined;
   return patternTest(dimension, value) === undefined ? `${dimension} must be ${form[1]}` : undefined;

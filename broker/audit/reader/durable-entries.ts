@@ -4,8 +4,8 @@ import { type Entry, parseEntry } from '../entry/entry-format.ts';
 import type { Publisher } from '../publish/publisher.ts';
 import type { Filter } from '../query/filter.ts';
 import type { EntrySource } from '../query/index/search-index.ts';
-import type { LoggedEntry } from '../query/questions.ts';
-import { keptOf } from '../tlog/pruned.ts';
+import type { LoggedEntry } from '../query/queries.ts';
+import { retainedEntriesOf } from '../tlog/pruned.ts';
 import { PrunedError } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
 
@@ -29,7 +29,7 @@ export function durableEntries(publisher: Publisher): EntrySource {
     size: () => publisher.durableSize,
     prunedBefore: () => publisher.prunedBefore,
     async readBundle(index) {
-      const kept = keptOf(publisher.pruned.current, index);
+      const kept = retainedEntriesOf(publisher.pruned.current, index);
       if (kept !== undefined) return kept;
       const first = index * TILE_WIDTH;
       if (first + TILE_WIDTH <= publisher.treeSize) return await publisher.readEntries(index);
@@ -56,7 +56,7 @@ export async function* readEntriesFrom(
     const entries = await publisher.readEntries(bundle).catch((error: unknown) => {
       if (onGap === undefined || !(error instanceof PrunedError)) throw error;
       onGap((bundle + 1) * TILE_WIDTH);
-      return keptOf(publisher.pruned.current, bundle)!;
+      return retainedEntriesOf(publisher.pruned.current, bundle)!;
     });
     for (; leaf < Math.min(tail.firstLeaf, bundle * TILE_WIDTH + entries.length); leaf++) {
       const bytes = entries[leaf % TILE_WIDTH];

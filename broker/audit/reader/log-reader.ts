@@ -6,7 +6,7 @@ import { joinSums, type PrunedSums, sumsOf } from '../publish/pruned-sums.ts';
 import type { PublishSchedule } from '../publish/publish-schedule.ts';
 import type { Publisher, SignedCheckpoint } from '../publish/publisher.ts';
 import { Search, type SearchOptions } from '../query/index/search.ts';
-import type { LoggedEntry, Questions } from '../query/questions.ts';
+import type { LoggedEntry, LogQueries } from '../query/queries.ts';
 import { encodeBase64, TlogError } from '../tlog/hash.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../tlog/key-list.ts';
 import { consistencyProof, inclusionProof, treeRoot } from '../tlog/proof.ts';
@@ -163,7 +163,7 @@ export class LogReader implements VersionUses {
   }
 
   /** Returns the query interface over all durable entries. */
-  questions(options: SearchOptions = {}): Questions {
+  questions(options: SearchOptions = {}): LogQueries {
     const search = this.#search(options);
     return {
       page: (filter, request) => mapMissingError(search.page(filter, request)),
@@ -176,9 +176,9 @@ export class LogReader implements VersionUses {
     return mapMissingError(this.#index.search.rebuild(durableEntries(this.#publisher), from, isOver));
   }
 
-  /** See `SearchIndex.forgetPruned`. */
-  forgetPruned(): Promise<void> {
-    return mapMissingError(this.#index.search.forgetPruned(durableEntries(this.#publisher)));
+  /** See `SearchIndex.purgePruned`. */
+  purgePruned(): Promise<void> {
+    return mapMissingError(this.#index.search.purgePruned(durableEntries(this.#publisher)));
   }
 
   /** Returns the matching durable entries, newest first. */
@@ -219,7 +219,7 @@ export class LogReader implements VersionUses {
 
   /** Synchronous `rootAt`, for a `size` no smaller than the published tree. */
   unpublishedRoot(size: number): string {
-    return encodeBase64(this.#publisher.rootAhead(size));
+    return encodeBase64(this.#publisher.pendingRootAt(size));
   }
 
   /**
@@ -267,12 +267,12 @@ async function mapMissingError<T>(work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (cause) {
-    throw cause instanceof MissingError ? missingFrom(cause) : cause;
+    throw cause instanceof MissingError ? missingDataError(cause) : cause;
   }
 }
 
 /** Reports a missing file as missing rather than as tampering, since a bad copy or a disk fault can cause it. */
-export function missingFrom(cause: MissingError): AuditError {
+export function missingDataError(cause: MissingError): AuditError {
   if (cause instanceof PrunedError)
     return new AuditError(
       'CONFLICT',

@@ -1,7 +1,7 @@
 /** Counts the uses of one key version in the log, by workload and operation. */
 
 import type { Entry } from '../entry/entry-format.ts';
-import { MAX_LIMIT } from '../query/questions.ts';
+import { MAX_LIMIT } from '../query/queries.ts';
 import type { LogReader } from './log-reader.ts';
 
 interface UseTotal {

@@ -5,8 +5,8 @@
 import { bundlePath } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
+import { AtomicFileWriter, INCOMING, removeIncoming } from '../write/atomic-files.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
-import { INCOMING, removeIncoming, WholeFiles } from '../write/whole-files.ts';
 
 const ORIGIN = 'origin';
 const SEAL = /^lastmile-archive-v1\nentries (\d{1,15}) (\d{1,15})\ntimes ([\d:.TZ-]{24}) ([\d:.TZ-]{24})\n$/;
@@ -22,14 +22,14 @@ export interface Seal {
 }
 
 /** Returns the path of a file in the segment that starts at leaf index `first`. */
-export function inSegment(first: number, path: string): string {
+export function archivePath(first: number, path: string): string {
   return `${String(first).padStart(16, '0')}/${path}`;
 }
 
 /** Methods throw StorageError. */
 export class Archive {
   readonly storage: Storage;
-  #files: WholeFiles | undefined;
+  #files: AtomicFileWriter | undefined;
   #reading: Promise<unknown> = Promise.resolve();
   #lastSegment = 0;
 
@@ -53,7 +53,7 @@ export class Archive {
 
   /** Returns undefined if the segment is incomplete. @throws TlogError */
   async seal(first: number): Promise<Seal | undefined> {
-    const path = inSegment(first, 'seal');
+    const path = archivePath(first, 'seal');
     const bytes = await readIfPresent(this.storage, path);
     if (bytes === undefined) return undefined;
     const [, said, end, from = '', to = ''] = SEAL.exec(Buffer.from(bytes).toString()) ?? [];
@@ -67,7 +67,7 @@ export class Archive {
    * writing.
    */
   readBundle(index: number): Promise<Uint8Array | undefined> {
-    const read = () => readIfPresent(this.storage, inSegment(this.#lastSegment, bundlePath(index)));
+    const read = () => readIfPresent(this.storage, archivePath(this.#lastSegment, bundlePath(index)));
     const found = this.#reading.then(async () => {
       const near = await read();
       if (near !== undefined) return near;
@@ -92,7 +92,7 @@ export class Archive {
     if (owner !== origin) throw new Error(`the archive belongs to ${owner}: each log needs its own`);
     await this.storage.makeDirectory(INCOMING);
     await removeIncoming(this.storage);
-    this.#files = new WholeFiles(this.storage, requireRunning);
+    this.#files = new AtomicFileWriter(this.storage, requireRunning);
     await this.put(ORIGIN, Buffer.from(`${origin}\n`));
   }
 
@@ -116,7 +116,7 @@ export class Archive {
 
   putSeal({ first, end, from, to }: Seal): Promise<void> {
     return this.put(
-      inSegment(first, 'seal'),
+      archivePath(first, 'seal'),
       Buffer.from(`lastmile-archive-v1\nentries ${first} ${end}\ntimes ${from} ${to}\n`),
     );
   }

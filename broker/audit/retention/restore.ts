@@ -3,13 +3,13 @@
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
 import { parseSnapshot, snapshotPath } from '../tlog/heads/snapshot.ts';
-import { PRUNED, parsePruned, readPruned, recordOf, requireOnRecord } from '../tlog/pruned.ts';
+import { PRUNED, parsePruned, readPruned, readPruneEntry, verifyPruneEntry } from '../tlog/pruned.ts';
 import { MissingError, type PublishedLog, requireTile } from '../tlog/published.ts';
 import { TILE_WIDTH } from '../tlog/tile.ts';
-import { EVIDENCE } from '../write/kept-evidence.ts';
+import { AtomicFileWriter, type FileToWrite, INCOMING, removeIncoming } from '../write/atomic-files.ts';
+import { EVIDENCE } from '../write/evidence-store.ts';
 import { filesIn, readIfPresent, type Storage } from '../write/storage.ts';
-import { INCOMING, removeIncoming, type WholeFile, WholeFiles } from '../write/whole-files.ts';
-import { type Archive, inSegment } from './archive.ts';
+import { type Archive, archivePath } from './archive.ts';
 
 interface Restored {
   readonly entries: number;
@@ -28,7 +28,7 @@ interface Restored {
  */
 export async function restoreArchived(storage: Storage, archive: Archive, since = ''): Promise<Restored> {
   const log = filesIn(storage);
-  const files = new WholeFiles(storage);
+  const files = new AtomicFileWriter(storage);
   await storage.makeDirectory(INCOMING);
   await removeIncoming(storage);
   for (const name of await archive.storage.list(EVIDENCE)) {
@@ -46,23 +46,23 @@ export async function restoreArchived(storage: Storage, archive: Archive, since 
     for (let index = first / TILE_WIDTH; index < end / TILE_WIDTH; index++) {
       const bundle = await archived(archive, first, bundlePath(index));
       const leaves = await requireTile(log, { level: 0, index, width: TILE_WIDTH });
-      requireBundleOf(leaves, bundle.bytes, `${inSegment(first, bundle.path)} of the archive`);
+      requireBundleOf(leaves, bundle.bytes, `${archivePath(first, bundle.path)} of the archive`);
       await files.write([bundle]);
     }
     if (first === 0) {
       await storage.remove(PRUNED);
       await storage.syncDirectory('.');
     } else {
-      for (const file of await beginningOf(log, archive, first)) await files.write([file]);
+      for (const file of await readSegmentStartFiles(log, archive, first)) await files.write([file]);
     }
     end = first;
   }
   return result(end === 0);
 }
 
-async function archived(archive: Archive, first: number, path: string): Promise<WholeFile> {
-  const bytes = await readIfPresent(archive.storage, inSegment(first, path));
-  if (bytes === undefined) throw new MissingError(`${inSegment(first, path)} is missing from the archive`);
+async function archived(archive: Archive, first: number, path: string): Promise<FileToWrite> {
+  const bytes = await readIfPresent(archive.storage, archivePath(first, path));
+  if (bytes === undefined) throw new MissingError(`${archivePath(first, path)} is missing from the archive`);
   return { path, bytes };
 }
 
@@ -70,13 +70,17 @@ async function archived(archive: Archive, first: number, path: string): Promise<
  * Returns the files that let the log start at `size`: the chain head snapshot, then the `pruned` file.
  * @throws TlogError
  */
-export async function beginningOf(log: PublishedLog, archive: Archive, size: number): Promise<WholeFile[]> {
+export async function readSegmentStartFiles(
+  log: PublishedLog,
+  archive: Archive,
+  size: number,
+): Promise<FileToWrite[]> {
   const snapshot = await archived(archive, size, snapshotPath(size));
   const file = await archived(archive, size, PRUNED);
   const pruned = parsePruned(file.bytes);
   if (pruned.size !== size)
-    throw new TlogError(`${inSegment(size, PRUNED)} of the archive belongs to another segment`);
-  requireOnRecord(pruned, await recordOf(pruned, log));
+    throw new TlogError(`${archivePath(size, PRUNED)} of the archive belongs to another segment`);
+  verifyPruneEntry(pruned, await readPruneEntry(pruned, log));
   Array.from(parseSnapshot(size, snapshot.bytes));
   return [snapshot, file];
 }

@@ -2,9 +2,9 @@ import { afterEach, beforeEach, describe, expect, it, onTestFinished, vi } from 
 import { AgedLog, DAY_MS, signatureDraft } from '../../../test/fakes/aged-log.ts';
 import { draftOf, ORIGIN } from '../../../test/fakes/audit-log-fixture.ts';
 import { FakeStorage } from '../../../test/fakes/fake-storage.ts';
-import { outstandingOf } from '../../keys/consumers/outstanding.ts';
-import { lastInLog } from '../../server/policy/activations.ts';
-import { Differences } from '../../server/recovery/differences.ts';
+import { outstandingOf } from '../../keys/consumers/outstanding-ciphertexts.ts';
+import { scanLastActivation } from '../../server/policy/activations.ts';
+import { StateDifferences } from '../../server/recovery/differences.ts';
 import { replayState } from '../../server/recovery/state-replay.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
@@ -14,7 +14,7 @@ import type { Sequencer } from '../sequencer.ts';
 import { parseVerifierKey } from '../tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../tlog/tlog-proof.ts';
 import { verifyLog } from '../tlog/verify/verify-log.ts';
-import { KeptEvidence } from '../write/kept-evidence.ts';
+import { EvidenceStore } from '../write/evidence-store.ts';
 import { filesIn } from '../write/storage.ts';
 import { Archive } from './archive.ts';
 import { restoreArchived } from './restore.ts';
@@ -86,7 +86,7 @@ describe('a pruned log', () => {
     log = await withoutArchive(log);
     expect(await log.reader.versionUses('payments/jwt')).toEqual(uses);
     expect(await log.reader.loadKeyLists()).toHaveLength(1);
-    expect(await lastInLog(log.reader)).toMatchObject({ hash: 'sha256:1' });
+    expect(await scanLastActivation(log.reader)).toMatchObject({ hash: 'sha256:1' });
     expect(await log.reader.questions().count({ kind: 'key-use' }, [])).toMatchObject({
       total: 1,
       prunedBefore: 512,
@@ -149,7 +149,7 @@ describe('the state', () => {
     detail: { what: 'key', whom: 'payments/jwt', why: 'stolen' },
   };
   async function replay(audit: Sequencer, store = new StateStore(':memory:')) {
-    const differences = new Differences();
+    const differences = new StateDifferences();
     await replayState({ store, audit, differences, labels: new Map() });
     return { store, differences, freezes: new FreezeRows(store).all().length };
   }
@@ -163,10 +163,10 @@ describe('the state', () => {
   it('that has seen as many entries of another history reads the whole log again', async () => {
     const other = await new AgedLog().begin();
     const { store } = await replay(other);
-    expect((await replay(other, store)).differences.isOfOtherHistory).toBe(false);
+    expect((await replay(other, store)).differences.hasDivergedFromLog).toBe(false);
     expect(await replay(await aged.begin(freeze), store)).toMatchObject({
       freezes: 1,
-      differences: { isOfOtherHistory: true },
+      differences: { hasDivergedFromLog: true },
     });
   });
 
@@ -227,7 +227,7 @@ it('does not take the empty mount point of its archive for a new archive', async
 it('evidence leaves with its entry, not before, and is kept again when it is shown on a later day', async () => {
   onTestFinished(() => void vi.useRealTimers());
   const log = await aged.begin();
-  const evidence = new KeptEvidence(aged.storage, log);
+  const evidence = new EvidenceStore(aged.storage, log);
   const show = () => {
     vi.setSystemTime(aged.clock.now());
     return evidence.keep('spiffe://example.org/a', 'oidc', Buffer.from('{"email":"erika@example.org"}'));

@@ -10,17 +10,17 @@ import { parseEntry } from '../entry/entry-format.ts';
 import type { HeadsHistory } from '../heads/heads-history.ts';
 import { bundlePath, requireBundleOf } from '../publish/pruned-prefix.ts';
 import type { Publisher } from '../publish/publisher.ts';
-import { allEntries } from '../query/questions.ts';
+import { allEntries } from '../query/queries.ts';
 import type { LogReader } from '../reader/log-reader.ts';
 import { snapshotPath } from '../tlog/heads/snapshot.ts';
 import { formatPruned, PRUNE_OPERATION, PRUNED, parsePruned } from '../tlog/pruned.ts';
 import { splitBundle, TILE_WIDTH } from '../tlog/tile.ts';
+import { parentOf } from '../write/atomic-files.ts';
 import type { Clock } from '../write/clock.ts';
-import { EVIDENCE, KEPT } from '../write/kept-evidence.ts';
+import { EVIDENCE, EVIDENCE_ENTRY } from '../write/evidence-store.ts';
 import type { Storage } from '../write/storage.ts';
-import { parentOf } from '../write/whole-files.ts';
-import { Archive, inSegment, type Seal } from './archive.ts';
-import { Remains } from './remains.ts';
+import { Archive, archivePath, type Seal } from './archive.ts';
+import { PrunedSummary } from './pruned-summary.ts';
 
 /** About a million entries. */
 const BUNDLES_PER_SEGMENT = 4096;
@@ -130,11 +130,11 @@ export class Retention {
     const { first, end, from, to } = seal;
     // These two files let the log start at this segment again, even if all earlier segments are deleted.
     if (before !== undefined) {
-      await archive.put(inSegment(first, PRUNED), before.bytes);
-      await archive.put(inSegment(first, snapshotPath(first)), await storage.read(snapshotPath(first)));
+      await archive.put(archivePath(first, PRUNED), before.bytes);
+      await archive.put(archivePath(first, snapshotPath(first)), await storage.read(snapshotPath(first)));
     }
     await archive.putSeal(seal);
-    await history.keepFrom(end);
+    await history.saveSnapshotAt(end);
     this.#requireRunning();
     // Rotate the write-ahead segment. A quiet broker can use one for months, and it also contains the pruned entries.
     log.endSegment();
@@ -170,7 +170,7 @@ export class Retention {
     // segments do not overlap.
     const next = (await archive.segments()).find((begin) => begin > first) ?? Number.POSITIVE_INFINITY;
     const most = Math.min(publisher.treeSize, next, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
-    let remains: Remains | undefined;
+    let remains: PrunedSummary | undefined;
     let [end, from, to] = [first, firstDay, ''];
     this.#obstacle = undefined;
     for (; end + TILE_WIDTH <= most; end += TILE_WIDTH) {
@@ -189,8 +189,8 @@ export class Retention {
         this.#obstacle = `${hold[0]} needs the entries from ${hold[1]} on`;
         break;
       }
-      await archive.putOnce(inSegment(first, path), bundle);
-      remains ??= new Remains(publisher.pruned.current);
+      await archive.putOnce(archivePath(first, path), bundle);
+      remains ??= new PrunedSummary(publisher.pruned.current);
       for (const { entry, bytes } of entries) {
         remains.add(entry, bytes);
         if (entry.time < from) from = entry.time;
@@ -219,7 +219,7 @@ export class Retention {
     }
     for (const directory of changed) await storage.syncDirectory(directory);
     await history.removeBefore(end);
-    await log.reader.forgetPruned();
+    await log.reader.purgePruned();
     this.#swept = end;
   }
 
@@ -232,7 +232,7 @@ export class Retention {
     const old = (await storage.list(EVIDENCE)).filter((name) => /^\d/.test(name) && name < firstDay);
     if (old.length === 0) return;
     let neededDay = firstDay;
-    for await (const { entry } of allEntries(log.reader.questions(), KEPT, { oldestFirst: true })) {
+    for await (const { entry } of allEntries(log.reader.questions(), EVIDENCE_ENTRY, { oldestFirst: true })) {
       neededDay = String(entry.detail?.['file'])
         .slice(EVIDENCE.length + 1)
         .slice(0, 10);

@@ -106,7 +106,7 @@ export class TrustedKeys {
    */
   follow(note: string): KeyList | undefined {
     const list = parseKeyList(note);
-    if (!namesAny(note, this.current)) return undefined;
+    if (!hasSignatureLineFor(note, this.current)) return undefined;
     const signers = verifyNote(parseNote(note), this.current);
     const named = [list.key, ...list.retired];
     if (named.some((vkey) => parseVerifierKey(vkey).name !== signers[0]?.name))
@@ -125,7 +125,8 @@ export class TrustedKeys {
    */
   addEarlier(note: string): void {
     const { retired, treeSize } = parseKeyList(note);
-    for (const vkey of retired) if (namesAny(note, [parseVerifierKey(vkey)])) this.#limit(vkey, treeSize);
+    for (const vkey of retired)
+      if (hasSignatureLineFor(note, [parseVerifierKey(vkey)])) this.#limit(vkey, treeSize);
   }
 
   /**
@@ -140,7 +141,7 @@ export class TrustedKeys {
     const { treeSize } = parseTreeHead(parseNote(checkpoint).text);
     const known = [...[...this.#limits.keys()].map(parseVerifierKey), ...others];
     const valid = known.filter((key) => treeSize <= (this.#limits.get(formatVerifierKey(key)) ?? Infinity));
-    if (namesAny(checkpoint, known) && !namesAny(checkpoint, valid))
+    if (hasSignatureLineFor(checkpoint, known) && !hasSignatureLineFor(checkpoint, valid))
       throw new TlogError(`its key was retired before the log had ${treeSize} entries`);
     return valid;
   }
@@ -151,7 +152,7 @@ export class TrustedKeys {
 }
 
 /** True if a signature line has the name and ID of one of the keys. Does not verify the signature. @throws TlogError */
-export function namesAny(note: string, keys: readonly VerifierKey[]): boolean {
+export function hasSignatureLineFor(note: string, keys: readonly VerifierKey[]): boolean {
   return parseNote(note).signatures.some(({ name, noteKeyId }) =>
     keys.some((key) => key.name === name && equalHashes(key.noteKeyId, noteKeyId)),
   );

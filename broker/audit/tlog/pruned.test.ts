@@ -5,7 +5,7 @@ import {
   parsePruned,
   prunedBody,
   readPruned,
-  requireOnRecord,
+  verifyPruneEntry,
 } from './pruned.ts';
 
 const json = (value: unknown) => Buffer.from(JSON.stringify(value));
@@ -41,8 +41,8 @@ it("counts only with the log's own record of that very file", () => {
     operation: PRUNE_OPERATION,
     detail: { size: 256, sha256: pruned.digest },
   };
-  requireOnRecord(pruned, json(record));
-  expect(() => requireOnRecord(pruned, json({ ...record, subject: 'spiffe://a/b' }))).toThrow();
-  expect(() => requireOnRecord(parsePruned(file(256, 300, 3)), json(record))).toThrow();
-  expect(() => requireOnRecord({ ...pruned, size: 512 }, json(record))).toThrow();
+  verifyPruneEntry(pruned, json(record));
+  expect(() => verifyPruneEntry(pruned, json({ ...record, subject: 'spiffe://a/b' }))).toThrow();
+  expect(() => verifyPruneEntry(parsePruned(file(256, 300, 3)), json(record))).toThrow();
+  expect(() => verifyPruneEntry({ ...pruned, size: 512 }, json(record))).toThrow();
 });

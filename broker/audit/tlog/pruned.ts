@@ -13,7 +13,7 @@ export const PRUNE_OPERATION = 'log.prune';
 const HEADER = 'lastmile-pruned-v1';
 
 /**
- * The file's content. It is unauthenticated until `requireOnRecord` matches it to an entry that a checkpoint covers.
+ * The file's content. It is unauthenticated until `verifyPruneEntry` matches it to an entry that a checkpoint covers.
  */
 export interface Pruned {
   /** Entries before this leaf index are pruned. A multiple of 256. */
@@ -70,13 +70,16 @@ export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<
 }
 
 /** Returns the permanently retained entries of a pruned entry bundle, or undefined if the bundle is not pruned. */
-export function keptOf(pruned: Pruned | undefined, index: number): (Uint8Array | undefined)[] | undefined {
+export function retainedEntriesOf(
+  pruned: Pruned | undefined,
+  index: number,
+): (Uint8Array | undefined)[] | undefined {
   if (pruned === undefined || index * TILE_WIDTH >= pruned.size) return undefined;
   return Array.from({ length: TILE_WIDTH }, (_, i) => pruned.entries.get(index * TILE_WIDTH + i));
 }
 
 /** Reads the entry at `recordedAt` from the log's files. @throws TlogError */
-export async function recordOf({ recordedAt }: Pruned, log: PublishedLog): Promise<Uint8Array> {
+export async function readPruneEntry({ recordedAt }: Pruned, log: PublishedLog): Promise<Uint8Array> {
   const [index, width] = [Math.floor(recordedAt / TILE_WIDTH), (recordedAt % TILE_WIDTH) + 1];
   return splitBundle(await requireTile(log, { level: 'entries', index, width })).at(-1)!;
 }
@@ -85,7 +88,7 @@ export async function recordOf({ recordedAt }: Pruned, log: PublishedLog): Promi
  * @param entry the entry at `recordedAt`
  * @throws TlogError unless it is the log's own `log.prune` entry for exactly this file
  */
-export function requireOnRecord({ size, recordedAt, digest }: Pruned, entry: Uint8Array | undefined): void {
+export function verifyPruneEntry({ size, recordedAt, digest }: Pruned, entry: Uint8Array | undefined): void {
   const { subject, kind, operation, detail } = fieldsOf(entry);
   const isRecord = subject === 'lastmile' && kind === 'log' && operation === PRUNE_OPERATION;
   if (isRecord && detail?.size === size && detail.sha256 === digest) return;

@@ -6,7 +6,7 @@ import { LOG_SUBJECT, type Sequencer } from '../sequencer.ts';
 const ENTRY = { kind: 'log', operation: 'log.witnesses' } as const;
 
 /** A witness's claim that it has seen a tree that is inconsistent with this log. */
-export type Objection = {
+export type WitnessRejection = {
   /** The witness's public key, base64. Names can change, so they do not identify a witness. */
   readonly publicKey: string;
   readonly why: string;
@@ -18,7 +18,7 @@ type WitnessState = {
   /** Hex SHA-256 of the policy file. Empty if there is none. */
   readonly policy: string;
   readonly witnesses: readonly string[];
-  readonly objections: readonly Objection[];
+  readonly objections: readonly WitnessRejection[];
 };
 
 export const NO_WITNESSES: WitnessState = { policy: '', witnesses: [], objections: [] };
@@ -38,7 +38,7 @@ export class WitnessRecord {
     return new WitnessRecord(log, { ...NO_WITNESSES, ...last?.entry.detail });
   }
 
-  get objections(): readonly Objection[] {
+  get objections(): readonly WitnessRejection[] {
     return this.#last.objections;
   }
 

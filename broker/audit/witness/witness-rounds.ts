@@ -14,7 +14,7 @@ import { type Clock, sleep } from '../write/clock.ts';
 import type { Storage } from '../write/storage.ts';
 import type { WitnessPolicyFile } from './policy-file.ts';
 import { type AddCheckpoint, type Outcome, WitnessClient } from './witness-client.ts';
-import type { Objection, WitnessRecord } from './witness-record.ts';
+import type { WitnessRecord, WitnessRejection } from './witness-record.ts';
 import { WitnessedFile } from './witnessed-file.ts';
 
 /** Minimum delay between rounds, however many checkpoints workloads request. */
@@ -45,7 +45,7 @@ interface Member {
   turn: Promise<void>;
   outcome?: Outcome;
   cosigned?: { readonly treeSize: number; readonly cosignedAt: string };
-  objection: Objection | undefined;
+  objection: WitnessRejection | undefined;
 }
 
 interface Round {

@@ -9,8 +9,8 @@ import { verifyConsistency } from '../tlog/proof.ts';
 import { WITNESSED } from '../tlog/witness/cosignature.ts';
 import type { WitnessPolicy } from '../tlog/witness/policy.ts';
 import { checkWitnesses } from '../tlog/witness/quorum.ts';
+import { AtomicFileWriter } from '../write/atomic-files.ts';
 import { readIfPresent, type Storage } from '../write/storage.ts';
-import { WholeFiles } from '../write/whole-files.ts';
 
 export class WitnessedFile {
   readonly #storage: Storage;
@@ -68,7 +68,9 @@ export class WitnessedFile {
   async #write(): Promise<void> {
     const checkpoint = this.#checkpoint;
     if (checkpoint === undefined || checkpoint === this.#onDisk) return;
-    await new WholeFiles(this.#storage).write([{ path: WITNESSED, bytes: Buffer.from(checkpoint.note) }]);
+    await new AtomicFileWriter(this.#storage).write([
+      { path: WITNESSED, bytes: Buffer.from(checkpoint.note) },
+    ]);
     this.#onDisk = checkpoint;
   }
 }

@@ -2,7 +2,7 @@
 
 import { hash, randomFillSync } from 'node:crypto';
 import type { Appended, Attempt, AuditError, EntryDraft } from '../entry/entry.ts';
-import { BOUNDS, boundString, type Entry, type EntryPlace, writeEntry } from '../entry/entry-format.ts';
+import { BOUNDS, boundString, type Entry, type SequencerFields, writeEntry } from '../entry/entry-format.ts';
 import { JsonBytes } from '../entry/json-bytes.ts';
 import type { SubjectHeads } from '../tlog/heads/subject-heads.ts';
 import { MAX_ENTRY_BYTES } from '../tlog/tile.ts';
@@ -95,7 +95,7 @@ export class BatchBuilder {
     timeMs: number,
     resolve: Waiter['resolve'],
     reject: Waiter['reject'],
-    view?: EntryPlace['view'],
+    view?: SequencerFields['view'],
   ): number {
     const leaf = this.#nextLeaf;
     const subject = boundString(draft.subject, BOUNDS.subject).toWellFormed();
@@ -153,7 +153,7 @@ export class BatchBuilder {
    * Writes the entry after two bytes reserved for its length, or writes nothing on error.
    * @returns the entry's length
    */
-  #write(draft: EntryDraft, place: EntryPlace): number {
+  #write(draft: EntryDraft, place: SequencerFields): number {
     const at = this.#out.length;
     try {
       writeEntry(this.#out.skip(2), draft, place);

@@ -17,7 +17,7 @@ export interface Handle {
 }
 
 /** Writes all the bytes at `position`, or at the end of the file if it is null. */
-export async function writeWhole(
+export async function writeAllBytes(
   handle: Pick<Handle, 'write'>,
   bytes: Uint8Array,
   position: number | null,
@@ -42,7 +42,7 @@ const REASONS: Readonly<Record<string, StorageReason>> = {
 };
 
 /** Awaits `work` and converts a system error to StorageError. */
-export async function told<T>(path: string, work: Promise<T>): Promise<T> {
+export async function withStorageErrors<T>(path: string, work: Promise<T>): Promise<T> {
   try {
     return await work;
   } catch (cause) {

@@ -4,8 +4,8 @@ import { constants } from 'node:fs';
 import { type FileHandle, mkdir, open, readdir, rename, rm, stat, statfs } from 'node:fs/promises';
 import { join } from 'node:path';
 import { readBytes } from '../../common/text/read-file.ts';
-import { told, writeWhole } from './file-handle.ts';
-import { ReservingFile } from './reserving-file.ts';
+import { withStorageErrors, writeAllBytes } from './file-handle.ts';
+import { PreallocatedFile } from './preallocated-file.ts';
 import { type AppendFile, type DurableFile, type Storage, StorageError } from './storage.ts';
 
 const MAX_NOTE_FILE_BYTES = 1 << 20;
@@ -45,9 +45,9 @@ export class FileStorage implements Storage {
     if (process.platform === 'linux') {
       const { O_WRONLY, O_CREAT, O_EXCL, O_DSYNC } = constants;
       const at = this.#at(path);
-      const appends = await told(path, open(at, O_WRONLY | O_CREAT | O_EXCL | O_DSYNC, 0o600));
+      const appends = await withStorageErrors(path, open(at, O_WRONLY | O_CREAT | O_EXCL | O_DSYNC, 0o600));
       try {
-        return new ReservingFile(path, appends, await told(path, open(at, O_WRONLY)));
+        return new PreallocatedFile(path, appends, await withStorageErrors(path, open(at, O_WRONLY)));
       } catch (error) {
         await appends.close();
         throw error;
@@ -64,29 +64,29 @@ export class FileStorage implements Storage {
   }
 
   async read(path: string): Promise<Uint8Array> {
-    return await told(path, readLogFile(this.#at(path), path));
+    return await withStorageErrors(path, readLogFile(this.#at(path), path));
   }
 
   async rename(from: string, to: string): Promise<void> {
-    await told(to, rename(this.#at(from), this.#at(to)));
+    await withStorageErrors(to, rename(this.#at(from), this.#at(to)));
   }
 
   async remove(path: string): Promise<void> {
-    await told(path, rm(this.#at(path), { force: true }));
+    await withStorageErrors(path, rm(this.#at(path), { force: true }));
   }
 
   async makeDirectory(path: string): Promise<void> {
     try {
-      await told(path, mkdir(this.#at(path), 0o700));
+      await withStorageErrors(path, mkdir(this.#at(path), 0o700));
     } catch (error) {
       if (!(error instanceof StorageError && error.reason === 'exists')) throw error;
     }
   }
 
   async syncDirectory(path: string): Promise<void> {
-    const handle = await told(path, open(this.#at(path), 'r'));
+    const handle = await withStorageErrors(path, open(this.#at(path), 'r'));
     try {
-      await told(path, handle.sync());
+      await withStorageErrors(path, handle.sync());
     } finally {
       await handle.close();
     }
@@ -94,7 +94,7 @@ export class FileStorage implements Storage {
 
   async list(path: string): Promise<string[]> {
     try {
-      return await told(path, readdir(this.#at(path)));
+      return await withStorageErrors(path, readdir(this.#at(path)));
     } catch (error) {
       if (error instanceof StorageError && error.reason === 'not-found') return [];
       throw error;
@@ -103,7 +103,7 @@ export class FileStorage implements Storage {
 
   async identify(path: string): Promise<string | undefined> {
     try {
-      const { dev, ino } = await told(path, stat(this.#at(path), { bigint: true }));
+      const { dev, ino } = await withStorageErrors(path, stat(this.#at(path), { bigint: true }));
       return `${dev}:${ino}`;
     } catch (error) {
       if (error instanceof StorageError && error.reason === 'not-found') return undefined;
@@ -112,14 +112,14 @@ export class FileStorage implements Storage {
   }
 
   async freeBytes(): Promise<number> {
-    const { bavail, bsize } = await told('.', statfs(this.#root));
+    const { bavail, bsize } = await withStorageErrors('.', statfs(this.#root));
     return bavail * bsize;
   }
 
   async #create(path: string): Promise<OpenFile> {
     const { O_WRONLY, O_CREAT, O_EXCL, O_APPEND } = constants;
     const flags = O_WRONLY | O_CREAT | O_EXCL | O_APPEND;
-    return new OpenFile(await told(path, open(this.#at(path), flags, 0o600)), path);
+    return new OpenFile(await withStorageErrors(path, open(this.#at(path), flags, 0o600)), path);
   }
 
   #at(path: string): string {
@@ -137,15 +137,15 @@ class OpenFile implements AppendFile {
   }
 
   async append(bytes: Uint8Array): Promise<void> {
-    await told(this.#path, writeWhole(this.#handle, bytes, null));
+    await withStorageErrors(this.#path, writeAllBytes(this.#handle, bytes, null));
   }
 
   async sync(): Promise<void> {
     // fdatasync is enough, because it also flushes the file length.
-    await told(this.#path, this.#handle.datasync());
+    await withStorageErrors(this.#path, this.#handle.datasync());
   }
 
   async close(): Promise<void> {
-    await told(this.#path, this.#handle.close());
+    await withStorageErrors(this.#path, this.#handle.close());
   }
 }

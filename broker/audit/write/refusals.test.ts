@@ -155,7 +155,7 @@ describe('refusals', () => {
   });
 
   it('a first that could not be logged is not answered as logged, nor does it make the next a repeat', async () => {
-    await open({ giveUpMs: 20 });
+    await open({ writeTimeoutMs: 20 });
     storage.fault = ({ path }) => (path.startsWith('segments/') ? 'refuse' : undefined);
     const first = expect(log.appendRefusal(refusal())).rejects.toMatchObject({ reason: 'AUDIT_UNAVAILABLE' });
     for (let i = 0; i < 30; i++) {

@@ -18,8 +18,8 @@ interface SegmentWriterOptions {
   readonly firstGeneration: number;
   /** A new segment starts once the current one exceeds this size. */
   readonly segmentBytes: number;
-  /** `onGivingUp` is called after this long without progress. */
-  readonly giveUpMs: number;
+  /** `onStalled` is called after this long without progress. */
+  readonly writeTimeoutMs: number;
   /** Returns the entries added since the last call. */
   readonly take: () => Batch | undefined;
   /** Applies backpressure: returns a promise to await before writing, or undefined to proceed. */
@@ -30,8 +30,8 @@ interface SegmentWriterOptions {
   readonly onDurable: (batches: readonly Batch[]) => void;
   /** Called when a write fails. The writer retries until it succeeds. */
   readonly onFailure: (error: unknown) => void;
-  /** Called after `giveUpMs` without progress. The appends waiting for `pending` should be rejected. */
-  readonly onGivingUp: (pending: readonly Batch[]) => void;
+  /** Called after `writeTimeoutMs` without progress. The appends waiting for `pending` should be rejected. */
+  readonly onStalled: (pending: readonly Batch[]) => void;
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
@@ -103,7 +103,7 @@ export class SegmentWriter {
     this.#deadline?.cancel();
     this.#cancelWatchdog?.();
     // Unresponsive storage must not block shutdown.
-    await Promise.race([this.#running, sleep(this.#options.clock, this.#options.giveUpMs)]);
+    await Promise.race([this.#running, sleep(this.#options.clock, this.#options.writeTimeoutMs)]);
     const { file } = this.#current ?? {};
     this.#current = undefined;
     if (file !== undefined) await this.#release(file);
@@ -248,8 +248,8 @@ export class SegmentWriter {
   }
 
   #startWatchdog(): void {
-    this.#cancelWatchdog ??= this.#options.clock.after(this.#options.giveUpMs, () => {
-      this.#options.onGivingUp(this.#pending);
+    this.#cancelWatchdog ??= this.#options.clock.after(this.#options.writeTimeoutMs, () => {
+      this.#options.onStalled(this.#pending);
     });
   }
 }

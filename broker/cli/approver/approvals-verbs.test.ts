@@ -3,11 +3,16 @@ import { writeFileSync } from 'node:fs';
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest';
 import { petition } from '../../../test/fakes/approval-fixture.ts';
 import { CommandLine } from '../../../test/fakes/command-line.ts';
-import { type Act, actDocument, approvalId, contentProof } from '../../approvals/request/act.ts';
+import {
+  type ApprovalRequest,
+  approvalDocument,
+  approvalId,
+  contentProof,
+} from '../../approvals/request/approval-request.ts';
 import { verifyVote } from '../../approvals/signatures/vote-signature.ts';
 
 const sha256 = (text: string): string => createHash('sha256').update(text).digest('base64url');
-const ACT: Act = {
+const ACT: ApprovalRequest = {
   v: 1,
   origin: 'log.example.org/test',
   requester: petition().requester,
@@ -23,7 +28,7 @@ const ACT: Act = {
   uses: 1,
   nonce: 'AAAAAAAAAAAAAAAAAAAAAA',
 };
-const DOCUMENT = actDocument(ACT);
+const DOCUMENT = approvalDocument(ACT);
 const ID = approvalId(DOCUMENT);
 
 let shell: CommandLine;
@@ -75,7 +80,7 @@ describe('approvals', () => {
   });
 
   it.each([
-    ['another act', actDocument({ ...ACT, key: 'treasury/other' })],
+    ['another act', approvalDocument({ ...ACT, key: 'treasury/other' })],
     ['an act with something in it that is not shown', DOCUMENT.replace('{', '{"also":1,')],
     ['no act', 'null'],
   ])('show and approve stop at a broker that sends %s', async (_what, act) => {
@@ -128,7 +133,10 @@ describe('approvals', () => {
     );
     expect((await shell.run(['approvals', 'approve', ID, '--jws-key', 'key'])).code).toBe(2);
     expect((await shell.run(['approvals', 'approve', ID, '--yes'])).err).toContain('give one of');
-    const attached = actDocument({ ...ACT, content: { kind: 'attached', sha256: sha256('long'), bytes: 4 } });
+    const attached = approvalDocument({
+      ...ACT,
+      content: { kind: 'attached', sha256: sha256('long'), bytes: 4 },
+    });
     const id = approvalId(attached);
     shell.answers('Get', approval({ id, act: attached }));
     const approve = ['approvals', 'approve', id, '--yes', '--jws-key', 'key'];

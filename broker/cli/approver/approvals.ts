@@ -3,26 +3,26 @@
 import { createHash } from 'node:crypto';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Command } from 'commander';
-import { folded } from '../../../policy/names/visible.ts';
+import { wrapForTerminal } from '../../../policy/names/display-text.ts';
 import {
-  type Act,
   ActError,
+  type ApprovalRequest,
   approvalId,
   contentProof,
-  parseAct,
-  renderAct,
-  whoAsks,
-} from '../../approvals/request/act.ts';
+  describeRequester,
+  parseApprovalRequest,
+  renderApprovalRequest,
+} from '../../approvals/request/approval-request.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Approval__Output } from '../../proto/gen/lastmile/v1/Approval.ts';
 import { positiveInteger, seconds } from '../input/arguments.ts';
-import { readWhole, writeOutput } from '../input/files.ts';
+import { readFileBytes, writeOutput } from '../input/files.ts';
 import { confirm } from '../shared/confirm.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { approverSignature, type SignatureFlags } from './approver-signature.ts';
 
 interface ListFlags extends ConnectionFlags {
@@ -64,7 +64,7 @@ function addList(approvals: Command, context: CliContext): void {
     .option('--all', 'include used, rejected, withdrawn and expired requests')
     .addHelpText('after', '\nExample:\n  lastmile approvals list --as alice\n')
     .action(async (flags: ListFlags) => {
-      const { approvals: all } = await atControl(context, flags, (client) =>
+      const { approvals: all } = await withControlClient(context, flags, (client) =>
         client.approvals('List', { all: flags.all === true, limit: 0 }),
       );
       await write(context.stdout, flags.json === true ? json(all) : approvalTable(all));
@@ -87,7 +87,7 @@ function approvalTable(all: readonly Approval__Output[]): string {
         act.notAfter,
         act.operation,
         act.key,
-        whoAsks(act),
+        describeRequester(act),
       ];
     }),
   );
@@ -120,9 +120,13 @@ Example:
     )
     .action(async (id: string, flags: ShowFlags, asGiven: Command) => {
       if (flags.signingInput === true)
-        refuseGiven(asGiven, ['json'], '--signing-input prints the exact document');
+        rejectUnusedOptions(asGiven, ['json'], '--signing-input prints the exact document');
       if (flags.attachment !== undefined) {
-        refuseGiven(asGiven, ['signingInput', 'json'], '--attachment writes only the attached content');
+        rejectUnusedOptions(
+          asGiven,
+          ['signingInput', 'json'],
+          '--attachment writes only the attached content',
+        );
         const content = await fetchAttachment(context, flags, id);
         await writeOutput(context, flags.attachment, [content], 0o600);
         return;
@@ -144,9 +148,9 @@ function approvalText(approval: Approval__Output): string {
     ),
   );
   const rest = fields([
-    ['justification', folded(approval.why, LABEL_COLUMNS)],
+    ['justification', wrapForTerminal(approval.why, LABEL_COLUMNS)],
     ['state', approval.state],
-    ['why', folded(approval.reason, LABEL_COLUMNS)],
+    ['why', wrapForTerminal(approval.reason, LABEL_COLUMNS)],
     ['by', approval.closedBy],
     ['votes', `${votesOf(approval)} of ${approval.approvalsNeeded}`],
     ['uses', `${approval.used} of ${parseDocument(approval).uses}`],
@@ -155,7 +159,7 @@ function approvalText(approval: Approval__Output): string {
     ['methods', approval.methods.join(', ')],
     ['emergency', approval.emergency ? 'yes' : ''],
   ]);
-  return `${renderAct(parseDocument(approval))}\n${rest}`;
+  return `${renderApprovalRequest(parseDocument(approval))}\n${rest}`;
 }
 
 function addApprove(approvals: Command, context: CliContext): void {
@@ -188,14 +192,14 @@ Example:
     )
     .action(async (id: string, flags: ApproveFlags, asGiven: Command) => {
       if (flags.signature !== undefined)
-        refuseGiven(asGiven, ['yes'], '--signature does not prompt for confirmation');
+        rejectUnusedOptions(asGiven, ['yes'], '--signature does not prompt for confirmation');
       const approval = await get(context, flags, id);
       const act = parseDocument(approval);
       if (act.content.kind !== 'attached')
-        refuseGiven(asGiven, ['attachment'], 'the request has no attachment');
+        rejectUnusedOptions(asGiven, ['attachment'], 'the request has no attachment');
       const proof = await requireAttachment(context, id, act, flags.attachment);
       if (flags.signature === undefined) {
-        await write(context.stderr, renderAct(act));
+        await write(context.stderr, renderApprovalRequest(act));
         await confirm(context, {
           isAgreed: flags.yes === true,
           question: 'Approve exactly this?',
@@ -204,7 +208,7 @@ Example:
         });
       }
       const signature = await approverSignature(context, flags, approval.act);
-      const done = await atControl(context, flags, (client) =>
+      const done = await withControlClient(context, flags, (client) =>
         client.approvals('Approve', {
           id,
           approver: flags.approver ?? '',
@@ -226,7 +230,7 @@ Example:
 async function requireAttachment(
   context: CliContext,
   id: string,
-  { content }: Act,
+  { content }: ApprovalRequest,
   file: string | undefined,
 ): Promise<string> {
   if (content.kind !== 'attached') return '';
@@ -239,7 +243,7 @@ async function requireAttachment(
       },
     );
   }
-  const bytes = await readWhole(context, file, MAX_ATTACHMENT_BYTES);
+  const bytes = await readFileBytes(context, file, MAX_ATTACHMENT_BYTES);
   if (createHash('sha256').update(bytes).digest('base64url') !== content.sha256)
     throw new CliError(
       EXIT.unverified,
@@ -260,7 +264,7 @@ function addReject(approvals: Command, context: CliContext): void {
       '\nExample:\n  lastmile approvals reject 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as alice --reason "not our account"\n',
     )
     .action(async (id: string, flags: ConnectionFlags & { readonly reason: string }) => {
-      const { approval } = await atControl(context, flags, (client) =>
+      const { approval } = await withControlClient(context, flags, (client) =>
         client.approvals('Reject', { id, reason: flags.reason }),
       );
       await write(context.stdout, flags.json === true ? json(approval) : `rejected\n`);
@@ -276,7 +280,7 @@ function addWatch(approvals: Command, context: CliContext): void {
     .option('--count <n>', 'exit after this many lines', positiveInteger)
     .addHelpText('after', '\nExample:\n  lastmile approvals watch --as alice\n')
     .action(async (flags: ConnectionFlags & { readonly count?: number }) => {
-      await atControl(context, flags, async (client) => {
+      await withControlClient(context, flags, async (client) => {
         let left = flags.count ?? Number.POSITIVE_INFINITY;
         const print = async (all: readonly Approval__Output[]): Promise<void> => {
           for (const approval of all.slice(0, left)) {
@@ -299,7 +303,7 @@ function addWatch(approvals: Command, context: CliContext): void {
 
 function line(approval: Approval__Output): string {
   const act = parseDocument(approval);
-  const what = [act.operation, act.key, whoAsks(act)]
+  const what = [act.operation, act.key, describeRequester(act)]
     .filter((part) => part !== '')
     .map((part) => printable(part));
   return `${approval.id} ${approval.state} ${approval.approvals}/${approval.approvalsNeeded} ${what.join(' ')}\n`;
@@ -319,7 +323,7 @@ function addWait(approvals: Command, context: CliContext): void {
       '\nExample:\n  lastmile approvals wait 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments --for 15m\n',
     )
     .action(async (id: string, flags: ConnectionFlags & { readonly for?: number }) => {
-      await atControl(context, flags, async (client) => {
+      await withControlClient(context, flags, async (client) => {
         const until = performance.now() + (flags.for ?? Number.POSITIVE_INFINITY) * 1000;
         for (;;) {
           const { approval } = await client.approvals('Get', { id });
@@ -352,7 +356,9 @@ function addWithdraw(approvals: Command, context: CliContext): void {
       '\nExample:\n  lastmile approvals withdraw 1f0c5a0ec3b1d96bd2f1c7e5a4c3b2a1 --as payments\n',
     )
     .action(async (id: string, flags: ConnectionFlags) => {
-      const { approval } = await atControl(context, flags, (client) => client.approvals('Withdraw', { id }));
+      const { approval } = await withControlClient(context, flags, (client) =>
+        client.approvals('Withdraw', { id }),
+      );
       await write(context.stdout, flags.json === true ? json(approval) : 'withdrawn\n');
     });
   withConnection(command, context);
@@ -371,7 +377,7 @@ function addAcceptState(approvals: Command, context: CliContext): void {
       '\nExample:\n  lastmile approvals accept-state --reason "state restored from a backup after a disk failure, INC-12"\n',
     )
     .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
-      const done = await atControl(context, flags, (client) =>
+      const done = await withControlClient(context, flags, (client) =>
         client.approvals('AcceptState', { reason: flags.reason }),
       );
       const text = `approvals resumed; ${done.voided} open requests are void and must be submitted again\n`;
@@ -381,7 +387,7 @@ function addAcceptState(approvals: Command, context: CliContext): void {
 }
 
 async function get(context: CliContext, flags: ConnectionFlags, id: string): Promise<Approval__Output> {
-  const { approval } = await atControl(context, flags, (client) => client.approvals('Get', { id }));
+  const { approval } = await withControlClient(context, flags, (client) => client.approvals('Get', { id }));
   return verifiedApproval(id, approval);
 }
 
@@ -400,7 +406,9 @@ async function fetchAttachment(context: CliContext, flags: ConnectionFlags, id: 
   const { content: expected } = parseDocument(await get(context, flags, id));
   if (expected.kind !== 'attached')
     throw new CliError(EXIT.usage, 'the request has no attachment: its content is inline');
-  const { content } = await atControl(context, flags, (client) => client.approvals('GetAttachment', { id }));
+  const { content } = await withControlClient(context, flags, (client) =>
+    client.approvals('GetAttachment', { id }),
+  );
   if (createHash('sha256').update(content).digest('base64url') !== expected.sha256)
     throw new CliError(
       EXIT.unverified,
@@ -410,9 +418,9 @@ async function fetchAttachment(context: CliContext, flags: ConnectionFlags, id: 
 }
 
 /** @throws CliError if the document cannot be parsed, because an approver must see all of it before signing */
-function parseDocument(approval: Approval__Output): Act {
+function parseDocument(approval: Approval__Output): ApprovalRequest {
   try {
-    return parseAct(approval.act);
+    return parseApprovalRequest(approval.act);
   } catch (error) {
     if (!(error instanceof ActError)) throw error;
     throw new CliError(

@@ -3,7 +3,7 @@
 import { spawn } from 'node:child_process';
 import { createPrivateKey, type KeyObject, sign } from 'node:crypto';
 import { resolve } from 'node:path';
-import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/request/act.ts';
+import { JWS_TYPE, SSHSIG_NAMESPACE } from '../../approvals/request/approval-request.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { readTextFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';

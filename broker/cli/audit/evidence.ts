@@ -4,7 +4,7 @@ import { hash, X509Certificate } from 'node:crypto';
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { writeOutput } from '../input/files.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
@@ -19,7 +19,7 @@ export function addAuditEvidence(audit: Command, context: CliContext): void {
     .option('--out <file>', 'write the exact bytes of the evidence to this file')
     .addHelpText('after', '\nExample:\n  lastmile audit evidence "$DIGEST"\n')
     .action(async (digest: string, flags: ConnectionFlags & { readonly out?: string }) => {
-      const { kind, content, leafIndex, workload } = await atControl(context, flags, (client) =>
+      const { kind, content, leafIndex, workload } = await withControlClient(context, flags, (client) =>
         client.audit('GetEvidence', { digest }),
       );
       if (hash('sha256', content) !== digest)

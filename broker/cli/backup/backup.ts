@@ -3,12 +3,12 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import type { BackupReport } from '../../server/backup/reports.ts';
-import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { readVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { tasks } from '../local/tasks.ts';
-import { atControl, type ConnectionFlags, jsonOption, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, jsonOption, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 /** Long enough to snapshot several gigabytes of state. */
 const SNAPSHOT_SECONDS = 600;
@@ -43,13 +43,13 @@ export function addBackup(program: Command, context: CliContext): void {
         asGiven: Command,
       ) => {
         if (flags.stopped === true)
-          refuseGiven(
+          rejectUnusedOptions(
             asGiven,
             ['as', 'target', 'control', 'brokerId', 'certificate', 'privateKey', 'trustBundle'],
             '--stopped does not contact a broker',
           );
         const snapshot = async () => {
-          const { file, log } = await atControl(context, flags, (client) =>
+          const { file, log } = await withControlClient(context, flags, (client) =>
             client.admin('SnapshotState', {}),
           );
           return { file, leafIndex: log?.leafIndex ?? 0 };
@@ -79,7 +79,7 @@ export function addBackup(program: Command, context: CliContext): void {
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile backup verify sunday.backup\n')
     .action(async (directory: string, flags: { readonly verifierKey: string[]; readonly json?: boolean }) => {
-      const keys = await givenVerifierKeys(context, flags.verifierKey);
+      const keys = await readVerifierKeys(context, flags.verifierKey);
       const report = await tasks.verifyBackup(resolve(context.cwd, directory), keys);
       const text = fields([
         ...rowsOf(directory, report),

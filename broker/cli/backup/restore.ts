@@ -4,12 +4,12 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { RestoreReport } from '../../server/backup/reports.ts';
-import { givenVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
+import { readVerifierKeys, verifierKeyOption } from '../input/verifier-key.ts';
 import { tasks } from '../local/tasks.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 interface Flags {
   readonly reason: string;
@@ -54,9 +54,9 @@ export function addRestore(program: Command, context: CliContext): void {
     )
     .action(async (backup: string, flags: Flags, asGiven: Command) => {
       if (flags.config !== undefined)
-        refuseGiven(asGiven, ['instance'], '--config already selects the instance');
+        rejectUnusedOptions(asGiven, ['instance'], '--config already selects the instance');
       if (flags.keepLog === true)
-        refuseGiven(
+        rejectUnusedOptions(
           asGiven,
           ['entries', 'log', 'state'],
           '--keep-log recovers everything from the existing log',
@@ -66,7 +66,7 @@ export function addRestore(program: Command, context: CliContext): void {
         configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
         backup: resolve(context.cwd, backup),
         reason: flags.reason,
-        verifierKeys: await givenVerifierKeys(context, flags.verifierKey),
+        verifierKeys: await readVerifierKeys(context, flags.verifierKey),
         keepLog: flags.keepLog === true,
         state: at(flags.state),
         log: at(flags.log),

@@ -5,15 +5,15 @@ import { join, relative } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { startProcess } from '../../../hsm-adapters/processes/start-process.ts';
-import { visible } from '../../../policy/names/visible.ts';
+import { escapeHidden } from '../../../policy/names/display-text.ts';
 import { GatewayError } from '../../api/gateway/parent/listening-sockets.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT, hasInstance } from '../../server/dev/instance.ts';
-import { signalled } from '../../server/process/signalled.ts';
+import { waitForStopSignal } from '../../server/process/signals.ts';
 import { type Service, startService } from '../../server/serve.ts';
-import { makeDevelopmentInstance, warningsOnly } from './development.ts';
-import { settlePorts } from './own-ports.ts';
+import { createDevelopmentInstance, warningsOnly } from './development.ts';
+import { assignFreePorts } from './free-ports.ts';
 
 interface DemoOptions {
   /** An absolute path. */
@@ -28,16 +28,16 @@ interface DemoOptions {
  *
  * @throws CliError if a demo step fails
  */
-export async function demonstrate(
+export async function runDemo(
   options: DemoOptions,
   stdout: NodeJS.WritableStream,
   onResult?: (result: object) => void,
 ): Promise<void> {
   const log = warningsOnly();
   const { directory } = options;
-  const shown = visible(relative(process.cwd(), directory)) || '.';
+  const shown = escapeHidden(relative(process.cwd(), directory)) || '.';
   // Install the handlers now, so that a signal during startup gives the same message as a later one.
-  const stopped = signalled(['SIGTERM', 'SIGINT', 'SIGHUP']);
+  const stopped = waitForStopSignal(['SIGTERM', 'SIGINT', 'SIGHUP']);
   let isStopped = false;
   void stopped.then(() => {
     isStopped = true;
@@ -46,7 +46,7 @@ export async function demonstrate(
     stdout.write(
       `Creating a development instance in ${shown}: certificates, two SoftHSM2 tokens, keys on both\n`,
     );
-    await makeDevelopmentInstance(
+    await createDevelopmentInstance(
       { directory, workloadsPort: DEFAULT_WORKLOADS_PORT, controlPort: DEFAULT_CONTROL_PORT },
       log,
     );
@@ -109,7 +109,7 @@ async function startOnFreePorts(
   stdout: NodeJS.WritableStream,
 ): Promise<Service> {
   for (let attempt = 1; ; attempt++) {
-    for (const { from, to } of await settlePorts(configPath))
+    for (const { from, to } of await assignFreePorts(configPath))
       stdout.write(`${from} is in use by another program: changed it to ${to} in lastmile.yaml\n`);
     try {
       return await startService(configPath, log);

@@ -18,7 +18,7 @@ interface DevelopmentOptions {
 }
 
 /** Creates the configuration, the certificates and two SoftHSM2 tokens, with the demo keys on both. */
-export async function makeDevelopmentInstance(
+export async function createDevelopmentInstance(
   options: DevelopmentOptions,
   log: Log = warningsOnly(),
 ): Promise<void> {

@@ -6,21 +6,21 @@ import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
 import { findProfile, PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { suggestProfile } from '../../../hsm-adapters/profiles/suggest.ts';
 import type { Inventory, InventoryToken } from '../../../hsm-adapters/protocol/doctor-frames.ts';
-import { obstaclesTo } from '../../../hsm-adapters/supervisor/token-files.ts';
+import { findAccessProblems } from '../../../hsm-adapters/supervisor/token-files.ts';
 import { initialiseToken } from '../../../hsm-adapters/supervisor/token-init.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { DoctorExamination, DoctorOptions, DoctorReport, DoctorToken } from '../shared/doctor-report.ts';
-import { findingsOf, INITIALISE, LET_IN, recommendation } from './doctor-advice.ts';
-import { carryOut, examineAndRemove } from './doctor-part.ts';
-import { asWhom, likelyProfile, type Patient, patientOf } from './patient.ts';
+import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
+import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
+import { type DoctorTarget, describeModuleUser, likelyProfile, resolveDoctorTarget } from './target.ts';
 
 /**
  * Tests a module without loading it into this process. Each phase runs in a child process with the isolation of a token
  * worker. The child is killed when it finishes or exceeds the hang limit.
  */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
-  const target = await patientOf(options);
+  const target = await resolveDoctorTarget(options);
   const given = target.profile;
   if (given !== undefined && findProfile(given) === undefined)
     throw new CliError(
@@ -41,7 +41,7 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
       : await examineToken(target, options, profile, token, target.pin);
   return {
     module: target.module,
-    user: asWhom(target.user),
+    user: describeModuleUser(target.user),
     closed,
     profile: {
       name: profile.name,
@@ -62,18 +62,21 @@ export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
     silentSlots: inventory.silentSlots,
     examined,
     recommended:
-      token === undefined ? undefined : recommendation(target, profile, token, inventory, examined),
+      token === undefined ? undefined : recommendedConfig(target, profile, token, inventory, examined),
     findings: findingsOf(profile, inventory, closed, examined),
   };
 }
 
 /** Describes the paths that the module's user cannot read. The module may treat them as empty, or fail. */
-async function unreadablePaths(target: Patient, profile: string): Promise<readonly string[]> {
-  const obstacles = await obstaclesTo({ ...target, profile }, target.user);
+async function unreadablePaths(target: DoctorTarget, profile: string): Promise<readonly string[]> {
+  const obstacles = await findAccessProblems({ ...target, profile }, target.user);
   return obstacles.filter(({ is }) => is === 'closed').map(({ says }) => says);
 }
 
-async function initialise(target: Patient, { label, soPinFile }: NonNullable<DoctorOptions['initialise']>) {
+async function initialise(
+  target: DoctorTarget,
+  { label, soPinFile }: NonNullable<DoctorOptions['initialise']>,
+) {
   const { module, directory, environment, user, pin } = target;
   if (target.label !== label)
     throw new CliError(
@@ -86,37 +89,37 @@ async function initialise(target: Patient, { label, soPinFile }: NonNullable<Doc
     await initialiseToken({ module, directory, environment, user, label, soPinFile, pinFile: pin.path });
   } catch (cause) {
     const said = messageOf(cause);
-    const obstacles = await obstaclesTo({ ...target, profile: likelyProfile(target) }, user, 'write');
+    const obstacles = await findAccessProblems({ ...target, profile: likelyProfile(target) }, user, 'write');
     const why = obstacles.map(({ says }) => says);
     throw new CliError(EXIT.failed, [said, ...why].join('; '), { cause });
   }
 }
 
-async function takeInventory(target: Patient, options: DoctorOptions): Promise<Inventory> {
+async function takeInventory(target: DoctorTarget, options: DoctorOptions): Promise<Inventory> {
   const variable =
     target.profile === undefined ? 'NSS_LIB_PARAMS' : findProfile(target.profile)?.libraryParameters;
   const libraryParameters = variable === undefined ? undefined : target.environment[variable];
-  const { findings, end, detail } = await carryOut(target, options, {
+  const { findings, end, detail } = await runDoctorPhase(target, options, {
     part: 'inventory',
     module: target.module,
     libraryParameters,
   });
   const inventory = findings.find((finding) => finding.kind === 'inventory')?.inventory;
   if (inventory !== undefined) return inventory;
-  const obstacles = await obstaclesTo({ ...target, profile: likelyProfile(target) }, target.user);
+  const obstacles = await findAccessProblems({ ...target, profile: likelyProfile(target) }, target.user);
   const why = [
     `${end === 'failed' ? '' : `the module ${end}, `}${detail}`,
     ...obstacles.map(({ says }) => says),
   ];
   throw new CliError(EXIT.failed, `${target.module}: ${why.join('; ')}`, {
     advice: obstacles.some(({ is }) => is === 'closed')
-      ? LET_IN
+      ? FILE_ACCESS_HINT
       : 'check the path, --env and --directory, and that the worker’s user can read the module’s files',
   });
 }
 
 async function examineToken(
-  target: Patient,
+  target: DoctorTarget,
   options: DoctorOptions,
   profile: Profile,
   token: InventoryToken,
@@ -124,7 +127,7 @@ async function examineToken(
 ): Promise<DoctorExamination> {
   if (pin.kind !== 'file')
     throw new CliError(EXIT.usage, 'doctor can read a PIN only from a file: use --pin-file without --config');
-  const { findings, end, detail, left } = await examineAndRemove(target, options, {
+  const { findings, end, detail, left } = await examineAndCleanUp(target, options, {
     part: 'examination',
     module: target.module,
     profile: profile.name,
@@ -167,7 +170,7 @@ function isUnexpected(profile: Profile, algorithm: Algorithm, works: boolean): b
 }
 
 function chosenToken(
-  target: Patient,
+  target: DoctorTarget,
   { tokens }: Inventory,
   closed: readonly string[],
 ): InventoryToken | undefined {
@@ -186,11 +189,11 @@ function chosenToken(
     .join('; ');
   const found = `${matches.length === 0 ? 'no token matches' : `${matches.length} tokens match`}; available tokens: ${candidates || 'none'}`;
   if (matches.length === 0 && closed.length > 0)
-    throw new CliError(EXIT.failed, [found, ...closed].join('; '), { advice: LET_IN });
+    throw new CliError(EXIT.failed, [found, ...closed].join('; '), { advice: FILE_ACCESS_HINT });
   throw new CliError(EXIT.usage, found, {
     advice:
       initialisedTokens.length === 0 && tokens.length > 0
-        ? INITIALISE
+        ? INITIALISE_HINT
         : 'select one with --label or --serial',
   });
 }

@@ -2,8 +2,8 @@
 
 import { dirname, join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
-import { installPin, type Platform, refuseOddPaths } from './platform.ts';
-import type { ProductionTexts } from './production-files.ts';
+import { installPin, type Platform, requireSafePaths } from './platform.ts';
+import type { ProductionSettings } from './templates.ts';
 
 interface ContainerOptions {
   readonly image: string;
@@ -15,7 +15,7 @@ interface ContainerOptions {
 /** @throws InitError (`PLACE_UNUSABLE`) */
 export function containerPlatform(
   directory: string,
-  texts: ProductionTexts,
+  texts: ProductionSettings,
   run: ContainerOptions,
 ): Platform {
   const { data, certificate, key, trustBundle } = texts;
@@ -24,7 +24,7 @@ export function containerPlatform(
     .filter((file) => !file.startsWith(`${directory}/`))
     .map(dirname);
   const mounted = [...new Set([directory, ...elsewhere])];
-  refuseOddPaths([...mounted, data, run.pinFile]);
+  requireSafePaths([...mounted, data, run.pinFile]);
   const shared = mounted.find((path) => dirname(path) === '/');
   if (shared !== undefined)
     throw new InitError(

@@ -7,7 +7,7 @@ import { parse } from 'yaml';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseConfig } from '../../server/config/config.ts';
 import type { ProductionOptions } from './init-production.ts';
-import { makeProductionConfiguration } from './init-production.ts';
+import { createProductionConfiguration } from './init-production.ts';
 
 let directory: string;
 beforeEach(() => {
@@ -16,7 +16,7 @@ beforeEach(() => {
 afterEach(() => rmSync(directory, { recursive: true }));
 
 const make = (options: Partial<ProductionOptions> = {}): Promise<string> =>
-  makeProductionConfiguration({
+  createProductionConfiguration({
     platform: undefined,
     directory,
     administrator: 'spiffe://example.org/human/alice',

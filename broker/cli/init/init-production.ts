@@ -9,9 +9,9 @@ import { InitError } from '../../server/dev/init-error.ts';
 import { containerPlatform } from './container.ts';
 import { kubernetesPlatform, POD } from './kubernetes.ts';
 import type { Platform } from './platform.ts';
-import { writeProductionFiles } from './production.ts';
-import { type ProductionTexts, productionYaml } from './production-files.ts';
 import { systemdPlatform } from './systemd.ts';
+import { type ProductionSettings, productionYaml } from './templates.ts';
+import { writeProductionFiles } from './write-files.ts';
 
 /** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
 export interface ProductionOptions {
@@ -56,7 +56,7 @@ const CONTAINER_ADDRESSES = {
  * @throws InitError if an option is invalid or a file already exists
  * @throws ConfigError if the generated lastmile.yaml is invalid
  */
-export async function makeProductionConfiguration(options: ProductionOptions): Promise<string> {
+export async function createProductionConfiguration(options: ProductionOptions): Promise<string> {
   const { directory, administrator, pinFile, label, serial } = options;
   const [, trustDomain] = /^spiffe:\/\/([^/]+)\/./.exec(administrator) ?? [];
   if (trustDomain === undefined)
@@ -109,8 +109,8 @@ export async function makeProductionConfiguration(options: ProductionOptions): P
 /** Adapts the configuration values to the chosen platform, and returns that platform's extra files and steps. */
 function adaptToPlatform(
   { platform: wanted, directory, pinFile: givenPinFile }: ProductionOptions,
-  plain: ProductionTexts,
-): { readonly texts: ProductionTexts; readonly platform?: Platform } {
+  plain: ProductionSettings,
+): { readonly texts: ProductionSettings; readonly platform?: Platform } {
   const shipped = (path: string): string => join(treeRoot(), 'deploy', path);
   switch (wanted?.name) {
     case undefined:

@@ -3,7 +3,7 @@
 import { readdirSync, readFileSync } from 'node:fs';
 import { isIPv6 } from 'node:net';
 import { join } from 'node:path';
-import { type Platform, refuseOddPaths } from './platform.ts';
+import { type Platform, requireSafePaths } from './platform.ts';
 
 /** Names and paths that must match the pod in deploy/kubernetes/base. */
 export const POD = {
@@ -25,7 +25,7 @@ interface Overlay {
 
 /** @throws InitError (`PLACE_UNUSABLE`) */
 export function kubernetesPlatform(directory: string, { base, image, hsms }: Overlay): Platform {
-  refuseOddPaths([directory]);
+  requireSafePaths([directory]);
   const kubectl = `kubectl --namespace ${POD.namespace}`;
   const apply = `kubectl apply --kustomize ${directory}`;
   const copied = readdirSync(base).map(

@@ -22,7 +22,7 @@ export interface Platform {
  *
  * @throws InitError (`PLACE_UNUSABLE`)
  */
-export function refuseOddPaths(paths: readonly string[]): void {
+export function requireSafePaths(paths: readonly string[]): void {
   const odd = paths.find((path) => !/^[\w/.+@-]+$/.test(path));
   if (odd !== undefined)
     throw new InitError(

@@ -1,9 +1,9 @@
 import { expect, test } from 'vitest';
-import type { ProductionTexts } from './production-files.ts';
 import { systemdPlatform } from './systemd.ts';
+import type { ProductionSettings } from './templates.ts';
 
 const addresses = { workloads: '0.0.0.0:7443', control: '127.0.0.1:7444' };
-const TEXTS: ProductionTexts = {
+const TEXTS: ProductionSettings = {
   administrator: 'spiffe://example.org/human/alice',
   trustDomain: 'example.org',
   brokerId: 'spiffe://example.org/lastmile/broker',
@@ -22,7 +22,7 @@ const TEXTS: ProductionTexts = {
   },
 };
 
-function settingsOf(changes: Partial<ProductionTexts>): readonly string[] {
+function settingsOf(changes: Partial<ProductionSettings>): readonly string[] {
   const { files } = systemdPlatform('/etc/keys', { ...TEXTS, ...changes }, '/opt/lastmile.service');
   return files['systemd/instance.conf']!.match(/^\w+=.*$/gm) ?? [];
 }
@@ -42,7 +42,7 @@ test('with a PIN in a file it has no credential, without which the unit would no
   );
 });
 
-test.each<Partial<ProductionTexts>>([
+test.each<Partial<ProductionSettings>>([
   { key: '/tmp/spire-agent/key.pem' },
   { data: '/root/data' },
   { token: { ...TEXTS.token, environment: { CONF: '/home/hsm/client.conf' } } },

@@ -2,8 +2,8 @@
 
 import { join } from 'node:path';
 import { InitError } from '../../server/dev/init-error.ts';
-import { encryptPin, installPin, type Platform, refuseOddPaths } from './platform.ts';
-import type { ProductionTexts } from './production-files.ts';
+import { encryptPin, installPin, type Platform, requireSafePaths } from './platform.ts';
+import type { ProductionSettings } from './templates.ts';
 
 /** Paths that `ProtectHome=` and `PrivateTmp=` hide from the service. */
 const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
@@ -12,11 +12,11 @@ const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
  * @param unit the path of lastmile.service in this build
  * @throws InitError (`PLACE_UNUSABLE`)
  */
-export function systemdPlatform(directory: string, texts: ProductionTexts, unit: string): Platform {
+export function systemdPlatform(directory: string, texts: ProductionSettings, unit: string): Platform {
   const { data, certificate, key, trustBundle, token } = texts;
   const { pin } = token;
   const source = 'file' in pin ? pin.file : join(directory, 'credentials', pin.credential);
-  refuseOddPaths([directory, data, source]);
+  requireSafePaths([directory, data, source]);
   const read = [certificate, key, trustBundle, token.module, ...Object.values(token.environment)];
   const hidden = [directory, data, source, ...read].find((path) => HIDDEN.test(path));
   if (hidden !== undefined)

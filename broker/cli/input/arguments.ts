@@ -28,7 +28,7 @@ export function collect(value: string, previous: readonly string[]): string[] {
 }
 
 /** Returns `{version}`, or `{}` if no version is given. The client's types do not accept an explicit undefined. */
-export function pinned(version: number | undefined): { version?: number } {
+export function optionalVersion(version: number | undefined): { version?: number } {
   return version === undefined ? {} : { version };
 }
 

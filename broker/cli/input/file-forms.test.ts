@@ -15,11 +15,11 @@ import { createTestPki } from '../../../test/fakes/pki.ts';
 import { textForms } from '../../../test/fakes/text-forms.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { readManifest } from '../../server/backup/manifest.ts';
-import { readSought } from '../audit/find/sought.ts';
+import { readSearchItems } from '../audit/find/search-items.ts';
 import { certificatesIn } from '../audit/review/certificate-files.ts';
 import { writeOutput } from './files.ts';
-import { givenVerifierKeys } from './verifier-key.ts';
-import { givenTrust } from './witness-policy.ts';
+import { readVerifierKeys } from './verifier-key.ts';
+import { readTrustOptions } from './witness-policy.ts';
 
 let shell: CommandLine;
 let context = {};
@@ -57,10 +57,13 @@ function saved(content) {
 const der = (text) => new X509Certificate(text).raw;
 const run = (line) => shell.run(line.split(' '));
 const signatures = async (content) =>
-  (await readSought(context, { signature: [saved(content)] })).map(({ output }) => output);
+  (await readSearchItems(context, { signature: [saved(content)] })).map(({ output }) => output);
 const [ONE, TWO] = [hash('sha256', '1'), hash('sha256', '2')];
 const digests = async (content) =>
-  (await readSought(context, { digests: [saved(content)] })).map(({ name, artifact }) => [name, ...artifact]);
+  (await readSearchItems(context, { digests: [saved(content)] })).map(({ name, artifact }) => [
+    name,
+    ...artifact,
+  ]);
 
 async function revoked(content) {
   shell.answers('RevokeCertificates', {});
@@ -110,9 +113,9 @@ describe.each(textForms('\n').map(([name], i) => [name, (text) => textForms(text
         `"${verifierKey}"\n`,
         `{"verifierKeys":["${verifierKey}"]}\n`,
       ])
-        expect(await givenVerifierKeys(context, [`@${saved(form(text))}`])).toEqual([verifierKey]);
+        expect(await readVerifierKeys(context, [`@${saved(form(text))}`])).toEqual([verifierKey]);
       const witnessPolicy = saved(form(`log ${verifierKey}\nquorum none\n`));
-      expect((await givenTrust(context, { verifierKey: [], witnessPolicy })).verifierKeys).toEqual([
+      expect((await readTrustOptions(context, { verifierKey: [], witnessPolicy })).verifierKeys).toEqual([
         verifierKey,
       ]);
     });

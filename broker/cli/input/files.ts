@@ -37,7 +37,7 @@ export async function* readChunks(context: CliContext, file: string): AsyncGener
  * Reads the exact bytes of a file, such as a signature.
  * @throws CliError with exit code 2
  */
-export async function readWhole(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
+export async function readFileBytes(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
   try {
     return await readBytes(resolve(context.cwd, file), maxBytes);
   } catch (cause) {
@@ -52,7 +52,7 @@ export async function readWhole(context: CliContext, file: string, maxBytes: num
  * @throws CliError or InputFileError, both with exit code 2
  */
 export async function readTextFile(context: CliContext, file: string, maxBytes: number): Promise<string> {
-  return decodeText(await readWhole(context, file, maxBytes), `\`${file}\``);
+  return decodeText(await readFileBytes(context, file, maxBytes), `\`${file}\``);
 }
 
 /**
@@ -60,7 +60,7 @@ export async function readTextFile(context: CliContext, file: string, maxBytes: 
  * @throws CliError with exit code 2
  */
 export function readInput(context: CliContext, file: string | undefined, maxBytes: number): Promise<Buffer> {
-  if (file !== undefined && file !== '-') return readWhole(context, file, maxBytes);
+  if (file !== undefined && file !== '-') return readFileBytes(context, file, maxBytes);
   return readAtMost(openInput(context, file), maxBytes, `standard input is larger than ${maxBytes} bytes`);
 }
 
@@ -201,7 +201,7 @@ interface HeaderReplacement {
  * it; that process's change is kept
  * @throws any error from `look` or `make`
  */
-export async function rewriteBeginning(
+export async function replaceFileHeader(
   path: string,
   look: (file: FileHandle) => Promise<HeaderReplacement | undefined>,
 ): Promise<boolean> {
@@ -253,7 +253,7 @@ type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
  * Matches the temporary files created beside an output file. They omit its name, which may already be at the length
  * limit.
  */
-export const UNFINISHED: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
+export const TEMPORARY_FILE_NAME: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
 
 /** Creates a file beside `path`, and removes it afterwards unless `use` has renamed it. */
 async function withTemporary<T>(

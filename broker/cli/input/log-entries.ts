@@ -20,14 +20,14 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { InputFileError } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
-import { isUnsigned } from './verifier-key.ts';
+import { isLogKeyFailure } from './verifier-key.ts';
 
 /** An audit log that can be read sequentially, through a broker or from a directory. */
 interface ReadableEntries extends PublishedLog {
   /** Returns the number of published entries. */
   treeSize(): Promise<number>;
   /** The hint to print if a file is missing. The remaining files cannot show why it is missing. */
-  readonly ifMissing: string;
+  readonly missingFileHint: string;
 }
 
 const ABSENT: ReadonlySet<string> = new Set(['REQUEST_INVALID', 'AUDIT_INCONSISTENT']);
@@ -36,7 +36,7 @@ const ABSENT: ReadonlySet<string> = new Set(['REQUEST_INVALID', 'AUDIT_INCONSIST
  * Reads the log through a broker. A file counts as absent if the broker never had it (`REQUEST_INVALID`) or has lost it
  * (`AUDIT_INCONSISTENT`).
  */
-export function publishedBy(client: ControlClient): ReadableEntries {
+export function logFromBroker(client: ControlClient): ReadableEntries {
   return {
     read: async (path) => {
       try {
@@ -46,14 +46,15 @@ export function publishedBy(client: ControlClient): ReadableEntries {
         throw error;
       }
     },
-    ifMissing: 'the broker has lost files that it published: preserve all files, and call the security team',
+    missingFileHint:
+      'the broker has lost files that it published: preserve all files, and call the security team',
     // Request a fresh checkpoint, which makes the broker publish all entries so far.
     treeSize: async () => {
       try {
         return sizeOf((await client.audit('GetCheckpoint', { fresh: true })).checkpoint);
       } catch (error) {
         // The broker publishes the entries even if the log's key cannot sign, so fall back to the tree head.
-        if (!isUnsigned(error)) throw error;
+        if (!isLogKeyFailure(error)) throw error;
         const { content } = await client.audit('ReadTile', { path: 'treehead' });
         return parseTreeHead(Buffer.from(content).toString()).treeSize;
       }
@@ -75,7 +76,7 @@ async function readInPieces(client: ControlClient, path: string): Promise<Uint8A
 }
 
 /** Reads the log from a copy or from a broker's directory, without verifying it. `audit verify` does that. */
-export function publishedIn(context: CliContext, directory: string): ReadableEntries {
+export function logFromDirectory(context: CliContext, directory: string): ReadableEntries {
   const root = resolve(context.cwd, directory);
   const unlessAbsent = async <T>(path: string, reading: Promise<T>): Promise<T | undefined> => {
     try {
@@ -90,7 +91,7 @@ export function publishedIn(context: CliContext, directory: string): ReadableEnt
   const read: ReadPublished = (path) => unlessAbsent(path, readLogFile(join(root, path), path));
   return {
     read,
-    ifMissing:
+    missingFileHint:
       "copy checkpoint and treehead first and tile/ after them, then try again; if the broker's own log lacks it too, preserve all files and call the security team",
     list: async (path) => (await unlessAbsent(path, readdir(join(root, path)))) ?? [],
     treeSize: async () => {
@@ -122,15 +123,15 @@ export async function* entriesSince(log: ReadableEntries, since: string): AsyncG
   try {
     yield* readSince(log, since);
   } catch (error) {
-    throw readingFailure(error, log);
+    throw toLogReadError(error, log);
   }
 }
 
 /** Converts an error for missing or invalid log data to a `CliError`. Returns other errors unchanged. */
-export function readingFailure(error: unknown, log: Pick<ReadableEntries, 'ifMissing'>): unknown {
+export function toLogReadError(error: unknown, log: Pick<ReadableEntries, 'missingFileHint'>): unknown {
   if (error instanceof MissingError)
     return new CliError(EXIT.incomplete, `the log: ${error.message}`, {
-      advice: log.ifMissing,
+      advice: log.missingFileHint,
       cause: error,
     });
   return error instanceof TlogError

@@ -8,7 +8,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { collect } from './arguments.ts';
 import { readTextFile } from './files.ts';
-import { givenVerifierKeys } from './verifier-key.ts';
+import { readVerifierKeys } from './verifier-key.ts';
 
 const MAX_LIST_BYTES = 1024 * 1024;
 
@@ -30,11 +30,11 @@ export function originsKeyOption(): Option {
 }
 
 /** @throws CliError with exit code 2 if only one of the two options is given, or 4 if the list does not verify */
-export async function givenOrigins(
+export async function readOriginsOption(
   context: CliContext,
   flags: OriginsFlags,
 ): Promise<(OriginList & { readonly note: string }) | undefined> {
-  const keys = await givenVerifierKeys(context, flags.originsKey);
+  const keys = await readVerifierKeys(context, flags.originsKey);
   if (flags.origins === undefined && keys === undefined) return undefined;
   if (flags.origins === undefined || keys === undefined)
     throw new CliError(EXIT.usage, '--origins and --origins-key must be given together');

@@ -12,14 +12,14 @@ import {
 import { PolicyError } from '../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
-import { readWhole } from './files.ts';
+import { readFileBytes } from './files.ts';
 
 /**
  * Reads and compiles a policy file.
  * @throws CliError listing every error in the policy
  */
 export async function policyOf(context: CliContext, file: string): Promise<PolicySet> {
-  const { loaded, hash } = loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file });
+  const { loaded, hash } = loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file });
   return compileLoadedPolicy(loaded, hash);
 }
 

@@ -45,18 +45,18 @@ export async function newestCheckpoint(client: ControlClient): Promise<GetCheckp
   try {
     return await client.audit('GetCheckpoint', { fresh: true });
   } catch (error) {
-    if (!isUnsigned(error)) throw error;
+    if (!isLogKeyFailure(error)) throw error;
     return await client.audit('GetCheckpoint', {});
   }
 }
 
 /** True if a call failed only because the log's key could not sign. */
-export function isUnsigned(error: unknown): boolean {
+export function isLogKeyFailure(error: unknown): boolean {
   return error instanceof LastmileError && error.metadata.key_of === 'log';
 }
 
 /** Returns the verifier keys that the broker reports. */
-export function namedVerifierKeys({
+export function reportedVerifierKeys({
   verifierKey,
   verifierKeys,
 }: Pick<GetCheckpointResponse__Output, 'verifierKey' | 'verifierKeys'>): readonly string[] {
@@ -70,7 +70,7 @@ export function namedVerifierKeys({
  * @returns undefined if none was given
  * @throws CliError with exit code 2 for an invalid key
  */
-export async function givenVerifierKeys(
+export async function readVerifierKeys(
   context: CliContext,
   given: readonly string[],
 ): Promise<readonly string[] | undefined> {

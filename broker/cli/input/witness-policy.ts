@@ -10,7 +10,7 @@ import {
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readTextFile } from './files.ts';
-import { givenVerifierKeys } from './verifier-key.ts';
+import { readVerifierKeys } from './verifier-key.ts';
 
 export interface TrustFlags {
   readonly verifierKey: readonly string[];
@@ -34,8 +34,8 @@ export function witnessPolicyOption(): Option {
  * Reads `--verifier-key` and `--witness-policy`.
  * @throws CliError with exit code 2
  */
-export async function givenTrust(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
-  const verifierKeys = await givenVerifierKeys(context, flags.verifierKey);
+export async function readTrustOptions(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
+  const verifierKeys = await readVerifierKeys(context, flags.verifierKey);
   if (flags.witnessPolicy === undefined) return { verifierKeys, witnessPolicy: undefined };
   const text = await readTextFile(context, flags.witnessPolicy, MAX_WITNESS_POLICY_BYTES);
   try {

@@ -4,7 +4,7 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import type { Rotation__Output } from '../../proto/gen/lastmile/v1/Rotation.ts';
 import { delay } from '../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, write } from '../shared/output.ts';
 
@@ -41,7 +41,9 @@ export function addAuditRotateKey(audit: Command, context: CliContext): void {
         noWait: !wait,
         ...(overlap === undefined ? {} : { overlapSeconds: overlap }),
       };
-      const answer = await atControl(context, flags, (client) => client.admin('RotateLogKey', request));
+      const answer = await withControlClient(context, flags, (client) =>
+        client.admin('RotateLogKey', request),
+      );
       const text = fields([
         ...progress(answer.rotation!),
         ...answer.verifierKeys.map((key) => ['active key', key] as const),

@@ -11,13 +11,13 @@ import type { RevokeCertificatesResponse__Output } from '../../proto/gen/lastmil
 import { MAX_REVOKED, REASON_CODES } from '../../proto/revocation.ts';
 import { collect, count, positiveInteger } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
-import { readWhole } from '../input/files.ts';
-import { moment } from '../input/moment.ts';
+import { readFileBytes } from '../input/files.ts';
+import { timeOrAgo } from '../input/time.ts';
 import { confirm } from '../shared/confirm.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, table, write } from '../shared/output.ts';
-import { versionOfKey } from './key-lifecycle.ts';
+import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
 interface SelectionFlags extends ConnectionFlags {
   readonly workload?: string;
@@ -55,7 +55,7 @@ function withSelectionOptions(command: Command): Command {
     .option(
       '--since <time>',
       'select certificates issued since this time: RFC 3339, or an age such as 2h',
-      moment,
+      timeOrAgo,
     );
 }
 
@@ -63,7 +63,8 @@ function selectionOf({ workload, credential, issuer, since }: SelectionFlags) {
   // An empty value usually comes from an unset shell variable. Ignoring it would widen the selection.
   if ([workload, credential, issuer].includes(''))
     throw new CliError(EXIT.usage, '--workload, --credential and --issuer must not be empty');
-  const key = issuer !== undefined && /[@#]/.test(issuer) ? versionOfKey(issuer) : { key: issuer ?? '' };
+  const key =
+    issuer !== undefined && /[@#]/.test(issuer) ? parseKeyVersionArgument(issuer) : { key: issuer ?? '' };
   return { workload: workload ?? '', credential: credential ?? '', since: since ?? '', ...key };
 }
 
@@ -77,7 +78,9 @@ function addList(certificates: Command, context: CliContext): void {
     .action(async (flags: SelectionFlags & { revoked?: boolean; limit: number; before?: number }) => {
       const { revoked = false, limit, before = 0 } = flags;
       const request = { selection: selectionOf(flags), revoked, limit, before };
-      const page = await atControl(context, flags, (client) => client.admin('ListCertificates', request));
+      const page = await withControlClient(context, flags, (client) =>
+        client.admin('ListCertificates', request),
+      );
       const more =
         page.continueBefore === 0 ? '' : `; for the next page, add --before ${page.continueBefore}`;
       const text = `${tableOf(page.certificates)}${page.certificates.length} of ${page.total}${more}\n`;
@@ -118,7 +121,7 @@ function addRevoke(certificates: Command, context: CliContext): void {
         ...chunks(flags.serial, MAX_REVOKED.serials).map((serials) => ({ ...common, serials })),
         ...chunks(ders, MAX_REVOKED.certificates).map((some) => ({ ...common, certificates: some })),
       ];
-      const outcome = await atControl(context, flags, async (client) => {
+      const outcome = await withControlClient(context, flags, async (client) => {
         if (named.length > 0) return revokeAll(client, named);
         const revoked =
           dryRun || flags.yes === true ? 0 : (await revokeAll(client, [{ ...common, dryRun: true }])).revoked;
@@ -211,7 +214,7 @@ function tableOf(certificates: readonly IssuedCertificate__Output[]): string {
 
 /** Returns the certificates in a file, except the CA certificates of their chain. Reports each skipped block. */
 async function certificatesToRevoke(context: CliContext, file: string): Promise<Uint8Array[]> {
-  const items = derItems(await readWhole(context, file, MAX_FILE_BYTES), file);
+  const items = derItems(await readFileBytes(context, file, MAX_FILE_BYTES), file);
   const none = `${printable(file)} is not a PEM or DER certificate`;
   const blocks = items.map(({ label, der }) => {
     try {

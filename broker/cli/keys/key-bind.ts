@@ -1,11 +1,11 @@
 /** Defines `lastmile keys bind`, which registers replicas that a vendor's tool restored to a token. */
 
 import type { Command } from 'commander';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { printable } from '../shared/output.ts';
-import { versionOfKey } from './key-lifecycle.ts';
+import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
 interface BindFlags extends ConnectionFlags {
   readonly token: string;
@@ -26,9 +26,9 @@ export function addKeyBind(keys: Command, context: CliContext): void {
       "\nExample:\n  lastmile keys bind payments/data@1 --token b --reason 'restored from the backup'\n",
     )
     .action(async (ids: readonly string[], { token, reason, ...flags }: BindFlags) => {
-      const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
-      await atControl(context, flags, (client) =>
-        eachOf(
+      const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           [...wanted.keys()],

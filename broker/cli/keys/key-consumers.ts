@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { KeyConsumer__Output } from '../../proto/gen/lastmile/v1/KeyConsumer.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, table, write } from '../shared/output.ts';
 
@@ -15,7 +15,9 @@ export function addKeyConsumers(keys: Command, context: CliContext): void {
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys consumers payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
-      const answer = await atControl(context, flags, (client) => client.admin('ListKeyConsumers', { key }));
+      const answer = await withControlClient(context, flags, (client) =>
+        client.admin('ListKeyConsumers', { key }),
+      );
       const { consumers, nextVersion, hasOthers } = answer;
       if (flags.json === true) {
         await write(context.stdout, json(answer));

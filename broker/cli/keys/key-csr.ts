@@ -4,11 +4,11 @@
 
 import type { Command } from 'commander';
 import { writeOutput } from '../input/files.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { printable } from '../shared/output.ts';
-import { versionOfKey } from './key-lifecycle.ts';
+import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
 export function addKeyCsr(keys: Command, context: CliContext): void {
   const csr = keys
@@ -23,9 +23,11 @@ export function addKeyCsr(keys: Command, context: CliContext): void {
     .option('--out-dir <directory>', 'output directory; files have names such as payments+ca@2.csr', '.')
     .addHelpText('after', '\nExample:\n  lastmile keys csr payments/ca\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly outDir: string }) => {
-      const wanted = new Map(ids.map((id) => [id, /[@#]/.test(id) ? versionOfKey(id) : { key: id }]));
-      await atControl(context, flags, (client) =>
-        eachOf(
+      const wanted = new Map(
+        ids.map((id) => [id, /[@#]/.test(id) ? parseKeyVersionArgument(id) : { key: id }]),
+      );
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           [...wanted.keys()],

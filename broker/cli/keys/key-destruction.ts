@@ -6,11 +6,11 @@ import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { positiveInteger } from '../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { json, printable, table, write } from '../shared/output.ts';
-import { versionOfKey } from './key-lifecycle.ts';
+import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
 interface DestroyFlags extends ConnectionFlags {
   readonly reason: string;
@@ -34,8 +34,10 @@ function addOutstanding(keys: Command, context: CliContext): void {
       '\nAn audit log with many millions of entries takes more than 5 seconds to scan. Raise --timeout, up to limits.max_deadline in lastmile.yaml.\n\nExample:\n  lastmile keys outstanding payments/data@1\n',
     )
     .action(async (id: string, flags: ConnectionFlags) => {
-      const wanted = versionOfKey(id);
-      const found = await atControl(context, flags, (client) => client.admin('GetOutstanding', wanted));
+      const wanted = parseKeyVersionArgument(id);
+      const found = await withControlClient(context, flags, (client) =>
+        client.admin('GetOutstanding', wanted),
+      );
       if (flags.json === true) {
         await write(context.stdout, json(found));
         return;
@@ -70,11 +72,11 @@ function addDestroy(keys: Command, context: CliContext): void {
     )
     .action(async (ids: readonly string[], flags: DestroyFlags) => {
       const { reason, abandon = 0 } = flags;
-      const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
+      const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
       if (abandon > 0 && wanted.size > 1)
         throw new CliError(EXIT.usage, '--abandon applies to a single key version: specify only one');
-      await atControl(context, flags, (client) =>
-        eachOf(
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           [...wanted.keys()],

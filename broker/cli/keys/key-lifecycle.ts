@@ -7,11 +7,11 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { AdminMethod } from '../../proto/methods.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { json, printable, write } from '../shared/output.ts';
-import { usesOf, usesText } from './key-uses.ts';
+import { fetchKeyUses, usesText } from './key-uses.ts';
 import { type NextAlgorithmFlags, withNextAlgorithm } from './next-algorithm.ts';
 
 interface StateCommand {
@@ -101,13 +101,13 @@ function addUses(keys: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile keys uses payments/jwt@1 --since 30d\n')
     .action(async (ids: readonly string[], flags: ConnectionFlags & { readonly since?: string }) => {
       const gaps: Gap[] = [];
-      await atControl(context, flags, (client) =>
-        eachOf(
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           ids,
           async (id) => {
-            const uses = await usesOf(client, versionOfKey(id), flags.since);
+            const uses = await fetchKeyUses(client, parseKeyVersionArgument(id), flags.since);
             gaps.push(...uses.gaps);
             return uses;
           },
@@ -141,7 +141,7 @@ function addPrepare(keys: Command, context: CliContext): void {
           NextAlgorithmFlags & { readonly token: readonly string[]; readonly reason: string },
       ) => {
         const { reason, algorithm, verifiersChecked, overruleWorkloads } = flags;
-        const { version, log } = await atControl(context, flags, (client) =>
+        const { version, log } = await withControlClient(context, flags, (client) =>
           client.admin('PrepareKeyVersion', {
             key,
             tokens: [...flags.token],
@@ -184,9 +184,9 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
     .addHelpText('after', `\nExample:\n  lastmile keys ${name} ${verb.example}\n`)
     .action(async (ids: readonly string[], flags: StateFlags) => {
       const stillDecrypt = flags.stillDecrypt === true;
-      const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
-      await atControl(context, flags, (client) =>
-        eachOf(
+      const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           [...wanted.keys()],
@@ -201,7 +201,7 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
           name === 'compromise'
             ? {
                 name: 'uses',
-                ask: (_outcome, id) => usesOf(client, wanted.get(id)!, flags.since),
+                ask: (_outcome, id) => fetchKeyUses(client, wanted.get(id)!, flags.since),
                 textOf: usesText,
                 later: (id) => lastmile`keys uses ${id}`,
               }
@@ -215,7 +215,7 @@ function addStateCommand(keys: Command, context: CliContext, name: string, verb:
 }
 
 /** Parses `payments/jwt@2`, and also `payments/jwt#2`, the form that the audit log and `keys list` use. */
-export function versionOfKey(text: string): { readonly key: string; readonly version: number } {
+export function parseKeyVersionArgument(text: string): { readonly key: string; readonly version: number } {
   const [, key, version] = /^([\w./-]+)[@#]([1-9]\d{0,8})$/.exec(text) ?? [];
   if (key === undefined)
     throw new CliError(EXIT.usage, `${printable(text)}: include the version, as in payments/jwt@2`);

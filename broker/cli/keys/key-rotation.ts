@@ -4,9 +4,9 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Rotation__Output } from '../../proto/gen/lastmile/v1/Rotation.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { type RotationFlags, rotationSettings, withRotationOptions } from './rotation-options.ts';
 
@@ -37,8 +37,8 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     )
     .action(async (names: readonly string[], flags: RotateFlags) => {
       const settings = { ...rotationSettings(flags), reason: flags.reason };
-      await atControl(context, flags, (client) =>
-        eachOf(
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           names,
@@ -56,7 +56,9 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     .description('List rotations in progress and what each is waiting for.')
     .addHelpText('after', '\nExample:\n  lastmile keys rotation list\n')
     .action(async (flags: ConnectionFlags) => {
-      const { rotations } = await atControl(context, flags, (client) => client.admin('ListRotations', {}));
+      const { rotations } = await withControlClient(context, flags, (client) =>
+        client.admin('ListRotations', {}),
+      );
       const rows = rotations.map((one) => [one.key, one.version, one.step, one.dueAt, waitsFor(one), one.by]);
       const text = table(['KEY', 'NEXT VERSION', 'NEXT STEP', 'DUE', 'WAITING FOR', 'STARTED BY'], rows);
       await write(context.stdout, flags.json === true ? json(rotations) : text);
@@ -68,7 +70,9 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys rotation show payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
-      const { rotations } = await atControl(context, flags, (client) => client.admin('ListRotations', {}));
+      const { rotations } = await withControlClient(context, flags, (client) =>
+        client.admin('ListRotations', {}),
+      );
       const one = rotations.find((candidate) => candidate.key === key);
       if (one === undefined)
         throw new CliError(EXIT.failed, `${printable(key)} has no rotation in progress`, {
@@ -94,8 +98,8 @@ export function addKeyRotation(keys: Command, context: CliContext): void {
         `\nExample:\n  lastmile keys rotation ${name} payments/jwt --reason 'ticket 4711'\n`,
       )
       .action(async (names: readonly string[], { reason, ...flags }: RotateFlags) => {
-        await atControl(context, flags, (client) =>
-          eachOf(
+        await withControlClient(context, flags, (client) =>
+          applyToEach(
             context,
             flags.json === true,
             names,

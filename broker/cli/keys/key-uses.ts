@@ -2,12 +2,12 @@
 
 import { InvalidArgumentError } from 'commander';
 import { type Gap, gapsIn } from '../../audit/query/completeness.ts';
-import type { LogStart } from '../../audit/query/questions.ts';
+import type { LogStart } from '../../audit/query/queries.ts';
 import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { UseTotal__Output } from '../../proto/gen/lastmile/v1/UseTotal.ts';
-import { moment } from '../input/moment.ts';
+import { timeOrAgo } from '../input/time.ts';
 import { printable, table } from '../shared/output.ts';
 
 interface Uses {
@@ -28,7 +28,7 @@ interface Uses {
  * @param typedSince the raw value of `--since`. It is parsed this late so that a typo cannot stop `keys compromise`
  * from disabling the key.
  */
-export async function usesOf(
+export async function fetchKeyUses(
   client: ControlClient,
   of: Pick<Uses, 'key' | 'version'>,
   typedSince: string | undefined,
@@ -65,7 +65,7 @@ export async function usesOf(
 
 function parseSince(text: string): string {
   try {
-    return moment(text);
+    return timeOrAgo(text);
   } catch (cause) {
     if (!(cause instanceof InvalidArgumentError)) throw cause;
     throw new CliError(EXIT.usage, `--since: ${cause.message}`, { cause });

@@ -3,7 +3,7 @@
 import type { Command } from 'commander';
 import type { WatchedKey, WatchedVersion } from '../../client/client.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printable, write } from '../shared/output.ts';
 
@@ -29,7 +29,7 @@ export function addKeyWatch(keys: Command, context: CliContext): void {
     .option('--count <n>', 'exit after this many lines', positiveInteger)
     .addHelpText('after', '\nExample:\n  lastmile keys watch payments/jwt --as payments\n')
     .action(async (names: readonly string[], flags: WatchFlags) => {
-      await asWorkload(context, flags, async (client) => {
+      await withWorkloadClient(context, flags, async (client) => {
         let left = flags.count ?? Number.POSITIVE_INFINITY;
         let known: ReadonlyMap<string, WatchedKey> | undefined;
         for await (const { keys: now, leftOff } of client.watchKeys({

@@ -7,11 +7,16 @@ import type { ImportKeyRequest } from '../../proto/gen/lastmile/v1/ImportKeyRequ
 import type { KeyVersion__Output } from '../../proto/gen/lastmile/v1/KeyVersion.ts';
 import type { Replica__Output } from '../../proto/gen/lastmile/v1/Replica.ts';
 import { collect, positiveInteger } from '../input/arguments.ts';
-import { readTextFile, readWhole } from '../input/files.ts';
-import { asWorkload, atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { readFileBytes, readTextFile } from '../input/files.ts';
+import {
+  type ConnectionFlags,
+  withConnection,
+  withControlClient,
+  withWorkloadClient,
+} from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { addKeyBind } from './key-bind.ts';
 import { addKeyConsumers } from './key-consumers.ts';
 import { addKeyCsr } from './key-csr.ts';
@@ -72,7 +77,7 @@ function addList(keys: Command, context: CliContext): void {
     .description('List all keys and their versions. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile keys list\n')
     .action(async (flags: ConnectionFlags) => {
-      const { keys: versions } = await atControl(context, flags, (client) =>
+      const { keys: versions } = await withControlClient(context, flags, (client) =>
         client.admin('ListKeyVersions', {}),
       );
       await write(context.stdout, flags.json === true ? json(versions) : keyTable(versions));
@@ -88,7 +93,7 @@ function addMine(keys: Command, context: CliContext): void {
     .description('List the keys that a workload may use, with the allowed operations. For workloads.')
     .addHelpText('after', '\nExample:\n  lastmile keys mine --as payments\n')
     .action(async (flags: ConnectionFlags) => {
-      const usable = await asWorkload(context, flags, (client) => client.listKeys());
+      const usable = await withWorkloadClient(context, flags, (client) => client.listKeys());
       const rows = usable.map((k) => [
         k.key,
         k.activeVersion,
@@ -109,7 +114,9 @@ function addShow(keys: Command, context: CliContext): void {
     .argument('<key>', 'key name')
     .addHelpText('after', '\nExample:\n  lastmile keys show payments/jwt\n')
     .action(async (key: string, flags: ConnectionFlags) => {
-      const { versions } = await atControl(context, flags, (client) => client.admin('GetKey', { key }));
+      const { versions } = await withControlClient(context, flags, (client) =>
+        client.admin('GetKey', { key }),
+      );
       await write(context.stdout, flags.json === true ? json(versions) : versions.map(keyText).join('\n'));
     });
   withConnection(command, context);
@@ -156,7 +163,7 @@ function addCreate(keys: Command, context: CliContext): void {
       '\nExample:\n  lastmile keys create orders/receipts --purpose sign --algorithm ES256\n',
     )
     .action(async (key: string, flags: CreateFlags) => {
-      const { versions, log } = await atControl(context, flags, (client) =>
+      const { versions, log } = await withControlClient(context, flags, (client) =>
         client.admin('CreateKey', {
           key,
           purpose: flags.purpose,
@@ -223,7 +230,7 @@ function addImport(keys: Command, context: CliContext): void {
     )
     .action(async (key: string, flags: ImportFlags, asGiven: Command) => {
       const source = await importSource(context, flags, asGiven);
-      const { version, log } = await atControl(context, flags, (client) =>
+      const { version, log } = await withControlClient(context, flags, (client) =>
         client.admin('ImportKey', {
           key,
           purpose: flags.purpose,
@@ -264,7 +271,7 @@ function addTakeOff(keys: Command, context: CliContext): void {
       '\nExample:\n  lastmile keys take-off 91aa03c4f6b27e58 --reason "HSM 2 returned to its maker, ticket 4711"\n',
     )
     .action(async (serial: string, flags: TakeOffFlags) => {
-      const { takenOff, kept, log } = await atControl(context, flags, (client) =>
+      const { takenOff, kept, log } = await withControlClient(context, flags, (client) =>
         client.admin('TakeOffReplicas', {
           tokenSerial: serial,
           keys: [...flags.key],
@@ -296,18 +303,18 @@ async function importSource(
   const publicKeyPem =
     flags.publicKey === undefined ? '' : await readTextFile(context, flags.publicKey, MAX_WRAPPED_BYTES);
   if (wrapped === undefined) {
-    refuseGiven(
+    rejectUnusedOptions(
       asGiven,
       ['unwrappingKey', 'mechanism'],
       'an object that is already on the token is not unwrapped',
     );
     return { ...(ckaId === undefined ? { label: label! } : { ckaId }), narrow, publicKeyPem };
   }
-  refuseGiven(asGiven, ['narrow'], 'an unwrapped key gets only the usages that its purpose needs');
+  rejectUnusedOptions(asGiven, ['narrow'], 'an unwrapped key gets only the usages that its purpose needs');
   if (unwrappingKey === undefined || mechanism === undefined) {
     throw new CliError(EXIT.usage, '--wrapped needs --unwrapping-key and --mechanism');
   }
-  const blob = await readWhole(context, wrapped, MAX_WRAPPED_BYTES);
+  const blob = await readFileBytes(context, wrapped, MAX_WRAPPED_BYTES);
   return { wrapped: { blob, unwrappingKey, mechanism, publicKeyPem } };
 }
 

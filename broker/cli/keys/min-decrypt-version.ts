@@ -6,11 +6,11 @@
 import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { printable, table } from '../shared/output.ts';
-import { versionOfKey } from './key-lifecycle.ts';
+import { parseKeyVersionArgument } from './key-lifecycle.ts';
 
 export function addMinDecryptVersion(keys: Command, context: CliContext): void {
   const command = keys
@@ -33,10 +33,10 @@ export function addMinDecryptVersion(keys: Command, context: CliContext): void {
         ids: readonly string[],
         flags: ConnectionFlags & { readonly reason: string; readonly lower?: boolean },
       ) => {
-        const wanted = new Map(ids.map((id) => [id, versionOfKey(id)]));
+        const wanted = new Map(ids.map((id) => [id, parseKeyVersionArgument(id)]));
         const method = flags.lower === true ? 'LowerMinDecryptVersion' : 'RaiseMinDecryptVersion';
-        await atControl(context, flags, (client) =>
-          eachOf(
+        await withControlClient(context, flags, (client) =>
+          applyToEach(
             context,
             flags.json === true,
             [...wanted.keys()],

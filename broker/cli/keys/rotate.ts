@@ -7,10 +7,10 @@ import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { RotationPlan__Output } from '../../proto/gen/lastmile/v1/RotationPlan.ts';
 import { positiveInteger } from '../input/arguments.ts';
-import { parseTime } from '../input/moment.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { parseTime } from '../input/time.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { json, write } from '../shared/output.ts';
 import { forecastText, planLine, planText } from './plan-text.ts';
 import { type RotationFlags, rotationSettings, withRotationOptions } from './rotation-options.ts';
@@ -61,7 +61,7 @@ export function addRotate(program: Command, context: CliContext): void {
     )
     .action(async (selectors: string[], flags: Flags) => {
       const settings = settingsOf(selectors, flags);
-      const { forecast } = await atControl(context, flags, (client) =>
+      const { forecast } = await withControlClient(context, flags, (client) =>
         client.admin('PlanRotations', { settings }),
       );
       await print(flags, forecast, forecastText(forecast!, flags));
@@ -78,7 +78,9 @@ export function addRotate(program: Command, context: CliContext): void {
     )
     .action(async (selectors: string[], flags: Flags) => {
       const request = { settings: settingsOf(selectors, flags), reason: flags.reason };
-      const started = await atControl(context, flags, (client) => client.admin('StartRotationPlan', request));
+      const started = await withControlClient(context, flags, (client) =>
+        client.admin('StartRotationPlan', request),
+      );
       const { plan, forecast, notBegun } = started;
       await print(
         flags,
@@ -102,7 +104,7 @@ export function addRotate(program: Command, context: CliContext): void {
     .option('--all', 'list every key instead of truncating long lists')
     .addHelpText('after', '\nExample:\n  lastmile rotate status\n')
     .action(async (which: readonly string[], flags: Flags) => {
-      const plans = await atControl(context, flags, async (client) => {
+      const plans = await withControlClient(context, flags, async (client) => {
         const found: RotationPlan__Output[] = [];
         for (const plan of findPlans((await client.admin('ListRotationPlans', {})).plans, which)) {
           const isShort = which.length === 0 && plan.open === 0;
@@ -127,11 +129,11 @@ export function addRotate(program: Command, context: CliContext): void {
       .requiredOption('--reason <text>', 'reason to record in the audit log')
       .addHelpText('after', `\nExample:\n  lastmile rotate ${name} token=b --reason 'ticket 4711'\n`)
       .action((which: readonly string[], { reason, ...flags }: Flags) =>
-        atControl(context, flags, async (client) => {
+        withControlClient(context, flags, async (client) => {
           const ids = findPlans((await client.admin('ListRotationPlans', {})).plans, which).map(
             ({ id }) => id,
           );
-          await eachOf(
+          await applyToEach(
             context,
             flags.json === true,
             ids,

@@ -11,12 +11,12 @@ import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../identity/jwt/jw
 import { readServerCertificate } from '../../identity/x509/server-certificate.ts';
 import { ConfigError, issueAt, type LastmileConfig, loadConfig } from '../../server/config/config.ts';
 import { readPolicyFile } from '../../server/policy/history.ts';
-import { TlsInForce } from '../../server/reload/tls-in-force.ts';
+import { TlsReloader } from '../../server/reload/tls-reloader.ts';
 
 /** @throws ConfigError, TlsError */
 export async function checkConfig(file: string): Promise<{ sha256: string; warnings: readonly string[] }> {
   const config = loadConfig(file);
-  const tls = await TlsInForce.open({ config, isOffline: true, log: () => undefined });
+  const tls = await TlsReloader.open({ config, isOffline: true, log: () => undefined });
   const warnings = [...tls.warnings(), ...config.tokens.flatMap(missingFilesOf)];
   const checked = new Set(tls.files().map(({ place }) => place.key));
   const issues: SourceIssue[] = [];
@@ -73,7 +73,7 @@ async function checkFile({ kind, key, path }: Place, config: LastmileConfig): Pr
     case 'webhook-credential':
       return (await readText(path)).trim() === '' ? [`${path} is empty`] : [];
     default:
-      // Read by `loadConfig` or `TlsInForce`, read only by a token worker, or not an input file.
+      // Read by `loadConfig` or `TlsReloader`, read only by a token worker, or not an input file.
       return [];
   }
 }

@@ -14,7 +14,7 @@ interface AddFlags {
   readonly json?: boolean;
 }
 
-export function addClientVerbs(program: Command, context: CliContext): void {
+export function addClientCommands(program: Command, context: CliContext): void {
   const client = program
     .command('client')
     .description(

@@ -7,17 +7,17 @@ import type { Command } from 'commander';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ConfigurationChange__Output } from '../../proto/gen/lastmile/v1/ConfigurationChange.ts';
-import { readWhole } from '../input/files.ts';
+import { readFileBytes } from '../input/files.ts';
 import {
-  atControl,
   type ConnectionFlags,
   instanceOption,
   jsonOption,
   withConnection,
+  withControlClient,
 } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { tasks } from './tasks.ts';
 
 const MAX_CONFIG_BYTES = 1 << 20;
@@ -41,7 +41,7 @@ export function addConfig(program: Command, context: CliContext): void {
         flags: Pick<ConnectionFlags, 'instance' | 'json'>,
         asGiven: Command,
       ) => {
-        if (given !== undefined) refuseGiven(asGiven, ['instance'], 'a file was specified');
+        if (given !== undefined) rejectUnusedOptions(asGiven, ['instance'], 'a file was specified');
         const file = resolve(context.cwd, given ?? `${flags.instance}/lastmile.yaml`);
         const { sha256, warnings } = await tasks.checkConfig(file);
         const text = `${fields([
@@ -60,8 +60,10 @@ export function addConfig(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile config diff\n')
     .action(async (file: string | undefined, flags: ConnectionFlags) => {
       const request =
-        file === undefined ? {} : { file, content: await readWhole(context, file, MAX_CONFIG_BYTES) };
-      const answer = await atControl(context, flags, (client) => client.admin('DiffConfiguration', request));
+        file === undefined ? {} : { file, content: await readFileBytes(context, file, MAX_CONFIG_BYTES) };
+      const answer = await withControlClient(context, flags, (client) =>
+        client.admin('DiffConfiguration', request),
+      );
       await write(
         context.stdout,
         flags.json === true ? json(answer) : changeTable(answer.changes) || 'No difference.\n',
@@ -80,7 +82,9 @@ export function addConfig(program: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile config reload\n')
     .action(async (flags: ConnectionFlags) => {
-      const answer = await atControl(context, flags, (client) => client.admin('ReloadConfiguration', {}));
+      const answer = await withControlClient(context, flags, (client) =>
+        client.admin('ReloadConfiguration', {}),
+      );
       const text = fields([
         ['active', answer.sha256],
         ['since', answer.since],

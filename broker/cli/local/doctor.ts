@@ -84,7 +84,7 @@ Examples:
         serial: flags.serial,
         pinFile: at(flags.pinFile),
         directory: at(flags.directory) ?? context.cwd,
-        environment: environmentOf(flags.env),
+        environment: parseEnvOptions(flags.env),
         config:
           flags.config === undefined || flags.token === undefined
             ? undefined
@@ -125,7 +125,7 @@ Examples:
  *
  * @throws CliError with exit code 2 if a value is not `NAME=value`
  */
-export function environmentOf(pairs: readonly string[]): Record<string, string> {
+export function parseEnvOptions(pairs: readonly string[]): Record<string, string> {
   const environment: Record<string, string> = {};
   for (const pair of pairs) {
     const [, name, value] = /^([A-Za-z_][A-Za-z0-9_]*)=([\s\S]*)$/.exec(pair) ?? [];

@@ -8,9 +8,9 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ProductionOptions } from '../init/init-production.ts';
 import { collect, port } from '../input/arguments.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
-import { environmentOf } from './doctor.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
+import { parseEnvOptions } from './doctor.ts';
 import { tasks } from './tasks.ts';
 
 export interface ProductionFlags {
@@ -98,7 +98,7 @@ export function withProduction(command: Command): Command {
 }
 
 export function refuseProductionOptions(asGiven: Command): void {
-  refuseGiven(
+  rejectUnusedOptions(
     asGiven,
     OPTIONS.map((option) => option.attributeName()),
     '--production is required, because a development instance generates its own settings',
@@ -107,10 +107,11 @@ export function refuseProductionOptions(asGiven: Command): void {
 
 function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions['platform'] {
   const { for: name, image, metricsPort } = flags;
-  if (name !== 'kubernetes') refuseGiven(asGiven, ['hsm'], 'only --for kubernetes writes a network policy');
+  if (name !== 'kubernetes')
+    rejectUnusedOptions(asGiven, ['hsm'], 'only --for kubernetes writes a network policy');
   if (name === undefined || name === 'systemd') {
-    refuseGiven(asGiven, ['image'], 'only --for container and --for kubernetes run an image');
-    if (name === undefined) refuseGiven(asGiven, ['metricsPort'], 'it requires --for');
+    rejectUnusedOptions(asGiven, ['image'], 'only --for container and --for kubernetes run an image');
+    if (name === undefined) rejectUnusedOptions(asGiven, ['metricsPort'], 'it requires --for');
     return name === undefined ? undefined : { name, metricsPort };
   }
   if (image === undefined || !IMAGE.test(image))
@@ -119,7 +120,7 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
       `--for ${name} needs --image, such as registry.example.org/lastmile-hsm:1: a Lastmile image that includes the PKCS#11 module`,
     );
   if (name === 'container') return { name, image, metricsPort };
-  refuseGiven(
+  rejectUnusedOptions(
     asGiven,
     ['pinFile', 'certificate', 'privateKey', 'listen', 'data', 'workloadsPort', 'controlPort', 'metricsPort'],
     'the pod has fixed paths and ports, and gets its X.509-SVID from the Workload API',
@@ -161,7 +162,7 @@ export async function initProduction(
     label: flags.label,
     serial: flags.serial,
     pinFile: maybeAt(flags.pinFile),
-    environment: environmentOf(flags.env),
+    environment: parseEnvOptions(flags.env),
   });
   await write(
     context.stdout,

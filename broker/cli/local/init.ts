@@ -6,8 +6,8 @@ import { lastmileLine, shellWord } from '../../common/command-hint.ts';
 import { port } from '../input/arguments.ts';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, printable, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import {
   initProduction,
   type ProductionFlags,
@@ -50,7 +50,8 @@ export function addInit(program: Command, context: CliContext): void {
       '\nExamples:\n  lastmile init --directory .lastmile\n  lastmile init --production --administrator spiffe://example.org/human/alice --module /opt/hsm/lib/libpkcs11.so --label payments --for systemd\n',
     )
     .action(async (flags: Flags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseGiven(asGiven, ['instance'], '--directory takes precedence');
+      if (flags.directory !== undefined)
+        rejectUnusedOptions(asGiven, ['instance'], '--directory takes precedence');
       if (flags.production === true) {
         const isNamed = asGiven.getOptionValueSource('instance') === 'cli';
         return initProduction(context, asGiven, flags.directory ?? (isNamed ? flags.instance : undefined));

@@ -4,7 +4,7 @@ import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { instanceOption, jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 import { tasks } from './tasks.ts';
 
 interface Flags {
@@ -21,7 +21,7 @@ export function addServe(program: Command, context: CliContext): void {
     .addOption(jsonOption())
     .addHelpText('after', '\nExample:\n  lastmile serve --config /etc/lastmile/lastmile.yaml\n')
     .action((flags: Flags, asGiven: Command) => {
-      if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config takes precedence');
+      if (flags.config !== undefined) rejectUnusedOptions(asGiven, ['instance'], '--config takes precedence');
       return tasks.serve(
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')

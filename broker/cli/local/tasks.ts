@@ -21,10 +21,10 @@ function lazy<Args extends unknown[], Result>(
       const exitCode = cause instanceof Error ? EXIT_CODES.get(cause.name) : undefined;
       if (exitCode === undefined) throw cause;
       const { message, reason } = cause as Error & { readonly reason?: unknown };
-      const { INCONSISTENT_LOG } = await import('../shared/failure.ts');
+      const { INCONSISTENT_LOG_HINT } = await import('../shared/failure.ts');
       throw new CliError(exitCode, message, {
         cause,
-        ...(reason === 'AUDIT_INCONSISTENT' ? { advice: INCONSISTENT_LOG } : {}),
+        ...(reason === 'AUDIT_INCONSISTENT' ? { advice: INCONSISTENT_LOG_HINT } : {}),
       });
     }
   };
@@ -34,9 +34,11 @@ const backups = async () => (await import('../../server/backup/backups.ts')).BAC
 
 export const tasks = {
   serve: lazy(async () => (await import('../../server/serve.ts')).serve),
-  init: lazy(async () => (await import('../demo/development.ts')).makeDevelopmentInstance),
-  initProduction: lazy(async () => (await import('../init/init-production.ts')).makeProductionConfiguration),
-  demo: lazy(async () => (await import('../demo/demo.ts')).demonstrate),
+  init: lazy(async () => (await import('../demo/development.ts')).createDevelopmentInstance),
+  initProduction: lazy(
+    async () => (await import('../init/init-production.ts')).createProductionConfiguration,
+  ),
+  demo: lazy(async () => (await import('../demo/demo.ts')).runDemo),
   doctor: lazy(async () => (await import('../doctor/doctor.ts')).diagnose),
   addClient: lazy(async () => (await import('../../server/dev/client-files.ts')).addClientTo),
   checkConfig: lazy(async () => (await import('./check-config.ts')).checkConfig),
@@ -45,6 +47,6 @@ export const tasks = {
   createBackup: lazy(async () => (await backups()).create),
   verifyBackup: lazy(async () => (await backups()).verify),
   restore: lazy(async () => (await backups()).restore),
-  memberKey: lazy(async () => (await import('../../server/cluster/member-key.ts')).memberKey),
-  leaveCluster: lazy(async () => (await import('../../server/backup/leaving.ts')).leaveCluster),
+  memberKey: lazy(async () => (await import('../../server/cluster/member-key.ts')).ensureMemberKey),
+  leaveCluster: lazy(async () => (await import('../../server/backup/leave-cluster.ts')).leaveCluster),
 };

@@ -7,7 +7,7 @@ import { isRetryable, LastmileError } from '../../client/transport/errors.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { delay } from '../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
 
@@ -33,7 +33,7 @@ export function addUpgrade(program: Command, context: CliContext): void {
       'after',
       '\nExamples:\n  lastmile upgrade --reason "0.2.0, CHG-1234"\n  lastmile upgrade --back --reason "slower, INC-77"\n',
     )
-    .action((flags: Flags) => atControl(context, flags, (client) => replace(context, client, flags)));
+    .action((flags: Flags) => withControlClient(context, flags, (client) => replace(context, client, flags)));
   withConnection(upgrade, context);
 
   const drain = program
@@ -46,7 +46,7 @@ export function addUpgrade(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile drain --after 5s --reason "kernel update"\n')
     .action(async (flags: Flags) => {
       const { reason, after: afterSeconds } = flags;
-      const { log } = await atControl(context, flags, (client) =>
+      const { log } = await withControlClient(context, flags, (client) =>
         client.admin('DrainBroker', { reason, afterSeconds }),
       );
       const text = `The broker now fails health checks, and shuts down ${afterSeconds === 0 ? 'immediately' : `in ${afterSeconds} s`} (log entry ${log?.leafIndex}).\n`;

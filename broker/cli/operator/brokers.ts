@@ -39,7 +39,7 @@ export function clusterText({ brokers, durability }: Status): readonly string[] 
  *
  * @throws CliError unless every broker is known to be serving
  */
-export async function showAll({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
+export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
   const { brokers, durability } = status;
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));
   await write(stdout, isJson ? json({ warnings, durability, brokers }) : allText({ ...status, warnings }));

@@ -2,7 +2,7 @@
 
 import type { Command } from 'commander';
 import type { ClockStatus__Output } from '../../proto/gen/lastmile/v1/ClockStatus.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, write } from '../shared/output.ts';
 
@@ -19,7 +19,9 @@ export function addClock(program: Command, context: CliContext): void {
     .description('Show the broker’s time, the system time and the clock uncertainty. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile clock show\n')
     .action(async (flags: ConnectionFlags) => {
-      const { clock: now } = await atControl(context, flags, (client) => client.admin('GetStatus', {}));
+      const { clock: now } = await withControlClient(context, flags, (client) =>
+        client.admin('GetStatus', {}),
+      );
       await write(context.stdout, flags.json === true ? json(now) : clockText(now));
     });
   withConnection(show, context);
@@ -31,7 +33,7 @@ export function addClock(program: Command, context: CliContext): void {
     .requiredOption('--reason <text>', 'how you verified the time; recorded in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile clock accept --reason "NTP was down, INC-12; compared"\n')
     .action(async (flags: AcceptFlags) => {
-      const { clock: now, log } = await atControl(context, flags, (client) =>
+      const { clock: now, log } = await withControlClient(context, flags, (client) =>
         client.admin('AcceptClock', { reason: flags.reason }),
       );
       await write(
@@ -48,11 +50,11 @@ function clockText(clock: ClockStatus__Output | null | undefined): string {
   return fields([
     ['clock', clock?.now],
     ['machine', clock?.machine],
-    ['uncertainty', doubtText(clock)],
+    ['uncertainty', clockUncertaintyText(clock)],
   ]);
 }
 
-export function doubtText(clock: ClockStatus__Output | null | undefined): string {
+export function clockUncertaintyText(clock: ClockStatus__Output | null | undefined): string {
   if (clock?.inDoubt !== true) return '';
   return clock.doubtMs === 0 ? 'may be wrong by an unknown amount' : `may be wrong by ${clock.doubtMs} ms`;
 }

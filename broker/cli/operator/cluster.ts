@@ -5,19 +5,19 @@
 import { resolve } from 'node:path';
 import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';
-import type { UsedUp } from '../../server/backup/reports.ts';
+import type { ExhaustedAllowances } from '../../server/backup/reports.ts';
 import { collect } from '../input/arguments.ts';
 import { tasks } from '../local/tasks.ts';
 import {
-  atControl,
   type ConnectionFlags,
   instanceOption,
   jsonOption,
   withConnection,
+  withControlClient,
 } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { fields, json, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 interface Decision {
   readonly reason: string;
@@ -74,8 +74,10 @@ function addGoOn(cluster: Command, context: CliContext): void {
     )
     .action(async (flags: ConnectionFlags & Decision & { readonly without: string[] }) => {
       const { without: origins, nothingLost = false, reason } = flags;
-      const { log, voidApprovals, spentRules, frozenRules } = await atControl(context, flags, (client) =>
-        client.admin('GoOnWithout', { origins, nothingLost, reason }),
+      const { log, voidApprovals, spentRules, frozenRules } = await withControlClient(
+        context,
+        flags,
+        (client) => client.admin('GoOnWithout', { origins, nothingLost, reason }),
       );
       const usedUp = { voidApprovals, spentRules, frozenRules };
       const next =
@@ -97,7 +99,7 @@ function addRewriteJournal(cluster: Command, context: CliContext): void {
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', "\nExample:\n  lastmile cluster rewrite-journal --reason 'a forged row, INC-82'\n")
     .action(async (flags: ConnectionFlags & Decision) => {
-      const { version, log } = await atControl(context, flags, (client) =>
+      const { version, log } = await withControlClient(context, flags, (client) =>
         client.admin('RewriteJournal', { reason: flags.reason }),
       );
       const text = fields([
@@ -130,7 +132,8 @@ function addLeave(cluster: Command, context: CliContext): void {
     )
     .action(
       async (flags: Decision & { readonly instance: string; readonly config?: string }, asGiven: Command) => {
-        if (flags.config !== undefined) refuseGiven(asGiven, ['instance'], '--config takes precedence');
+        if (flags.config !== undefined)
+          rejectUnusedOptions(asGiven, ['instance'], '--config takes precedence');
         const left = await tasks.leaveCluster({
           configPath: resolve(context.cwd, flags.config ?? `${flags.instance}/lastmile.yaml`),
           reason: flags.reason,
@@ -145,7 +148,7 @@ function addLeave(cluster: Command, context: CliContext): void {
     );
 }
 
-function recoveryText(usedUp: UsedUp, leafIndex: number | undefined, next: string): string {
+function recoveryText(usedUp: ExhaustedAllowances, leafIndex: number | undefined, next: string): string {
   return fields([
     ['approvals', `${usedUp.voidApprovals} void`],
     ['budgets spent', usedUp.spentRules],

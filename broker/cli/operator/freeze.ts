@@ -2,9 +2,9 @@
 
 import { Argument, type Command } from 'commander';
 import type { FreezeRecord__Output } from '../../proto/gen/lastmile/v1/FreezeRecord.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { json, printable, table, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {
@@ -66,7 +66,9 @@ export function addFreeze(program: Command, context: CliContext): void {
     .description('List active freezes, with the author, time and reason of each. For operators.')
     .addHelpText('after', '\nExample:\n  lastmile freezes\n')
     .action(async (flags: ConnectionFlags) => {
-      const { freezes: all } = await atControl(context, flags, (client) => client.admin('ListFreezes', {}));
+      const { freezes: all } = await withControlClient(context, flags, (client) =>
+        client.admin('ListFreezes', {}),
+      );
       await write(context.stdout, flags.json === true ? json(all) : freezeTable(all));
     });
   withConnection(freezes, context);
@@ -81,8 +83,8 @@ async function change(
   { reason, ...flags }: Flags,
 ): Promise<void> {
   const done = method === 'Freeze' ? 'frozen' : 'no longer frozen';
-  await atControl(context, flags, (client) =>
-    eachOf(
+  await withControlClient(context, flags, (client) =>
+    applyToEach(
       context,
       flags.json === true,
       subjects,

@@ -4,12 +4,12 @@ import type { Command } from 'commander';
 import { formatDuration } from '../../../policy/names/duration.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetStatusResponse__Output } from '../../proto/gen/lastmile/v1/GetStatusResponse.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { tokenTable } from '../tokens/tokens.ts';
-import { clusterText, showAll } from './brokers.ts';
-import { doubtText } from './clock.ts';
+import { clusterText, showAllBrokers } from './brokers.ts';
+import { clockUncertaintyText } from './clock.ts';
 import { freezeTable } from './freeze.ts';
 
 export function addStatus(program: Command, context: CliContext): void {
@@ -24,9 +24,9 @@ export function addStatus(program: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile status\n')
     .action(async (flags: ConnectionFlags & { readonly all?: boolean }) => {
-      const status = await atControl(context, flags, (client) => client.admin('GetStatus', {}));
+      const status = await withControlClient(context, flags, (client) => client.admin('GetStatus', {}));
       if (flags.all === true && status.brokers.length > 0)
-        return await showAll(context, status, flags.json === true);
+        return await showAllBrokers(context, status, flags.json === true);
       await write(context.stdout, flags.json === true ? json(status) : statusText(status));
       if (status.state !== 'serving') {
         const why = status.notServing.length === 0 ? '' : `: ${status.notServing.join('; ')}`;
@@ -64,7 +64,7 @@ function statusText(status: GetStatusResponse__Output): string {
           ] as const,
       ),
       ['log failure', status.auditFailure],
-      ['clock', doubtText(status.clock)],
+      ['clock', clockUncertaintyText(status.clock)],
       ['runtime manifest', `entry ${status.softwareGeneration}`],
       ['reads', reads.map(([method, count]) => `${method} ${count}`).join(', ')],
       ['refused handshakes', refused.map(([reason, count]) => `${reason} ${count}`).join(', ')],

@@ -9,8 +9,8 @@ import { MAX_TENANT_BYTES, withTenantFile } from '../../../policy/tenants/parts.
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
-import { readWhole, writeOutput } from '../input/files.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { readFileBytes, writeOutput } from '../input/files.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, printableFile, table, write } from '../shared/output.ts';
 
@@ -41,7 +41,8 @@ function addList(tenants: Command, context: CliContext): void {
     .description('List tenants with their prefixes, members and limits. An owner sees only its own tenant.')
     .addHelpText('after', '\nExample:\n  lastmile tenants list\n')
     .action(async (flags: ConnectionFlags) => {
-      const all = (await atControl(context, flags, (client) => client.admin('ListOwners', {}))).tenants;
+      const all = (await withControlClient(context, flags, (client) => client.admin('ListOwners', {})))
+        .tenants;
       const texts = all.map((one) =>
         fields([
           ['tenant', one.name],
@@ -69,7 +70,9 @@ function addOwners(tenants: Command, context: CliContext): void {
     .option('--orphans', 'list only keys and rules without an owner')
     .addHelpText('after', '\nExample:\n  lastmile tenants owners --orphans\n')
     .action(async (flags: ConnectionFlags & { readonly orphans?: boolean }) => {
-      const { keys, rules } = await atControl(context, flags, (client) => client.admin('ListOwners', {}));
+      const { keys, rules } = await withControlClient(context, flags, (client) =>
+        client.admin('ListOwners', {}),
+      );
       const all = [
         ...keys.map((one) => ({ kind: 'key', ...one })),
         ...rules.map((one) => ({ kind: 'rule', ...one })),
@@ -90,7 +93,7 @@ function addShow(tenants: Command, context: CliContext): void {
     .option('--out <file>', 'output file (default: standard output)')
     .addHelpText('after', '\nExample:\n  lastmile tenants show --out payments.yaml\n')
     .action(async (flags: TenantFlags & { readonly out?: string }) => {
-      const { content, ...about } = await atControl(context, flags, (client) =>
+      const { content, ...about } = await withControlClient(context, flags, (client) =>
         client.admin('GetTenantPolicy', { tenant: flags.tenant ?? '' }),
       );
       const text = content.toString('utf8');
@@ -157,7 +160,7 @@ async function submitPolicy(
   file: string,
   how: { readonly dryRun: true } | { readonly reason: string },
 ) {
-  const content = await readWhole(context, file, MAX_TENANT_BYTES);
+  const content = await readFileBytes(context, file, MAX_TENANT_BYTES);
   // Empty input usually comes from a broken pipe, and would remove all of the tenant's rules.
   if (content.length === 0)
     throw new CliError(
@@ -165,7 +168,7 @@ async function submitPolicy(
       `\`${file}\` is empty: a file without rules must still contain \`version: 1\``,
     );
   const confirmations: Confirmation__Output[] = [];
-  const answer = await atControl(
+  const answer = await withControlClient(
     { ...context, onConfirmation: (one) => confirmations.push(one) },
     flags,
     (client) => client.admin('SetTenantPolicy', { tenant: flags.tenant ?? '', content, file, ...how }),
@@ -200,12 +203,12 @@ function addCompose(tenants: Command, context: CliContext): void {
         flags: { readonly out?: string; readonly json?: boolean },
       ) => {
         const tenantFiles = filesByTenant(pairs);
-        let whole: Uint8Array = await readWhole(context, file, MAX_POLICY_BYTES);
+        let whole: Uint8Array = await readFileBytes(context, file, MAX_POLICY_BYTES);
         try {
           for (const [tenant, name] of tenantFiles)
             whole = withTenantFile(
               whole,
-              { tenant, bytes: await readWhole(context, name, MAX_TENANT_BYTES) },
+              { tenant, bytes: await readFileBytes(context, name, MAX_TENANT_BYTES) },
               name,
             );
           const { issues } = checkPolicy(whole, { file, tenantFiles, now: Date.now() });

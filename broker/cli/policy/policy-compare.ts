@@ -3,12 +3,12 @@
 import { dirname, join } from 'node:path';
 import type { Command } from 'commander';
 import { diffPolicies } from '../../../policy/diff/diff.ts';
-import { diffLines } from '../../../policy/diff/diff-words.ts';
+import { diffLines } from '../../../policy/diff/format-diff.ts';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { loadCases, MAX_CASES_BYTES, runCases } from '../../../policy/replay/cases.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { readWhole } from '../input/files.ts';
+import { readFileBytes } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
 import { jsonOption } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
@@ -33,7 +33,7 @@ function addTest(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy test policy-cases.yaml --policy .lastmile/policy.yaml\n',
     )
     .action(async (file: string, flags: { policy?: string; json?: boolean }) => {
-      const loaded = loadCases(await readWhole(context, file, MAX_CASES_BYTES), file);
+      const loaded = loadCases(await readFileBytes(context, file, MAX_CASES_BYTES), file);
       if (!loaded.ok) throw invalidFileError(file, loaded.issues);
       const named = loaded.cases.policy === undefined ? undefined : join(dirname(file), loaded.cases.policy);
       const policyFile = flags.policy ?? named;
@@ -64,8 +64,8 @@ function addDiff(policy: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile policy diff .lastmile/policy.yaml policy.new.yaml\n')
     .action(async (old: string, next: string, flags: { json?: boolean }) => {
       const [before, after] = [
-        await readWhole(context, old, MAX_POLICY_BYTES),
-        await readWhole(context, next, MAX_POLICY_BYTES),
+        await readFileBytes(context, old, MAX_POLICY_BYTES),
+        await readFileBytes(context, next, MAX_POLICY_BYTES),
       ];
       const result = diffPolicies(before, after, {
         // Parse the old policy leniently, because an earlier release with fewer checks may have accepted it.

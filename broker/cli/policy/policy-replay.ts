@@ -4,17 +4,17 @@ import type { Command } from 'commander';
 import { Simulation, type SimulationReport } from '../../../policy/replay/replay.ts';
 import { SuggestionBuilder } from '../../../policy/replay/suggest.ts';
 import { type Gap, gapsIn, restoreIn, WITH_DIRECTORY } from '../../audit/query/completeness.ts';
-import type { LogStart } from '../../audit/query/questions.ts';
+import type { LogStart } from '../../audit/query/queries.ts';
 import { requireComplete } from '../audit/query/completeness.ts';
 import { collect } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
-import { entriesSince, publishedBy, publishedIn } from '../input/log-entries.ts';
-import { moment } from '../input/moment.ts';
+import { entriesSince, logFromBroker, logFromDirectory } from '../input/log-entries.ts';
 import { policyOf } from '../input/policy-file.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { timeOrAgo } from '../input/time.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseConnection } from '../shared/dropped.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
+import { rejectConnectionOptions } from '../shared/unused-options.ts';
 
 interface ReplayFlags extends ConnectionFlags {
   readonly since: string;
@@ -41,8 +41,8 @@ function addSimulate(policy: Command, context: CliContext): void {
     .option(
       '--since <time>',
       'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      moment,
-      moment('30d'),
+      timeOrAgo,
+      timeOrAgo('30d'),
     )
     .option(
       '--directory <dir>',
@@ -50,7 +50,8 @@ function addSimulate(policy: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile policy simulate policy.new.yaml --since 30d\n')
     .action(async (file: string, flags: ReplayFlags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
+      if (flags.directory !== undefined)
+        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const simulation = new Simulation(await policyOf(context, file));
       const gaps = await forEachEntry(context, flags, (entry) => simulation.add(entry));
       const report = simulation.report();
@@ -69,8 +70,8 @@ function addSuggest(policy: Command, context: CliContext): void {
     .option(
       '--since <time>',
       'start of the period: RFC 3339 with an offset, or an age such as 12h or 30d',
-      moment,
-      moment('30d'),
+      timeOrAgo,
+      timeOrAgo('30d'),
     )
     .option('--workload <spiffe-id>', "use only this workload's requests (repeatable)", collect, [])
     .option(
@@ -83,7 +84,8 @@ function addSuggest(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy suggest --since 30d --workload spiffe://example.org/ns/payments/sa/api\n',
     )
     .action(async (flags: SuggestFlags, asGiven: Command) => {
-      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
+      if (flags.directory !== undefined)
+        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const builder = new SuggestionBuilder(flags.workload.length === 0 ? {} : { workloads: flags.workload });
       const gaps = await forEachEntry(context, flags, (entry) => builder.add(entry));
       const suggestion = builder.suggest();
@@ -111,8 +113,8 @@ async function forEachEntry(
     return gapsIn(start ?? {}, flags, WITH_DIRECTORY);
   };
   return flags.directory === undefined
-    ? await atControl(context, flags, (client) => read(publishedBy(client)))
-    : await read(publishedIn(context, flags.directory));
+    ? await withControlClient(context, flags, (client) => read(logFromBroker(client)))
+    : await read(logFromDirectory(context, flags.directory));
 }
 
 const MAX_ROWS = 50;

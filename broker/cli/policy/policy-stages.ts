@@ -8,7 +8,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { ActivatePolicyRequest } from '../../proto/gen/lastmile/v1/ActivatePolicyRequest.ts';
 import type { PolicyStage__Output } from '../../proto/gen/lastmile/v1/PolicyStage.ts';
 import { count, seconds } from '../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 
@@ -86,7 +86,9 @@ export function addPolicyStages(policy: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile policy stage --watch\n')
     .action(async (flags: ConnectionFlags & { readonly watch?: boolean }) => {
-      const { stage } = await atControl(context, flags, (client) => client.admin('GetPolicyStage', {}));
+      const { stage } = await withControlClient(context, flags, (client) =>
+        client.admin('GetPolicyStage', {}),
+      );
       if (stage) await followStage(context, flags, stage, flags.watch === true);
       else
         await write(
@@ -101,7 +103,7 @@ export function addPolicyStages(policy: Command, context: CliContext): void {
     .requiredOption('--reason <text>', 'reason to record in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile policy abort --reason "CHG-7 is called off"\n')
     .action(async (flags: ConnectionFlags & { readonly reason: string }) => {
-      const { stage, log } = await atControl(context, flags, (client) =>
+      const { stage, log } = await withControlClient(context, flags, (client) =>
         client.admin('AbortPolicyStage', { reason: flags.reason }),
       );
       await write(context.stdout, flags.json === true ? json({ stage, log }) : stageText(stage!));
@@ -140,7 +142,7 @@ async function waitForRollout(
     context.stderr,
     `the rollout continues if this command exits: follow it on any broker with ${lastmile`policy stage --watch`}\n`,
   );
-  return atControl(context, flags, async (client) => {
+  return withControlClient(context, flags, async (client) => {
     let reportedStep: number | undefined;
     let stage = first;
     while (isInProgress(stage)) {

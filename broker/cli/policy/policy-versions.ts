@@ -6,8 +6,8 @@ import { lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import { positiveInteger } from '../input/arguments.ts';
-import { readWhole, writeOutput } from '../input/files.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { readFileBytes, writeOutput } from '../input/files.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, printable, printableFile, write } from '../shared/output.ts';
 import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout } from './policy-stages.ts';
@@ -56,7 +56,7 @@ function addHistory(policy: Command, context: CliContext): void {
     .option('--limit <n>', 'maximum number of activations, 1 to 1000', positiveInteger, 50)
     .addHelpText('after', '\nExample:\n  lastmile policy history\n')
     .action(async (flags: HistoryFlags) => {
-      const { activations, policyHash } = await atControl(context, flags, (client) =>
+      const { activations, policyHash } = await withControlClient(context, flags, (client) =>
         client.admin('ListPolicies', { limit: flags.limit }),
       );
       if (flags.json === true) {
@@ -91,7 +91,7 @@ function addShow(policy: Command, context: CliContext): void {
     .option('--out <file>', 'output file (default: standard output)')
     .addHelpText('after', '\nExample:\n  lastmile policy show --out policy.active.yaml\n')
     .action(async (flags: ShowFlags) => {
-      const { policyHash, content, inForce } = await atControl(context, flags, (client) =>
+      const { policyHash, content, inForce } = await withControlClient(context, flags, (client) =>
         client.admin('GetPolicy', { policyHash: flags.hash ?? '' }),
       );
       if (flags.json === true)
@@ -120,10 +120,10 @@ function addPropose(policy: Command, context: CliContext): void {
     )
     .action(async (file: string | undefined, flags: ProposeFlags) => {
       const content =
-        file === undefined ? Buffer.alloc(0) : await readWhole(context, file, MAX_PROPOSAL_BYTES);
+        file === undefined ? Buffer.alloc(0) : await readFileBytes(context, file, MAX_PROPOSAL_BYTES);
       if (file !== undefined && content.length === 0) throw new CliError(EXIT.usage, `\`${file}\` is empty`);
       const atOnce = flags.atOnce === true;
-      const proposed = await atControl(context, flags, (client) =>
+      const proposed = await withControlClient(context, flags, (client) =>
         client.admin('ProposePolicy', { content, reason: flags.reason, ...(atOnce ? { atOnce } : {}) }),
       );
       const { policyHash, approval, approved, differences, possibleGain, log } = proposed;
@@ -175,7 +175,7 @@ function addActivate(policy: Command, context: CliContext): void {
       const request = { policyHash: flags.hash, reason: flags.reason, ...rolloutOf(flags) };
       // Starting a rollout does not activate the policy, so do not report cluster confirmations for it.
       const callContext = request.stages ? { ...context, onConfirmation: () => undefined } : context;
-      const { policyHash, stage, log } = await atControl(callContext, flags, (client) =>
+      const { policyHash, stage, log } = await withControlClient(callContext, flags, (client) =>
         client.admin('ActivatePolicy', request),
       );
       if (stage) return followStage(context, flags, stage, flags.detach !== true);

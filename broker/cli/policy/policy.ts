@@ -1,24 +1,28 @@
 /** Defines `lastmile policy`, and its `check`, `explain` and `reload` commands. */
 
 import { type Command, Option } from 'commander';
-import { type AskedRequest, AskedRequestError, questionOf } from '../../../policy/decide/explain-question.ts';
+import {
+  AskedRequestError,
+  buildExplainQuery,
+  type DescribedRequest,
+} from '../../../policy/decide/explain-query.ts';
 import { checkPolicy, type PolicyCheck } from '../../../policy/load/check.ts';
 import { MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
 import { OPERATIONS, type Operation } from '../../../policy/operations.ts';
-import { type ExplainedRequest, explainRequest, explainText } from '../../../policy/replay/explained.ts';
+import { type ExplainedRequest, explainRequest, explainText } from '../../../policy/replay/explain.ts';
 import { formatSourceIssue, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { PolicyFinding__Output } from '../../proto/gen/lastmile/v1/PolicyFinding.ts';
 import { addBlastRadius } from '../audit/review/blast-radius.ts';
 import { collect, count } from '../input/arguments.ts';
-import { readTextFile, readWhole } from '../input/files.ts';
-import { absoluteTime } from '../input/moment.ts';
+import { readFileBytes, readTextFile } from '../input/files.ts';
 import { policyOf } from '../input/policy-file.ts';
+import { absoluteTime } from '../input/time.ts';
 import { tasks } from '../local/tasks.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseConnection } from '../shared/dropped.ts';
 import { fields, json, printable, write } from '../shared/output.ts';
+import { rejectConnectionOptions } from '../shared/unused-options.ts';
 import { addPolicyComparisons } from './policy-compare.ts';
 import { addPolicyReplays } from './policy-replay.ts';
 import { addPolicyVersions } from './policy-versions.ts';
@@ -71,8 +75,9 @@ function addCheck(policy: Command, context: CliContext): void {
       '\nExamples:\n  lastmile policy check .lastmile/policy.yaml\n  lastmile policy check --online .lastmile/policy.yaml\n',
     )
     .action(async (file: string, flags: CheckFlags, asGiven: Command) => {
-      if (flags.online !== true) refuseConnection(asGiven, 'the broker is contacted only with --online');
-      const bytes = await readWhole(context, file, MAX_POLICY_BYTES);
+      if (flags.online !== true)
+        rejectConnectionOptions(asGiven, 'the broker is contacted only with --online');
+      const bytes = await readFileBytes(context, file, MAX_POLICY_BYTES);
       const { issues, warnings, summary } =
         flags.online === true
           ? await checkOnline(context, flags, bytes, file)
@@ -117,7 +122,9 @@ async function checkOnline(
   content: Buffer,
   file: string,
 ): Promise<PolicyCheck> {
-  const found = await atControl(context, flags, (client) => client.admin('CheckPolicy', { content, file }));
+  const found = await withControlClient(context, flags, (client) =>
+    client.admin('CheckPolicy', { content, file }),
+  );
   const { allowRules, denyRules, roles } = found;
   const issues = found.issues.map(issueOf);
   return {
@@ -182,7 +189,7 @@ function addExplain(policy: Command, context: CliContext): void {
       '\nExample:\n  lastmile policy explain --workload spiffe://example.org/ns/payments/sa/api --operation sign --key payments/jwt --algorithm ES256\n',
     )
     .action(async (flags: ExplainFlags, asGiven: Command) => {
-      if (flags.policy !== undefined) refuseConnection(asGiven, '--policy does not contact a broker');
+      if (flags.policy !== undefined) rejectConnectionOptions(asGiven, '--policy does not contact a broker');
       const decision =
         flags.policy === undefined
           ? await explainOnline(context, flags)
@@ -202,7 +209,7 @@ async function explainFile(
 ): Promise<ExplainedRequest> {
   const policy = await policyOf(context, file);
   try {
-    const question = questionOf(await requestFrom(context, flags), { nowMs: Date.now(), doubtMs: 0 });
+    const question = buildExplainQuery(await requestFrom(context, flags), { nowMs: Date.now(), doubtMs: 0 });
     return explainRequest(policy, question);
   } catch (error) {
     if (!(error instanceof AskedRequestError)) throw error;
@@ -210,7 +217,7 @@ async function explainFile(
   }
 }
 
-async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<AskedRequest> {
+async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<DescribedRequest> {
   return {
     workload: flags.workload,
     key: flags.key,
@@ -230,8 +237,10 @@ async function requestFrom(context: CliContext, flags: ExplainFlags): Promise<As
 
 async function explainOnline(context: CliContext, flags: ExplainFlags): Promise<ExplainedRequest> {
   const request = await requestFrom(context, flags);
-  const { decision, rule, considered, policyHash, refusals } = await atControl(context, flags, (client) =>
-    client.admin('ExplainPolicy', { ...request, evidence: [...request.evidence] }),
+  const { decision, rule, considered, policyHash, refusals } = await withControlClient(
+    context,
+    flags,
+    (client) => client.admin('ExplainPolicy', { ...request, evidence: [...request.evidence] }),
   );
   return {
     effect: decision === 'allow' || decision === 'pending' ? decision : 'deny',
@@ -253,7 +262,7 @@ function addReload(policy: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile policy reload\n')
     .action(async (flags: ConnectionFlags) => {
-      const { policyHash, log } = await atControl(context, flags, (client) =>
+      const { policyHash, log } = await withControlClient(context, flags, (client) =>
         client.admin('ReloadPolicy', {}),
       );
       const text = fields([

@@ -13,7 +13,7 @@ import { InputFileError } from '../../common/text/decode.ts';
 import { readTextSync } from '../../common/text/read-file.ts';
 import type { CliContext } from './context.ts';
 import { isDenial, noteDenial } from './denied-request.ts';
-import { checkedProfile, identityOf, needed, type Profile } from './profile.ts';
+import { identityOf, type Profile, requireProfileField, validateClientProfile } from './profile.ts';
 
 /** The options shared by all commands that call a broker. */
 export interface ConnectionFlags {
@@ -73,7 +73,7 @@ function seconds(text: string): number {
 }
 
 /** Runs `use` with a workload client, then closes the client. `more` can add to or override the connection options. */
-export async function asWorkload<T>(
+export async function withWorkloadClient<T>(
   context: CliContext,
   flags: ConnectionFlags,
   use: (client: LastmileClient) => Promise<T>,
@@ -101,9 +101,9 @@ export async function asWorkload<T>(
  * The type of caller whose request failed, which selects the hint. Operators, auditors and approvers use no keys, so
  * hints about key use would mislead them.
  */
-export type Asker = 'workload' | 'operator' | 'operator-as-workload';
+export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload';
 
-const callerTypes = new WeakMap<LastmileError, Asker>();
+const callerTypes = new WeakMap<LastmileError, CliCallerType>();
 
 /** A self-signed certificate has no SPIFFE ID, so the broker is asked for the attested one. */
 async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteDenial>[1]> {
@@ -112,11 +112,11 @@ async function callerOf(client: LastmileClient): Promise<Parameters<typeof noteD
   return { workload: identity?.spiffeId, evidence: identity?.evidence[0]?.kind };
 }
 
-export function askerOf(error: LastmileError): Asker {
+export function callerTypeOf(error: LastmileError): CliCallerType {
   return callerTypes.get(error) ?? 'workload';
 }
 
-async function withCallerType<T>(asker: Asker, run: () => Promise<T>): Promise<T> {
+async function withCallerType<T>(asker: CliCallerType, run: () => Promise<T>): Promise<T> {
   try {
     return await run();
   } catch (error) {
@@ -131,7 +131,7 @@ export function asOperator<T>(run: () => Promise<T>): Promise<T> {
 }
 
 /** Runs `use` with a client for the control listener, then closes the client. */
-export async function atControl<T>(
+export async function withControlClient<T>(
   context: CliContext,
   flags: ConnectionFlags,
   use: (client: ControlClient) => Promise<T>,
@@ -145,7 +145,7 @@ export async function atControl<T>(
 }
 
 /** Returns the flags for an additional broker. `name` is its control listener's `host:port`, or a client profile. */
-export function alsoAt(flags: ConnectionFlags, name: string): ConnectionFlags {
+export function flagsForOtherBroker(flags: ConnectionFlags, name: string): ConnectionFlags {
   const { instance, timeout } = flags;
   return name.includes(':') ? { ...flags, control: name } : { instance, timeout, as: name };
 }
@@ -181,8 +181,8 @@ function connectOptions(
     });
   }
   return {
-    target: needed(profile, listener),
-    brokerId: needed(profile, 'brokerId'),
+    target: requireProfileField(profile, listener),
+    brokerId: requireProfileField(profile, 'brokerId'),
     ...identityOf(profile),
     env: context.env,
     deadlineMs: flags.timeout,
@@ -200,7 +200,7 @@ function readProfile(context: CliContext, flags: ConnectionFlags, listener: 'tar
   if (!/^[A-Za-z0-9_-]+$/.test(name))
     throw new CliError(EXIT.usage, `\`${name}\` is not a valid profile name`);
   const file = join(instance, 'client', `${name}.json`);
-  return checkedProfile(parseProfile(file, instance), file, instance);
+  return validateClientProfile(parseProfile(file, instance), file, instance);
 }
 
 function parseProfile(file: string, instance: string): unknown {

@@ -4,7 +4,7 @@ import { LastmileError, type LastmileReason } from '../../client/transport/error
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT, type ExitCode } from '../../common/errors/cli-error.ts';
 import { InputFileError } from '../../common/text/decode.ts';
-import { type Asker, askerOf } from './connection.ts';
+import { type CliCallerType, callerTypeOf } from './connection.ts';
 import { explainCommand } from './denied-request.ts';
 import { printable } from './output.ts';
 
@@ -28,7 +28,7 @@ interface FailureReport {
 const EXPLAIN = `${lastmile`attest --explain`} shows the claims that were sent`;
 
 /** The hint for each reason. Hints assume no knowledge of the policy or of the broker's internals. */
-export const ADVICE: Readonly<Record<LastmileReason, string>> = {
+export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
   SVID_MISSING:
     'check the paths in the client profile, or in --certificate, --private-key and --trust-bundle; with `workloadApi`, check that the agent is running and has an entry for this process',
   SVID_INVALID:
@@ -87,10 +87,10 @@ export const ADVICE: Readonly<Record<LastmileReason, string>> = {
 };
 
 /** The operator's hint for an inconsistent audit log. It is also shown when that prevents the broker from starting. */
-export const INCONSISTENT_LOG = `leave the directory untouched and investigate the cause; ${commandName('audit verify --directory')} lists every problem. Restore a complete copy of the audit log, or accept its current state, which is audited: ${lastmile`audit accept --reason '…'`}`;
+export const INCONSISTENT_LOG_HINT = `leave the directory untouched and investigate the cause; ${commandName('audit verify --directory')} lists every problem. Restore a complete copy of the audit log, or accept its current state, which is audited: ${lastmile`audit accept --reason '…'`}`;
 
 /**
- * Hints that replace `ADVICE` for operators, auditors and approvers. They use no keys, and their errors already state
+ * Hints that replace `REASON_HINTS` for operators, auditors and approvers. They use no keys, and their errors already state
  * the cause.
  */
 const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
@@ -99,7 +99,7 @@ const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   REQUEST_INVALID: 'fix the problem that the message describes; `--help` has an example',
   KEY_UNUSABLE: `no key was created or bound: fix the object as the message describes, or create another key with ${commandName('keys create')}`,
   OPERATION_UNSUPPORTED: `${commandName('doctor')} tests what a token supports; select another token with --token`,
-  AUDIT_INCONSISTENT: INCONSISTENT_LOG,
+  AUDIT_INCONSISTENT: INCONSISTENT_LOG_HINT,
   TOKEN_UNREACHABLE: `${lastmile`tokens list`} shows which token is unreachable, and why`,
 };
 
@@ -131,7 +131,7 @@ function exitCodeOf(reason: LastmileReason): ExitCode {
 }
 
 /** Builds the report for an expected failure. Returns undefined for any other error, which indicates a bug. */
-export function reportOf(error: unknown): FailureReport | undefined {
+export function failureReportOf(error: unknown): FailureReport | undefined {
   if (error instanceof CliError) {
     return {
       exitCode: error.exitCode,
@@ -142,7 +142,7 @@ export function reportOf(error: unknown): FailureReport | undefined {
   if (error instanceof InputFileError) return { exitCode: EXIT.usage, message: error.message };
   if (!(error instanceof LastmileError)) return undefined;
   const { reason, performed, message } = error;
-  const asker = askerOf(error);
+  const asker = callerTypeOf(error);
   const { retry_after: retryAfter, approval, profile, request_id: requestId, key_of: keyOf } = error.metadata;
   const ofSignature = SIGNATURE_ADVICE[error.metadata['signature_fault'] ?? ''];
   return {
@@ -165,7 +165,7 @@ export function reportOf(error: unknown): FailureReport | undefined {
 
 function advise(
   reason: LastmileReason,
-  asker: Asker,
+  asker: CliCallerType,
   retryAfter: string | undefined,
   approval: string | undefined,
   profile: string | undefined,
@@ -177,7 +177,7 @@ function advise(
     return `the problem is in the certificate profile: an operator must add a valid issuer certificate for this key to the policy; ${lastmile`status`} shows when each one expires`;
   if (reason === 'POLICY_DENIED' && asker === 'operator-as-workload')
     return 'operators and auditors cannot use keys: select a workload with --as';
-  return (asker === 'operator' ? OPERATORS_ADVICE[reason] : undefined) ?? ADVICE[reason];
+  return (asker === 'operator' ? OPERATORS_ADVICE[reason] : undefined) ?? REASON_HINTS[reason];
 }
 
 const PERFORMED_TEXT: Readonly<

@@ -1,13 +1,13 @@
 /** Formats tables, fields, CSV and JSON so that they are safe to show on a terminal. */
 
 import type { Writable } from 'node:stream';
-import { HIDDEN, visible } from '../../../policy/names/visible.ts';
+import { escapeHidden, HIDDEN } from '../../../policy/names/display-text.ts';
 
 /**
  * Escapes control and invisible characters, apart from those in `except`. Names, reasons and labels are untrusted, and
  * could otherwise inject terminal escape sequences.
  */
-export const printable: (text: string, except?: string) => string = visible;
+export const printable: (text: string, except?: string) => string = escapeHidden;
 
 /** Formats aligned columns with two spaces between them. The last column is not padded. */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {

@@ -46,7 +46,7 @@ function schemaIn(instance: string) {
 
 type Text = 'target' | 'control' | 'brokerId' | 'certificate' | 'key' | 'trustBundle' | 'spiffeId';
 
-/** A client profile with absolute paths. Required fields vary by command, so `needed` and `identityOf` check them. */
+/** A client profile with absolute paths. Required fields vary by command, so `requireProfileField` and `identityOf` check them. */
 export type Profile = { readonly [name in Text]?: string | undefined } & {
   /** The profile's source, for error messages. */
   readonly file: string;
@@ -57,7 +57,7 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
 };
 
 /** @param instance the base directory for relative paths */
-export function checkedProfile(json: unknown, file: string, instance: string): Profile {
+export function validateClientProfile(json: unknown, file: string, instance: string): Profile {
   const schema = schemaIn(instance);
   // Unknown fields are allowed, but misspellings are not. Ignoring `on_behalf_of` would silently run the command as the
   // workload itself.
@@ -74,7 +74,7 @@ export function checkedProfile(json: unknown, file: string, instance: string): P
   throw new CliError(EXIT.usage, `${file}: ${issue.path.join('.')}: ${issue.message}`);
 }
 
-export function needed(profile: Profile, name: Text, advice?: string): string {
+export function requireProfileField(profile: Profile, name: Text, advice?: string): string {
   const value = profile[name];
   if (value !== undefined) return value;
   throw new CliError(
@@ -102,7 +102,7 @@ export function identityOf(profile: Profile): IdentityOptions {
     );
   }
   if (certificate !== undefined || evidence === undefined) {
-    const certificateFile = needed(
+    const certificateFile = requireProfileField(
       profile,
       'certificate',
       'set `certificate`, `workloadApi` or `evidence` to identify the client',
@@ -111,17 +111,20 @@ export function identityOf(profile: Profile): IdentityOptions {
       ...shown,
       svid: {
         certificateFile,
-        keyFile: needed(profile, 'key'),
-        trustBundleFile: needed(profile, 'trustBundle'),
+        keyFile: requireProfileField(profile, 'key'),
+        trustBundleFile: requireProfileField(profile, 'trustBundle'),
       },
     };
   }
   // Without a key file, each command would generate a new key, and the broker would reject the second as a replay.
   if ([...evidence, onBehalfOf].some((source) => source?.from === 'file' || source?.from === 'variable'))
-    needed(
+    requireProfileField(
       profile,
       'key',
       'the broker binds a bearer token to one key, so all commands must share that key: set a path for it, and the first command will create the file',
     );
-  return { ...shown, selfSigned: { keyFile: key, trustBundleFile: needed(profile, 'trustBundle') } };
+  return {
+    ...shown,
+    selfSigned: { keyFile: key, trustBundleFile: requireProfileField(profile, 'trustBundle') },
+  };
 }

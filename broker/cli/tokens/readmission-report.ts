@@ -22,7 +22,7 @@ export interface Outcome extends GetReadmissionResponse__Output {
 const MAX_LISTED = 16;
 
 /** Returns the active versions that the token lacks and that no running or queued rotation will replace. */
-export function shortKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
+export function unreplacedKeys({ missing, rotations, toReplace }: Outcome): readonly Missing[] {
   const isBeingRotated = ({ key, version }: Missing): boolean =>
     !toReplace.includes(key) &&
     rotations.some(
@@ -33,7 +33,7 @@ export function shortKeys({ missing, rotations, toReplace }: Outcome): readonly 
 
 export function outcomeLines(outcome: Outcome): readonly string[] {
   const { token, state, found, proven, missing, rotations } = outcome;
-  const short = shortKeys(outcome);
+  const short = unreplacedKeys(outcome);
   const groups = Object.groupBy(missing, (one) => {
     if (isReservedKeyName(one.key) && one.inUse && one.leftOn.length === 0) return 'log';
     if (one.inUse) return short.includes(one) ? 'short' : 'rotating';

@@ -10,10 +10,10 @@ import { lastmile, lastmileLine } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { TokenChange__Output } from '../../proto/gen/lastmile/v1/TokenChange.ts';
 import { delay } from '../input/arguments.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
 import { confirm } from '../shared/confirm.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { printable, write } from '../shared/output.ts';
 
 interface Flags extends ConnectionFlags {
@@ -41,7 +41,7 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
       .requiredOption('--reason <text>', 'reason to record in the audit log')
       .addHelpText('after', example)
       .action((words: readonly string[], flags: Flags) =>
-        atControl(context, flags, (client) => run(client, words, flags)),
+        withControlClient(context, flags, (client) => run(client, words, flags)),
       );
     withConnection(option === undefined ? command : command.addOption(option), context);
   };
@@ -56,7 +56,7 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
         isBehind ||= changed.othersBehind.length > 0;
         return changed;
       };
-      await eachOf(context, flags.json === true, words, change, changedLines);
+      await applyToEach(context, flags.json === true, words, change, changedLines);
       if (isBehind) throw new CliError(EXIT.incomplete, 'not every broker has switched to the new PIN yet');
     },
     new Option(
@@ -69,7 +69,7 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
     'Put logins to a token on hold while its PIN is changed elsewhere. The hold survives restarts. Workers that are already logged in keep serving.',
     '\nExample:\n  lastmile tokens hold b --reason "the other broker changes the PIN"\n',
     (client, words, { json, reason }) =>
-      eachOf(
+      applyToEach(
         context,
         json === true,
         words,
@@ -82,7 +82,7 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
     'End a login hold or a pending PIN change by stating which PIN is current. A new worker tries that PIN once, and takes over if the login succeeds.',
     '\nExample:\n  lastmile tokens release b --use pin --reason "the PIN was not changed after all"\n',
     (client, words, { json, reason, use }) =>
-      eachOf(
+      applyToEach(
         context,
         json === true,
         words,
@@ -110,7 +110,7 @@ export function addTokenChanges(tokens: Command, context: CliContext): void {
         if (change.swapProblem !== '') throw new CliError(EXIT.failed, change.swapProblem);
         return change;
       };
-      await eachOf(context, json === true, all, ended, ({ token, moduleSha256 }) =>
+      await applyToEach(context, json === true, all, ended, ({ token, moduleSha256 }) =>
         printable(`${token}: serving with module sha256:${moduleSha256}`),
       );
     },

@@ -9,10 +9,10 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { GetReadmissionResponse__Output as Readmission } from '../../proto/gen/lastmile/v1/GetReadmissionResponse.ts';
 import { delay } from '../input/arguments.ts';
 import { confirm } from '../shared/confirm.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
-import { type Outcome, outcomeLines, shortKeys } from './readmission-report.ts';
+import { type Outcome, outcomeLines, unreplacedKeys } from './readmission-report.ts';
 
 interface ReadmitFlags extends ConnectionFlags {
   readonly reason: string;
@@ -61,10 +61,12 @@ export function addReadmit(tokens: Command, context: CliContext): void {
       "\nExample:\n  lastmile tokens readmit b --overlap 1h --reason 'firmware updated, ticket 4711'\n",
     )
     .action(async (token: string, flags: ReadmitFlags) => {
-      const outcome = await atControl(context, flags, (client) => readmit({ context, client, token, flags }));
+      const outcome = await withControlClient(context, flags, (client) =>
+        readmit({ context, client, token, flags }),
+      );
       const lines = outcomeLines(outcome).map((line) => `${printable(line)}\n`);
       await write(context.stdout, flags.json === true ? json(outcome) : lines.join(''));
-      if (outcome.failed.length > 0 || (flags.replace && shortKeys(outcome).length > 0))
+      if (outcome.failed.length > 0 || (flags.replace && unreplacedKeys(outcome).length > 0))
         throw new CliError(EXIT.failed, `not all keys of token ${printable(token)} were restored`, {
           advice: 'fix the problems listed above, then run the same command again',
         });

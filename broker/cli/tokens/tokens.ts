@@ -6,10 +6,10 @@ import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { TokenStatus__Output } from '../../proto/gen/lastmile/v1/TokenStatus.ts';
 import { positiveInteger } from '../input/arguments.ts';
+import { applyToEach } from '../shared/apply-to-each.ts';
 import { confirm } from '../shared/confirm.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { eachOf } from '../shared/each-of.ts';
 import { fields, json, printable, table, write } from '../shared/output.ts';
 import { addTokenChanges } from './token-changes.ts';
 import { addReadmit } from './token-readmit.ts';
@@ -32,7 +32,9 @@ export function addTokens(program: Command, context: CliContext): void {
     .description('List all tokens with their state and any action needed.')
     .addHelpText('after', '\nExample:\n  lastmile tokens list\n')
     .action(async (flags: ConnectionFlags) => {
-      const { tokens: all } = await atControl(context, flags, (client) => client.admin('ListTokens', {}));
+      const { tokens: all } = await withControlClient(context, flags, (client) =>
+        client.admin('ListTokens', {}),
+      );
       await write(context.stdout, flags.json === true ? json(all) : tokenTable(all));
     });
   withConnection(list, context);
@@ -42,7 +44,9 @@ export function addTokens(program: Command, context: CliContext): void {
     .argument('[token]', 'token name from lastmile.yaml')
     .addHelpText('after', '\nExample:\n  lastmile tokens status a\n')
     .action(async (token: string | undefined, flags: ConnectionFlags) => {
-      const { tokens: all } = await atControl(context, flags, (client) => client.admin('ListTokens', {}));
+      const { tokens: all } = await withControlClient(context, flags, (client) =>
+        client.admin('ListTokens', {}),
+      );
       const wanted = token === undefined ? all : [findToken(all, token)];
       await write(
         context.stdout,
@@ -68,7 +72,7 @@ export function addTokens(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile tokens drain a --wait --reason "firmware update, ticket 4711"\n\nThe command first prints the capacity that will be lost and any keys that have no other token. If there are such keys, it needs confirmation or --stranded.\n',
     )
     .action(async (token: string, flags: DrainFlags) => {
-      const { log, inFlight } = await atControl(context, flags, async (client) => {
+      const { log, inFlight } = await withControlClient(context, flags, async (client) => {
         const before = findToken((await client.admin('ListTokens', {})).tokens, token);
         await write(context.stderr, `${lossText(before)}\n`);
         const stranded = flags.stranded ?? (await confirmStrandedKeys(context, before));
@@ -100,7 +104,7 @@ export function addTokens(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile tokens undrain a --reason "firmware updated, ticket 4711"\n',
     )
     .action(async (token: string, flags: ReasonFlags) => {
-      const { log } = await atControl(context, flags, (client) =>
+      const { log } = await withControlClient(context, flags, (client) =>
         client.admin('UndrainToken', { token, reason: flags.reason }),
       );
       const text = `${printable(token)} is in service again; ${lastmile`tokens list`} shows its state\n`;
@@ -119,7 +123,7 @@ export function addTokens(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile tokens unblock a --reason "PIN file corrected, ticket 4711"\n',
     )
     .action(async (token: string, flags: ReasonFlags) => {
-      const { log } = await atControl(context, flags, (client) =>
+      const { log } = await withControlClient(context, flags, (client) =>
         client.admin('UnblockToken', { token, reason: flags.reason }),
       );
       const text = `unblocked ${printable(token)}; ${lastmile`tokens list`} shows whether it logs in\n`;
@@ -145,8 +149,8 @@ function addAccept(tokens: Command, context: CliContext): void {
     )
     .action(async (pairs: readonly string[], flags: ReasonFlags) => {
       const wanted = new Map(pairs.map((pair) => [pair, tokenAndSerial(pair)]));
-      await atControl(context, flags, (client) =>
-        eachOf(
+      await withControlClient(context, flags, (client) =>
+        applyToEach(
           context,
           flags.json === true,
           [...wanted.keys()],

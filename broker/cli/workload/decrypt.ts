@@ -4,15 +4,19 @@ import type { Command } from 'commander';
 import type { DecryptInput, LastmileClient } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import type { ByteSource } from '../input/byte-source.ts';
 import { EnvelopeError, openEnvelope, readHeader, wrappingAssociatedData } from '../input/envelope.ts';
 import { openInput, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly associatedData?: string;
   readonly out?: string;
 }
@@ -39,7 +43,7 @@ export function addDecrypt(program: Command, context: CliContext): void {
       if (flags.json === true && (flags.out === undefined || flags.out === '-')) {
         throw new CliError(EXIT.usage, '--json needs --out, because the JSON does not include the plaintext');
       }
-      const bytes = await asWorkload(context, flags, (client) =>
+      const bytes = await withWorkloadClient(context, flags, (client) =>
         writeOutput(
           context,
           flags.out,
@@ -49,7 +53,7 @@ export function addDecrypt(program: Command, context: CliContext): void {
       );
       if (flags.json === true) await write(context.stdout, json({ key, bytes }));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }
 
 async function* decrypted(
@@ -61,7 +65,7 @@ async function* decrypted(
 ): AsyncGenerator<Uint8Array> {
   const associatedData = Buffer.from(flags.associatedData ?? '');
   const opened = async (input: DecryptInput): Promise<Uint8Array> =>
-    (await askFor(context, flags, (options) => client.decrypt(input, options))).plaintext;
+    (await callWithApproval(context, flags, (options) => client.decrypt(input, options))).plaintext;
   try {
     const header = await readHeader(source);
     if (header !== undefined) {

@@ -4,17 +4,21 @@ import type { Command } from 'commander';
 import type { LastmileClient, LogPosition } from '../../client/client.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { pinned, positiveInteger } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import type { ByteSource } from '../input/byte-source.ts';
 import { DATA_KEY_BYTES, sealEnvelope, wrappingAssociatedData } from '../input/envelope.ts';
 import { openInput, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deniedAs } from '../shared/denied-request.ts';
 import { json, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly keyVersion?: number;
   readonly associatedData?: string;
   readonly out?: string;
@@ -55,12 +59,12 @@ export function addEncrypt(program: Command, context: CliContext): void {
       if (toStdout && context.stdout.isTTY === true) {
         throw new CliError(EXIT.usage, 'cannot write binary ciphertext to a terminal: use --out or a pipe');
       }
-      const sealed = await asWorkload(context, flags, (client) =>
+      const sealed = await withWorkloadClient(context, flags, (client) =>
         encryptTo(context, client, key, openInput(context, file), flags),
       );
       if (flags.json === true) await write(context.stdout, json({ key, ...sealed }));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }
 
 async function encryptTo(
@@ -73,8 +77,8 @@ async function encryptTo(
   const associatedData = Buffer.from(flags.associatedData ?? '');
   const first = await source.peek(MAX_DIRECT_BYTES + 1);
   if (first.length >= 1 && first.length <= MAX_DIRECT_BYTES) {
-    const input = { key, ...pinned(flags.keyVersion), plaintext: first, associatedData };
-    const { ciphertext, version, log } = await askFor(context, flags, (options) =>
+    const input = { key, ...optionalVersion(flags.keyVersion), plaintext: first, associatedData };
+    const { ciphertext, version, log } = await callWithApproval(context, flags, (options) =>
       client.encrypt(input, options),
     );
     const bytes = await writeOutput(context, flags.out, [ciphertext]);
@@ -82,7 +86,7 @@ async function encryptTo(
   }
   const input = {
     key,
-    ...pinned(flags.keyVersion),
+    ...optionalVersion(flags.keyVersion),
     length: DATA_KEY_BYTES,
     associatedData: wrappingAssociatedData(associatedData),
   };
@@ -91,7 +95,7 @@ async function encryptTo(
     wrapped,
     version,
     log,
-  } = await askFor(context, flags, (options) => client.generateDataKey(input, options)).catch(
+  } = await callWithApproval(context, flags, (options) => client.generateDataKey(input, options)).catch(
     deniedAs({ operation: 'generate-data-key' }),
   );
   try {

@@ -4,7 +4,7 @@
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, table, write } from '../shared/output.ts';
 
@@ -32,7 +32,7 @@ export function addAttest(program: Command, context: CliContext): void {
       const sent = new Map<string, ShownEvidence>();
       let identity: Identity | undefined;
       try {
-        identity = await asWorkload(
+        identity = await withWorkloadClient(
           context,
           flags,
           (client) => client.identity(),
@@ -74,7 +74,7 @@ function defineShow(command: Command, context: CliContext, path: string): void {
     )
     .addHelpText('after', `\nExample:\n  lastmile ${path} --as payments\n`)
     .action(async (flags: ConnectionFlags) => {
-      const identity = await asWorkload(context, flags, (client) => client.identity(), withProof);
+      const identity = await withWorkloadClient(context, flags, (client) => client.identity(), withProof);
       await write(
         context.stdout,
         flags.json === true ? json(identity) : identityTexts(identity, true).join('\n'),

@@ -2,18 +2,22 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { pinned, positiveInteger } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { MAX_MESSAGE_BYTES } from '../input/content.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
-import { openInput, readWhole, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { openInput, readFileBytes, writeOutput } from '../input/files.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deniedAs } from '../shared/denied-request.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly algorithm?: string;
   readonly keyVersion?: number;
   readonly verify?: string;
@@ -42,9 +46,9 @@ export function addMac(program: Command, context: CliContext): void {
     )
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
+        rejectUnusedOptions(asGiven, ['encoding'], '--json always encodes bytes as base64');
       if (flags.verify !== undefined)
-        refuseGiven(asGiven, ['out', 'encoding'], 'verification produces no MAC to write');
+        rejectUnusedOptions(asGiven, ['out', 'encoding'], 'verification produces no MAC to write');
       const source = openInput(context, file);
       const message = await source.read(MAX_MESSAGE_BYTES + 1);
       if (message.length > MAX_MESSAGE_BYTES) {
@@ -54,16 +58,16 @@ export function addMac(program: Command, context: CliContext): void {
       }
       const input = {
         key,
-        ...pinned(flags.keyVersion),
+        ...optionalVersion(flags.keyVersion),
         ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
         message,
       };
       if (flags.verify !== undefined) {
         if (flags.waitForApproval !== undefined || flags.emergency === true)
           throw new CliError(EXIT.usage, 'approval options do not apply to verification');
-        const mac = await readWhole(context, flags.verify, MAX_MAC_BYTES);
-        const verified = await asWorkload(context, flags, (client) =>
-          askFor(context, flags, (options) => client.verifyMac({ ...input, mac }, options)).catch(
+        const mac = await readFileBytes(context, flags.verify, MAX_MAC_BYTES);
+        const verified = await withWorkloadClient(context, flags, (client) =>
+          callWithApproval(context, flags, (options) => client.verifyMac({ ...input, mac }, options)).catch(
             deniedAs({ operation: 'verify-mac' }),
           ),
         );
@@ -74,13 +78,13 @@ export function addMac(program: Command, context: CliContext): void {
           await write(context.stdout, `valid, by ${key} version ${verified.version}\n`);
         return;
       }
-      const made = await asWorkload(context, flags, (client) =>
-        askFor(context, flags, (options) => client.mac(input, options)),
+      const made = await withWorkloadClient(context, flags, (client) =>
+        callWithApproval(context, flags, (options) => client.mac(input, options)),
       );
       if (flags.out !== undefined || flags.json !== true) {
         await writeOutput(context, flags.out, [encodeResult(context, made.mac, flags.encoding, flags.out)]);
       }
       if (flags.json === true) await write(context.stdout, json({ key, ...made }));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }

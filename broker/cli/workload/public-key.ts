@@ -2,12 +2,12 @@
 
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { collect, pinned, positiveInteger } from '../input/arguments.ts';
+import { collect, optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
 interface Flags extends ConnectionFlags {
   readonly keyVersion?: number;
@@ -52,17 +52,17 @@ export function addPublicKey(program: Command, context: CliContext): void {
     )
     .action(async (key: string, flags: Flags, asGiven: Command) => {
       const isAllForms = flags.json === true && flags.out === undefined;
-      if (isAllForms) refuseGiven(asGiven, ['format'], '--json prints every format');
+      if (isAllForms) rejectUnusedOptions(asGiven, ['format'], '--json prints every format');
       else if (flags.format !== 'jwks')
-        refuseGiven(asGiven, ['withNext'], 'only --format jwks can hold two versions');
+        rejectUnusedOptions(asGiven, ['withNext'], 'only --format jwks can hold two versions');
       if (flags.all === true && flags.format === 'jwk' && !isAllForms)
         throw new CliError(EXIT.usage, '--format jwk can hold only one key', {
           advice: 'use --format jwks to get all keys',
         });
       const { accepts, withNext = false } = flags;
       const all = flags.all === true || (flags.format === 'jwks' && !isAllForms);
-      const publicKey = await asWorkload(context, flags, (client) =>
-        client.getPublicKey({ key, all, accepts, withNext, ...pinned(flags.keyVersion) }),
+      const publicKey = await withWorkloadClient(context, flags, (client) =>
+        client.getPublicKey({ key, all, accepts, withNext, ...optionalVersion(flags.keyVersion) }),
       );
       if (isAllForms) {
         await write(context.stdout, json({ key, ...publicKey }));

@@ -2,15 +2,15 @@
 
 import type { Command } from 'commander';
 import { positiveInteger } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withRequestId } from '../input/asking.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
 import { writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { callWithApproval, type KeyUseRequestFlags, withRequestId } from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
-interface Flags extends ConnectionFlags, Pick<AskingFlags, 'requestId'> {
+interface Flags extends ConnectionFlags, Pick<KeyUseRequestFlags, 'requestId'> {
   readonly out?: string;
   readonly encoding?: Encoding;
 }
@@ -29,9 +29,9 @@ export function addRandom(program: Command, context: CliContext): void {
     .addHelpText('after', '\nExample:\n  lastmile random 32 --as payments --encoding hex\n')
     .action(async (length: number, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
-      const result = await asWorkload(context, flags, (client) =>
-        askFor(context, flags, (options) => client.generateRandom(length, options)),
+        rejectUnusedOptions(asGiven, ['encoding'], '--json always encodes bytes as base64');
+      const result = await withWorkloadClient(context, flags, (client) =>
+        callWithApproval(context, flags, (options) => client.generateRandom(length, options)),
       );
       if (flags.out !== undefined || flags.json !== true) {
         await writeOutput(

@@ -10,17 +10,21 @@ import { commandName } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
 import { ByteSource } from '../input/byte-source.ts';
 import { EnvelopeError, readHeader, rewrappedHeader, wrappingAssociatedData } from '../input/envelope.ts';
 import { canCopyAttributes } from '../input/file-attributes.ts';
-import { rewriteBeginning, UNFINISHED } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { replaceFileHeader, TEMPORARY_FILE_NAME } from '../input/files.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
-import { formatReport, reportOf } from '../shared/failure.ts';
+import { failureReportOf, formatReport } from '../shared/failure.ts';
 import { json, printable, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly key?: string;
   readonly associatedData?: string;
 }
@@ -60,7 +64,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
     .action(async (paths: readonly string[], flags: Flags) => {
       const counts: Counts = { reEncrypted: 0, upToDate: 0, others: 0, failed: 0, skipped: 0 };
       let links = 0;
-      await asWorkload(context, flags, async (client) => {
+      await withWorkloadClient(context, flags, async (client) => {
         const keys = await client.listKeys();
         const active = new Map(keys.map(({ key, activeVersion }) => [key, activeVersion]));
         const files = filesIn(context, paths);
@@ -96,7 +100,7 @@ export function addReEncrypt(program: Command, context: CliContext): void {
           advice: 'files behind them may still use an old key version: add each link as an argument',
         });
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }
 
 /** Processes one file and counts the outcome. A failure is reported, and does not stop the other files. */
@@ -111,7 +115,9 @@ async function count(
   } catch (error) {
     if (isFileMissing(error)) return;
     const isOfFile = error instanceof EnvelopeError || (error as NodeJS.ErrnoException).syscall !== undefined;
-    const report = reportOf(isOfFile ? new CliError(EXIT.failed, String(error), { cause: error }) : error);
+    const report = failureReportOf(
+      isOfFile ? new CliError(EXIT.failed, String(error), { cause: error }) : error,
+    );
     if (report === undefined) throw error;
     counts.failed++;
     await write(stderr, `${printable(file)}: ${formatReport(report)}`);
@@ -168,7 +174,7 @@ async function* filesBelow(directory: string, roots: ReadonlySet<string>): Async
     else if (entry.isSymbolicLink()) {
       const target = await realpath(path).catch(() => undefined);
       if (target === undefined || !isWithin(target, roots)) yield { path, skip: 'link' };
-    } else if (UNFINISHED.test(entry.name)) yield { path, skip: 'temporary' };
+    } else if (TEMPORARY_FILE_NAME.test(entry.name)) yield { path, skip: 'temporary' };
     else yield { path, isSpecial: !entry.isFile() };
   }
 }
@@ -184,7 +190,7 @@ async function reEncrypt(
   if (isSpecial === true) return 'others';
   const associatedData = Buffer.from(flags.associatedData ?? '');
   let isUpToDate = false;
-  const isReplaced = await rewriteBeginning(path, async (file) => {
+  const isReplaced = await replaceFileHeader(path, async (file) => {
     const { buffer, bytesRead } = await file.read(Buffer.alloc(MAX_CIPHERTEXT_BYTES + 1), 0, null, 0);
     const start = buffer.subarray(0, bytesRead);
     const header = await readHeader(new ByteSource(Readable.from([start])));
@@ -195,7 +201,7 @@ async function reEncrypt(
     if (isUpToDate || (header === undefined && start.length > MAX_CIPHERTEXT_BYTES)) return undefined;
     const again = async (ciphertext: Uint8Array, bound: Uint8Array): Promise<Uint8Array> =>
       (
-        await askFor(context, flags, (options) =>
+        await callWithApproval(context, flags, (options) =>
           client.reEncrypt({ key, ciphertext, associatedData: bound }, options),
         )
       ).ciphertext;

@@ -5,14 +5,14 @@ import { leafHash, TlogError } from '../../audit/tlog/hash.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProofOfLeaf } from '../../audit/tlog/tlog-proof.ts';
 import type { WitnessPolicy } from '../../audit/tlog/witness/policy.ts';
-import { checkWitnesses, describeWitnessing, type Witnessing } from '../../audit/tlog/witness/quorum.ts';
+import { checkWitnesses, describeQuorumResult, type QuorumResult } from '../../audit/tlog/witness/quorum.ts';
 import { commandName, lastmile } from '../../common/command-hint.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { count } from '../input/arguments.ts';
 import { writeOutput } from '../input/files.ts';
 import { verifierKeyOption } from '../input/verifier-key.ts';
-import { givenTrust, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../input/witness-policy.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, printable, write } from '../shared/output.ts';
 
@@ -39,14 +39,14 @@ export function addReceipt(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile receipt 17 --as payments --out 17.tlog-proof --entry 17.json\n',
     )
     .action(async (leafIndex: number, flags: Flags) => {
-      const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
+      const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
       if (witnessPolicy !== undefined && verifierKeys === undefined)
         throw new CliError(
           EXIT.usage,
           'a witness policy needs a verifier key, because witnesses cosign many logs',
           { advice: 'give --verifier-key, or add a log line to the witness policy' },
         );
-      const receiptOf = await asWorkload(context, flags, (client) => client.getReceipt(leafIndex));
+      const receiptOf = await withWorkloadClient(context, flags, (client) => client.getReceipt(leafIndex));
       const { receipt, entry } = receiptOf;
       // For an entry that only auditors may read, the broker returns just the leaf hash.
       const leaf = entry.length === 0 ? receiptOf.leafHash : leafHash(entry);
@@ -86,11 +86,11 @@ export function addReceipt(program: Command, context: CliContext): void {
 export function checkReceiptWitnesses(
   receipt: string,
   policy: WitnessPolicy | undefined,
-): Witnessing | undefined {
+): QuorumResult | undefined {
   if (policy === undefined) return undefined;
   try {
     const witnessing = checkWitnesses(parseTlogProof(receipt).checkpoint, policy);
-    if (!witnessing.isMet) throw new TlogError(describeWitnessing(witnessing));
+    if (!witnessing.isMet) throw new TlogError(describeQuorumResult(witnessing));
     return witnessing;
   } catch (cause) {
     if (!(cause instanceof TlogError)) throw cause;

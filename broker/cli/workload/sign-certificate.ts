@@ -4,11 +4,15 @@ import { type Command, InvalidArgumentError, Option } from 'commander';
 import type { CertificateApplicant } from '../../client/client.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
-import { collect, pinned, positiveInteger, seconds } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { collect, optionalVersion, positiveInteger, seconds } from '../input/arguments.ts';
 import { derItems } from '../input/der-items.ts';
-import { readWhole, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { readFileBytes, writeOutput } from '../input/files.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
@@ -17,7 +21,7 @@ interface Attribute {
   readonly value: string;
 }
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly profile: string;
   readonly lifetime?: number;
   readonly publicKey?: string;
@@ -72,21 +76,21 @@ export function addSignCertificate(program: Command, context: CliContext): void 
       const applicant = await applicantOf(context, csr, flags);
       const input = {
         key,
-        ...pinned(flags.keyVersion),
+        ...optionalVersion(flags.keyVersion),
         ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
         ...(flags.lifetime === undefined ? {} : { lifetimeSeconds: flags.lifetime }),
         profile: flags.profile,
         ...applicant,
       };
-      const signed = await asWorkload(context, flags, (client) =>
-        askFor(context, flags, (options) => client.signCertificate(input, options)),
+      const signed = await withWorkloadClient(context, flags, (client) =>
+        callWithApproval(context, flags, (options) => client.signCertificate(input, options)),
       );
       if (flags.out !== undefined || flags.json !== true) {
         await writeOutput(context, flags.out, [Buffer.from(signed.pem)]);
       }
       if (flags.json === true) await write(context.stdout, json({ key, ...signed }));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }
 
 async function applicantOf(
@@ -123,7 +127,7 @@ async function applicantOf(
 
 /** Reads a CSR or a public key. In DER, both start with the SEQUENCE tag (0x30), which a PEM block never does. */
 async function pemOrDer(context: CliContext, file: string, label: string): Promise<Uint8Array | string> {
-  const content = await readWhole(context, file, MAX_INPUT_BYTES);
+  const content = await readFileBytes(context, file, MAX_INPUT_BYTES);
   if (content[0] === 0x30) return content;
   const { length } = derItems(content, file).filter((item) => item.label?.endsWith(label));
   if (length > 1)

@@ -1,14 +1,18 @@
 /** Defines `lastmile sign-dsse`, which signs a DSSE envelope. */
 
 import type { Command } from 'commander';
-import { pinned, positiveInteger } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { openInput, readAtMost, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly payloadType: string;
   readonly algorithm?: string;
   readonly keyVersion?: number;
@@ -41,13 +45,13 @@ export function addSignDsse(program: Command, context: CliContext): void {
       );
       const input = {
         key,
-        ...pinned(flags.keyVersion),
+        ...optionalVersion(flags.keyVersion),
         ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
         payloadType: flags.payloadType,
         payload,
       };
-      const signed = await asWorkload(context, flags, (client) =>
-        askFor(context, flags, (options) => client.signDsse(input, options)),
+      const signed = await withWorkloadClient(context, flags, (client) =>
+        callWithApproval(context, flags, (options) => client.signDsse(input, options)),
       );
       if (flags.out !== undefined || flags.json !== true) {
         await writeOutput(context, flags.out, [signed.envelope, Buffer.from('\n')]);
@@ -57,5 +61,5 @@ export function addSignDsse(program: Command, context: CliContext): void {
         await write(context.stdout, json({ key, envelope: Buffer.from(envelope).toString('utf8'), ...rest }));
       }
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }

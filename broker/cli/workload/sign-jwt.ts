@@ -3,14 +3,18 @@
 import { type Command, Option } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { decodeText } from '../../common/text/decode.ts';
-import { pinned, positiveInteger, seconds } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { optionalVersion, positiveInteger, seconds } from '../input/arguments.ts';
 import { inputName, openInput, readAtMost, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly lifetime: number;
   readonly type?: string;
   readonly notBefore?: 'now' | 'none';
@@ -60,20 +64,20 @@ export function addSignJwt(program: Command, context: CliContext): void {
       const claims = await readClaims(context, file);
       const input = {
         key,
-        ...pinned(flags.keyVersion),
+        ...optionalVersion(flags.keyVersion),
         ...(flags.algorithm === undefined ? {} : { algorithm: flags.algorithm }),
         ...(flags.type === undefined ? {} : { type: flags.type }),
         ...(flags.notBefore === undefined ? {} : { notBefore: flags.notBefore }),
         claims,
         lifetimeSeconds: flags.lifetime,
       };
-      const signed = await asWorkload(context, flags, (client) =>
-        askFor(context, flags, (options) => client.signJwt(input, options)),
+      const signed = await withWorkloadClient(context, flags, (client) =>
+        callWithApproval(context, flags, (options) => client.signJwt(input, options)),
       );
       if (flags.out !== undefined || flags.json !== true) {
         await writeOutput(context, flags.out, [Buffer.from(`${signed.jwt}\n`)]);
       }
       if (flags.json === true) await write(context.stdout, json({ key, ...signed }));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }

@@ -2,19 +2,23 @@
 
 import type { Command } from 'commander';
 import type { LastmileClient } from '../../client/client.ts';
-import { pinned, positiveInteger } from '../input/arguments.ts';
-import { type AskingFlags, askFor, withAsking } from '../input/asking.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
 import { type Encoding, encodeResult, encodingOption } from '../input/encoding.ts';
 import { openInput, writeOutput } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import {
+  callWithApproval,
+  type KeyUseRequestFlags,
+  withKeyUseRequestOptions,
+} from '../input/request-options.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { deniedAs } from '../shared/denied-request.ts';
-import { refuseGiven } from '../shared/dropped.ts';
 import { json, write } from '../shared/output.ts';
 import { inTrace } from '../shared/tracing.ts';
+import { rejectUnusedOptions } from '../shared/unused-options.ts';
 
-interface Flags extends ConnectionFlags, AskingFlags {
+interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly algorithm?: string;
   readonly keyVersion?: number;
   readonly digest?: boolean;
@@ -48,18 +52,18 @@ export function addSign(program: Command, context: CliContext): void {
     )
     .action(async (key: string, file: string | undefined, flags: Flags, asGiven: Command) => {
       if (flags.json === true && flags.out === undefined)
-        refuseGiven(asGiven, ['encoding'], '--json always encodes bytes as base64');
+        rejectUnusedOptions(asGiven, ['encoding'], '--json always encodes bytes as base64');
       const sign = async (client: LastmileClient): Promise<void> => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
         const input = {
           key,
-          ...pinned(flags.keyVersion),
+          ...optionalVersion(flags.keyVersion),
           algorithm,
           ...content,
           signatureFormat: flags.der === true ? ('der' as const) : ('raw' as const),
         };
-        const signed = await askFor(context, flags, (options) => client.sign(input, options)).catch(
+        const signed = await callWithApproval(context, flags, (options) => client.sign(input, options)).catch(
           deniedAs({ algorithm }),
         );
         if (flags.out !== undefined || flags.json !== true) {
@@ -68,8 +72,8 @@ export function addSign(program: Command, context: CliContext): void {
         }
         if (flags.json === true) await write(context.stdout, json({ key, algorithm, ...signed }));
       };
-      if (flags.trace !== true) await asWorkload(context, flags, sign);
-      else await inTrace(context, 'sign', (more) => asWorkload(context, flags, sign, () => more));
+      if (flags.trace !== true) await withWorkloadClient(context, flags, sign);
+      else await inTrace(context, 'sign', (more) => withWorkloadClient(context, flags, sign, () => more));
     });
-  withConnection(withAsking(command), context);
+  withConnection(withKeyUseRequestOptions(command), context);
 }

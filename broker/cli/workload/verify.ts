@@ -2,10 +2,10 @@
 
 import type { Command } from 'commander';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { pinned, positiveInteger } from '../input/arguments.ts';
+import { optionalVersion, positiveInteger } from '../input/arguments.ts';
 import { signedContent, soleAlgorithm } from '../input/content.ts';
-import { openInput, readWhole } from '../input/files.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../shared/connection.ts';
+import { openInput, readFileBytes } from '../input/files.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../shared/connection.ts';
 import type { CliContext } from '../shared/context.ts';
 import { json, write } from '../shared/output.ts';
 
@@ -38,13 +38,13 @@ export function addVerify(program: Command, context: CliContext): void {
       '\nExample:\n  lastmile verify payments/jwt README.md --signature README.sig --der --as payments\n',
     )
     .action(async (key: string, file: string | undefined, flags: Flags) => {
-      const signature = await readWhole(context, flags.signature, MAX_SIGNATURE_BYTES);
-      const verified = await asWorkload(context, flags, async (client) => {
+      const signature = await readFileBytes(context, flags.signature, MAX_SIGNATURE_BYTES);
+      const verified = await withWorkloadClient(context, flags, async (client) => {
         const algorithm = await soleAlgorithm(client, key, flags.keyVersion, flags.algorithm);
         const content = await signedContent(openInput(context, file), algorithm, flags.digest === true);
         return await client.verify({
           key,
-          ...pinned(flags.keyVersion),
+          ...optionalVersion(flags.keyVersion),
           algorithm,
           ...content,
           signature,

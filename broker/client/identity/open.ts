@@ -7,7 +7,12 @@ import { parseTargets } from '../transport/handshake.ts';
 import { type EvidenceSource, type IdentityOptions, PROOF_MODES } from '../transport/identity-options.ts';
 import { trustDomainOf } from '../transport/names.ts';
 import { CLOCKS, type SvidFiles, type SvidOrigin, SvidSource } from '../transport/svid.ts';
-import { type ConnectOptions, deadlineMsOf, Transport, type TransportSeams } from '../transport/transport.ts';
+import {
+  type ConnectOptions,
+  deadlineMsOf,
+  Transport,
+  type TransportTestHooks,
+} from '../transport/transport.ts';
 import { agentOrigin, openWorkloadApi } from './agent-svid.ts';
 import { Attester } from './attester.ts';
 import { selfSignedOrigin } from './self-signed.ts';
@@ -16,7 +21,7 @@ import { selfSignedOrigin } from './self-signed.ts';
 export async function openTransport(
   options: ConnectOptions,
   maxResponseBytes: number,
-  seams: TransportSeams = {},
+  seams: TransportTestHooks = {},
 ): Promise<Transport> {
   parseTargets(checkedString(checkedOptions(options).target, 'target'));
   const { evidence, onBehalfOf, proof } = options;
@@ -45,7 +50,7 @@ export function forSubject(transport: Transport, onBehalfOf: EvidenceSource): Tr
 
 const ownSources = ({ evidence = [] }: IdentityOptions): readonly EvidenceSource[] => [evidence].flat();
 
-function originOf(options: ConnectOptions, seams: TransportSeams): SvidFiles | Promise<SvidOrigin> {
+function originOf(options: ConnectOptions, seams: TransportTestHooks): SvidFiles | Promise<SvidOrigin> {
   const { svid, selfSigned, brokerId } = options;
   const trustDomain = trustDomainOf(checkedString(brokerId, 'brokerId'));
   if (trustDomain === undefined) throw invalidRequest(`brokerId \`${brokerId}\` is not a SPIFFE ID`);

@@ -6,7 +6,7 @@ import { algorithmOfKey, signWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE, proofDigest, SEQUENCE_BYTES, streamSigningInput } from '../../proto/proof-format.ts';
 
 /** The inputs that every proof needs. */
-export interface Proving {
+export interface ProofContext {
   /** The workload's private key. */
   readonly key: KeyObject;
   /** The broker's SPIFFE ID followed by the gRPC path. */
@@ -22,7 +22,7 @@ const { encode } = codec<{ proof: Buffer }, never>('lastmile.v1.SignStreamReques
 const headers = new WeakMap<KeyObject, string>();
 const part = (value: object): string => Buffer.from(JSON.stringify(value)).toString('base64url');
 
-function jws({ key, htu, credential, nonce, now }: Proving, claims: object): string {
+function jws({ key, htu, credential, nonce, now }: ProofContext, claims: object): string {
   const header =
     headers.get(key) ??
     part({
@@ -37,14 +37,14 @@ function jws({ key, htu, credential, nonce, now }: Proving, claims: object): str
 }
 
 /** Returns the `lastmile-proof` value for one attempt. `seal` is the public JWK to encrypt the result to. */
-export function unaryProof(proving: Proving, request: Uint8Array, seal?: object): string {
+export function unaryProof(proving: ProofContext, request: Uint8Array, seal?: object): string {
   return jws(proving, { jti: randomUUID(), rqh: proofDigest(request), seal });
 }
 
 /**
  * Returns a stream's `lastmile-proof` value. Call `signed` on each message, in send order, to append its `proof` field.
  */
-export function streamProof(proving: Proving): {
+export function streamProof(proving: ProofContext): {
   readonly proof: string;
   readonly signed: (message: Uint8Array) => Buffer;
 } {

@@ -5,7 +5,7 @@ import { codec } from '../../proto/codec.ts';
 import type { ErrorInfo, ErrorInfo__Output } from '../../proto/gen/google/rpc/ErrorInfo.ts';
 import type { Status, Status__Output } from '../../proto/gen/google/rpc/Status.ts';
 import { type Performed, REASONS, type Reason } from '../../proto/reasons.ts';
-import { isTransient, rateLimitDelayMs } from '../../proto/retry-advice.ts';
+import { isTransient, rateLimitDelayMs } from '../../proto/retry-delay.ts';
 
 /** The reasons that the client itself reports. The comment on each becomes its row in docs/reference/errors.md. */
 export const CLIENT_REASONS = [

@@ -5,8 +5,8 @@
 import { Metadata } from '@grpc/grpc-js';
 import type { Codec } from '../../proto/codec.ts';
 import { algorithmOfKey, WORKLOAD_KEYS } from '../../proto/key-signature.ts';
-import { PROVEN_STREAM_MS, SEALED_PATHS } from '../../proto/proof-format.ts';
-import { type Proving, streamProof, unaryProof } from '../proof/make-proof.ts';
+import { SEALED_PATHS, STREAM_PROOF_LIFETIME_MS } from '../../proto/proof-format.ts';
+import { type ProofContext, streamProof, unaryProof } from '../proof/make-proof.ts';
 import { SealKey } from '../proof/seal-key.ts';
 import { call } from './channel.ts';
 import type { Route } from './connection.ts';
@@ -111,7 +111,7 @@ export class Prover {
       await this.call(route, GET_IDENTITY, Buffer.alloc(0), context);
     const { connection } = route.channel;
     const { proof, signed } = streamProof(this.#proving(route, path));
-    const renewAt = this.#clocks.now() + PROVEN_STREAM_MS / 2;
+    const renewAt = this.#clocks.now() + STREAM_PROOF_LIFETIME_MS / 2;
     return {
       metadata: metadataOf(route, proof),
       signed,
@@ -137,7 +137,7 @@ export class Prover {
     return true;
   }
 
-  #proving({ channel, credential }: Route, path: string): Proving {
+  #proving({ channel, credential }: Route, path: string): ProofContext {
     const key = channel.svid.privateKey;
     if (algorithmOfKey(key) === undefined) throw invalidRequest(`a proof needs a key of ${WORKLOAD_KEYS}`);
     return {

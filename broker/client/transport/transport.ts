@@ -86,7 +86,7 @@ export function approvalFields({ waitForApproval, emergency }: CallOptions): obj
 }
 
 /** Clocks and random choices that tests can replace. */
-export interface TransportSeams extends Partial<SvidClocks> {
+export interface TransportTestHooks extends Partial<SvidClocks> {
   readonly backoff?: (attempt: number) => number;
   readonly firstTarget?: number;
 }
@@ -130,13 +130,13 @@ export class Transport {
   readonly #connection: Connection;
   readonly #routes: Routes;
   readonly #options: ConnectOptions;
-  readonly #seams: TransportSeams;
+  readonly #seams: TransportTestHooks;
   #ownsConnection = true;
   #prover: Prover;
   readonly #deadlineMs: number;
   readonly #retry: RetryPolicy;
 
-  constructor(options: ConnectOptions, connection: Connection, routes: Routes, seams: TransportSeams) {
+  constructor(options: ConnectOptions, connection: Connection, routes: Routes, seams: TransportTestHooks) {
     this.#connection = connection;
     this.#routes = routes;
     this.#options = options;
@@ -152,7 +152,7 @@ export class Transport {
 
   /** Returns a transport that shares this connection but has its own routes. Closing it leaves the connection open. */
   withRoutes(
-    routesOf: (connection: Connection, options: ConnectOptions, seams: TransportSeams) => Routes,
+    routesOf: (connection: Connection, options: ConnectOptions, seams: TransportTestHooks) => Routes,
   ): Transport {
     const routes = routesOf(this.#connection, this.#options, this.#seams);
     const other = new Transport(this.#options, this.#connection, routes, this.#seams);

@@ -3,7 +3,7 @@
  * and reload.
  *
  * There is no other list of paths. A new kind does not compile until `file-checks.ts` and
- * `server/reload/files-in-force.ts` handle it, and a test fails on a new string setting that has not been classified.
+ * `server/reload/stale-files.ts` handle it, and a test fails on a new string setting that has not been classified.
  */
 
 import { join, resolve } from 'node:path';

@@ -9,7 +9,7 @@ import {
   SCHEMES,
   type SignatureAlgorithm,
 } from '../../../hsm-adapters/algorithms.ts';
-import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
 import { ecdsaDigestCheck } from './ecdsa-digest.ts';
 import { isPkcs1Encoding, isPssEncoding } from './rsa-encoding.ts';
 import { VerifierError } from './verifier-error.ts';

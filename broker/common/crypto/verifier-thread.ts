@@ -4,7 +4,7 @@
  */
 
 import { parentPort } from 'node:worker_threads';
-import { collectAfterLoading } from '../../../hsm-adapters/processes/modest-memory.ts';
+import { collectAfterLoading } from '../../../hsm-adapters/processes/memory-tuning.ts';
 import { readBatch, type Verdict, writeVerdicts } from './batch.ts';
 import { CheckCache } from './check.ts';
 import { VerifierError } from './verifier-error.ts';

@@ -8,9 +8,15 @@ import { dirname } from 'node:path';
 import { replaceFile } from '../../common/fs/replace-file.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import { decodeText } from '../../common/text/decode.ts';
+import {
+  authoritiesOf,
+  type BundleSummary,
+  checkSequence,
+  restrictToSummary,
+  summaryOf,
+} from './bundle-rollback.ts';
 import type { Fetch } from './fetcher/protocol.ts';
 import { checkSize, readSpiffeBundle, type SpiffeBundle } from './spiffe-bundle.ts';
-import { authoritiesOf, type BundleSummary, checkSequence, narrowed, summaryOf } from './succession.ts';
 
 interface EndpointOptions {
   readonly url: string;
@@ -86,8 +92,8 @@ export class BundleEndpoint {
    * Reverts to the startup bundle, minus any authority missing from the current or audited bundle. The next fetch must
    * be a valid successor of `recorded`.
    */
-  goBackTo(recorded: BundleSummary = summaryOf(this.#startupBundle)): void {
-    this.bundle = narrowed(narrowed(this.#startupBundle, summaryOf(this.bundle)), recorded);
+  revertToAudited(recorded: BundleSummary = summaryOf(this.#startupBundle)): void {
+    this.bundle = restrictToSummary(restrictToSummary(this.#startupBundle, summaryOf(this.bundle)), recorded);
     this.latest = recorded;
   }
 

@@ -10,7 +10,7 @@ import type { Appraisal } from '../verifier/appraiser.ts';
  * Atomically binds all bearer tokens in `appraisals`. The bindings are durable once the promise resolves.
  * @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE
  */
-export type Bind = (
+export type BindBearerTokens = (
   appraisals: readonly Appraisal[],
   workload: string,
   jkt: string,
@@ -20,7 +20,11 @@ export type Bind = (
  * @param isShared true in a cluster, where a permanently bound token can be presented again without querying the
  * database
  */
-export function bindingsIn(store: BearerStore, now: () => number, isShared = false): Bind {
+export function createBearerBinder(
+  store: BearerStore,
+  now: () => number,
+  isShared = false,
+): BindBearerTokens {
   const bind = groupCommit((all: readonly (readonly BearerClaim[])[]) => store.bind(all, now()));
   return async (appraisals, workload, jkt) => {
     const claims = appraisals

@@ -2,7 +2,7 @@
 
 import { randomBytes } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
-import type { Connected } from '../caller.ts';
+import type { ConnectedPeer } from '../caller.ts';
 
 const LIFETIME_MS = 60_000;
 
@@ -17,7 +17,7 @@ interface Owner {
 export class Challenges {
   /** Keyed by the challenge in hex, oldest first. */
   readonly #open = new Map<string, { readonly owner: Owner; readonly until: number }>();
-  readonly #owners = new WeakMap<Connected, Owner>();
+  readonly #owners = new WeakMap<ConnectedPeer, Owner>();
   readonly #now: () => number;
   readonly #limits: { readonly perConnection: number; readonly total: number };
 
@@ -32,7 +32,7 @@ export class Challenges {
    * milliseconds.
    * @throws Failure BUSY
    */
-  issue(connected: Connected): Buffer {
+  issue(connected: ConnectedPeer): Buffer {
     const now = this.#now();
     const owner = this.#owners.get(connected) ?? { open: 0 };
     this.#owners.set(connected, owner);
@@ -52,7 +52,7 @@ export class Challenges {
    * Consumes the challenge, whether or not the attestation then succeeds.
    * @throws Failure EVIDENCE_CHALLENGE_INVALID
    */
-  take(connected: Connected, challenge: Uint8Array): void {
+  take(connected: ConnectedPeer, challenge: Uint8Array): void {
     const name = challenge.length === 32 ? Buffer.from(challenge).toString('hex') : '';
     const found = this.#open.get(name);
     if (found !== undefined && found.owner === this.#owners.get(connected)) {

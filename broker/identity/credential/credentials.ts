@@ -5,15 +5,15 @@
 
 import { createHmac, createPublicKey, hash, type KeyObject, randomBytes, timingSafeEqual } from 'node:crypto';
 import type { Attested } from '../../../policy/names/attested.ts';
-import { RecentMemo } from '../../../policy/names/recent-memo.ts';
+import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { Connected } from '../caller.ts';
+import type { ConnectedPeer } from '../caller.ts';
+import { credentialExpired, credentialRevoked } from '../caller-validator.ts';
 import type { WorkloadIdentity } from '../identity.ts';
-import { credentialExpired, credentialRevoked } from '../standing.ts';
-import { holderOf } from './holder.ts';
+import { clientCertificateOf } from './holder.ts';
 
-/** Credentials survive an upgrade, so change this prefix whenever a `Content` field that affects decisions changes. */
+/** Credentials survive an upgrade, so change this prefix whenever a `CredentialContent` field that affects decisions changes. */
 const PREFIX = 'lmc1.';
 const MAC_LENGTH = 43;
 /** The gateway's limit for `lastmile-credential`. */
@@ -21,7 +21,7 @@ const MAX_LENGTH = 8192;
 /** Number of parsed credentials to cache, at about 4 kB each. */
 const CACHE_SIZE = 4096;
 
-export interface Content {
+export interface CredentialContent {
   readonly spiffeId: string;
   readonly attested: Attested;
   /** Milliseconds since the epoch. */
@@ -51,7 +51,7 @@ export interface Content {
 }
 
 /** State passed as JSON to the new process during an upgrade. */
-export interface HandedCredentials {
+export interface CredentialHandover {
   readonly secret: string;
   readonly latestEnd: number;
   readonly rebound: readonly (readonly [string, Rebound])[];
@@ -77,7 +77,7 @@ interface CredentialsOptions {
 
 export class Credentials {
   readonly #options: CredentialsOptions;
-  readonly #cache = new RecentMemo<ParsedCredential>(CACHE_SIZE);
+  readonly #cache = new RecentCache<ParsedCredential>(CACHE_SIZE);
   #secret: Buffer = randomBytes(32);
   /** Keyed by bearer token digest, least recently rebound first. */
   #rebound = new Map<string, Rebound>();
@@ -89,7 +89,7 @@ export class Credentials {
   }
 
   /** @throws Failure EVIDENCE_INVALID if the credential would be too long */
-  issue(content: Content): { readonly text: string; readonly identity: WorkloadIdentity } {
+  issue(content: CredentialContent): { readonly text: string; readonly identity: WorkloadIdentity } {
     const body = `${PREFIX}${Buffer.from(JSON.stringify(content)).toString('base64url')}.`;
     const text = body + this.#mac(body);
     if (text.length > MAX_LENGTH)
@@ -101,7 +101,7 @@ export class Credentials {
     return { text, identity: this.#identityOf(content, text) };
   }
 
-  #identityOf(content: Content, text: string): WorkloadIdentity {
+  #identityOf(content: CredentialContent, text: string): WorkloadIdentity {
     const { attested, notBefore, notAfter, authority, certificate, jkt } = content;
     const spiffeId = parseSpiffeId(content.spiffeId);
     const digestFor = (subject = '') => hash('sha256', `${jkt} ${spiffeId.id} ${subject}`);
@@ -123,13 +123,13 @@ export class Credentials {
   }
 
   /**
-   * Verifies a credential. `Standing` checks freezes and revocation separately, and again just before a key is used.
+   * Verifies a credential. `CallerValidator` checks freezes and revocation separately, and again just before a key is used.
    * @throws Failure CREDENTIAL_*
    */
-  open(text: string, connected: Connected): ParsedCredential {
+  open(text: string, connected: ConnectedPeer): ParsedCredential {
     const opened = this.#cache.get(text) ?? this.#read(text);
     const { spiffeId, credential } = opened.identity;
-    if (opened.boundKey === undefined && opened.certificate !== holderOf(connected).sha256)
+    if (opened.boundKey === undefined && opened.certificate !== clientCertificateOf(connected).sha256)
       throw new Failure('CREDENTIAL_WRONG_HOLDER', 'the credential is bound to another client certificate', {
         metadata: { workload: spiffeId.id, credential: credential.sha256 },
       });
@@ -159,7 +159,7 @@ export class Credentials {
   }
 
   /** Exports the state for an upgrade. Call it after this broker has stopped serving requests. */
-  handOver(): HandedCredentials {
+  handOver(): CredentialHandover {
     return {
       secret: this.#secret.toString('base64'),
       latestEnd: this.#latestExpiry,
@@ -168,7 +168,7 @@ export class Credentials {
   }
 
   /** Imports the previous process's state. Call it before serving the first request. */
-  takeOver({ secret, latestEnd, rebound }: HandedCredentials): void {
+  takeOver({ secret, latestEnd, rebound }: CredentialHandover): void {
     this.#secret = Buffer.from(secret, 'base64');
     this.#latestExpiry = latestEnd;
     // In a cluster, keep the rebinds that other brokers made while neither process was watching for them.
@@ -177,7 +177,10 @@ export class Credentials {
     for (const [digest, { number, until }] of since) this.supersede({ digest, number, expires: until });
   }
 
-  #revocation({ key, authority, signers, bindings }: Content, trustDomain: string): string | undefined {
+  #revocation(
+    { key, authority, signers, bindings }: CredentialContent,
+    trustDomain: string,
+  ): string | undefined {
     const { isSignerTrusted, isAuthorityTrusted } = this.#options;
     if (bindings.some(([digest, number]) => number < (this.#rebound.get(digest)?.number ?? 0)))
       return 'its bearer token was bound to another key';
@@ -202,7 +205,9 @@ export class Credentials {
         'CREDENTIAL_INVALID',
         'the credential is corrupt, from another broker, or from before a restart: attest again',
       );
-    const content = JSON.parse(Buffer.from(body.slice(PREFIX.length, -1), 'base64url').toString()) as Content;
+    const content = JSON.parse(
+      Buffer.from(body.slice(PREFIX.length, -1), 'base64url').toString(),
+    ) as CredentialContent;
     const { key, certificate } = content;
     const opened = {
       identity: this.#identityOf(content, text),

@@ -8,10 +8,10 @@ import { ALICE, OPERATORS_POLICY } from '../../../test/fakes/operator-services.t
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { BearerReplay } from '../../server/recovery/bearer-tokens.ts';
-import { Differences } from '../../server/recovery/differences.ts';
+import { StateDifferences } from '../../server/recovery/differences.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
-import { holderOf, strangerOf } from './holder.ts';
+import { asUnauthenticatedPeer, clientCertificateOf } from './holder.ts';
 
 const [ANN, BOB, EVE] = ['ann', 'bob', 'eve'].map((name) => `spiffe://example.org/people/${name}`);
 const rules = (more = '') =>
@@ -93,7 +93,7 @@ describe('a self-signed connection', () => {
       ({ connected }) => connected.certificate!,
     );
     for (const chain of [[], [Buffer.of()], [randomBytes(300)], [own!, own!], [svid!]])
-      expect(strangerOf({ chain, peer: '' })).toBeUndefined();
+      expect(asUnauthenticatedPeer({ chain, peer: '' })).toBeUndefined();
   });
 });
 
@@ -237,7 +237,7 @@ describe('a credential', () => {
       ['workload', ANN],
       ['credential', token.digest],
       ['credential', subjectToken.digest],
-      ['credential', holderOf(job.connected).sha256],
+      ['credential', clientCertificateOf(job.connected).sha256],
     ] as const) {
       expect([await sign(job, got), await freeze(kind, name), await sign(bystander, others)]).toEqual([
         'OK',
@@ -303,7 +303,7 @@ describe('attacks', () => {
     ]);
     expect(await sign(thief, { credential: String(token.content) })).toBe('CREDENTIAL_INVALID');
     const replayedInto = (store: StateStore, at = Date.now()): boolean => {
-      const [replay, differences] = [new BearerReplay(new BearerRows(store)), new Differences()];
+      const [replay, differences] = [new BearerReplay(new BearerRows(store)), new StateDifferences()];
       for (const draft of broker.log.entries)
         replay.look({ ...draft, leaf: 0, time: new Date(at).toISOString() } as Entry);
       replay.settle(differences);

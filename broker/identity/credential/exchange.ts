@@ -14,20 +14,20 @@ import type { AttestRequest__Output } from '../../proto/gen/lastmile/v1/AttestRe
 import {
   algorithmOfKey,
   attestSigningInput,
-  isSignedWithKey,
   keyThumbprint,
+  verifyWithKey,
   WORKLOAD_KEYS,
 } from '../../proto/key-signature.ts';
-import type { Caller, Connected } from '../caller.ts';
+import type { Caller, ConnectedPeer } from '../caller.ts';
 import { callerFields } from '../caller-facts.ts';
+import type { CallerValidator } from '../caller-validator.ts';
 import type { WorkloadIdentity } from '../identity.ts';
-import type { Standing } from '../standing.ts';
 import type { Appraisal, Appraiser } from '../verifier/appraiser.ts';
-import type { Bind } from './bindings.ts';
+import type { BindBearerTokens } from './bindings.ts';
 import { Challenges } from './challenges.ts';
-import type { Content, Credentials } from './credentials.ts';
-import { holderOf } from './holder.ts';
-import { Pace } from './pace.ts';
+import type { CredentialContent, Credentials } from './credentials.ts';
+import { clientCertificateOf } from './holder.ts';
+import { IssuanceRateLimiter } from './rate-limiter.ts';
 
 const MAX_EVIDENCE = 4;
 
@@ -35,8 +35,8 @@ interface ExchangeOptions {
   readonly settings: () => { readonly credentialLifetimeMs: number; readonly selfSigned: boolean };
   readonly appraiser: Pick<Appraiser, 'appraise'>;
   readonly credentials: Credentials;
-  readonly bind: Bind;
-  readonly standing: Pick<Standing, 'objection'>;
+  readonly bind: BindBearerTokens;
+  readonly standing: Pick<CallerValidator, 'objection'>;
   /**
    * Both use the active policy. `hasRole` is true for an operator, auditor or approver; `hasRule` for a workload named
    * in an allow rule.
@@ -50,24 +50,24 @@ interface ExchangeOptions {
   readonly now: () => number;
 }
 
-export class Exchange {
+export class CredentialExchange {
   readonly #options: ExchangeOptions;
   readonly #challenges = new Challenges();
-  readonly #pace = new Pace();
+  readonly #pace = new IssuanceRateLimiter();
 
   constructor(options: ExchangeOptions) {
     this.#options = options;
   }
 
   /** @throws Failure, which the router audits */
-  challenge(connected: Connected): Buffer {
+  challenge(connected: ConnectedPeer): Buffer {
     this.#admit(connected);
     return this.#challenges.issue(connected);
   }
 
   /** @throws Failure, which the router audits; AuditError */
   async attest(
-    connected: Connected,
+    connected: ConnectedPeer,
     request: AttestRequest__Output,
   ): Promise<ReturnType<Credentials['issue']>> {
     const { credentials, audit, evidence } = this.#options;
@@ -119,19 +119,19 @@ export class Exchange {
       audit.append({ ...entry, operation: 'Attestation.Attest', detail }),
       ...moved.map((digest) => audit.append({ ...entry, operation: 'rebind', detail: { evidence: digest } })),
       ...appraisals.map((one) => evidence.keep(spiffeId, one.evidence.kind, one.keptBytes)),
-      connected.identity && evidence.keep(spiffeId, 'x509-svid', holderOf(connected).der),
+      connected.identity && evidence.keep(spiffeId, 'x509-svid', clientCertificateOf(connected).der),
     ]);
     this.#requireValidCaller(connected, issued.identity);
     return issued;
   }
 
-  #admit(connected: Connected): void {
+  #admit(connected: ConnectedPeer): void {
     if (connected.identity !== undefined) this.#requireValidCaller(connected, connected.identity);
     else if (!this.#options.settings().selfSigned)
       throw new Failure('SVID_UNTRUSTED', '`attestation.self_signed` is off: connect with an X.509-SVID');
   }
 
-  #requireValidCaller(connected: Connected, identity: WorkloadIdentity): void {
+  #requireValidCaller(connected: ConnectedPeer, identity: WorkloadIdentity): void {
     const objection = this.#options.standing.objection({ ...connected, identity });
     if (objection !== undefined)
       throw new Failure(objection.reason, objection.message, {
@@ -140,12 +140,12 @@ export class Exchange {
   }
 
   async #appraise(
-    connected: Connected,
+    connected: ConnectedPeer,
     { evidence, subjectToken, bindToKey }: AttestRequest__Output,
     jkt: string,
-  ): Promise<{ readonly content: Content; readonly appraisals: readonly Appraisal[] }> {
+  ): Promise<{ readonly content: CredentialContent; readonly appraisals: readonly Appraisal[] }> {
     const { appraiser, now, settings } = this.#options;
-    const { sha256, publicKey } = holderOf(connected);
+    const { sha256, publicKey } = clientCertificateOf(connected);
     const svid = connected.identity;
     const holder = { jkt, certificateSha256: sha256 };
     const own: Appraisal[] = [];
@@ -179,7 +179,7 @@ export class Exchange {
       throw new Failure('EVIDENCE_INVALID', 'the same evidence was sent twice');
     const notBefore = Math.floor(now());
     const ends = [notBefore + settings().credentialLifetimeMs, svid?.credential.notAfter, subject?.expiresAt];
-    const content: Content = {
+    const content: CredentialContent = {
       spiffeId,
       attested: {
         evidence: [
@@ -211,14 +211,14 @@ export class Exchange {
  * Verifies that `key_signature` proves possession of the client certificate's key, and returns the key's thumbprint.
  * @throws Failure
  */
-function verifyKeyPossession(connected: Connected, request: AttestRequest__Output): string {
+function verifyKeyPossession(connected: ConnectedPeer, request: AttestRequest__Output): string {
   if (request.evidence.length > MAX_EVIDENCE)
     throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);
-  const { publicKey } = holderOf(connected);
+  const { publicKey } = clientCertificateOf(connected);
   const alg = algorithmOfKey(publicKey)?.alg;
   if (alg === undefined)
     throw new Failure('PROOF_INVALID', `the key of the client certificate must be ${WORKLOAD_KEYS}`);
-  if (!isSignedWithKey(publicKey, attestSigningInput(request), request.keySignature))
+  if (!verifyWithKey(publicKey, attestSigningInput(request), request.keySignature))
     throw new Failure(
       'PROOF_INVALID',
       `key_signature is not a valid ${alg} signature over this request with the key of the client certificate`,

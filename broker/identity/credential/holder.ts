@@ -2,7 +2,7 @@
 
 import { hash, type KeyObject, X509Certificate } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
-import type { Connected } from '../caller.ts';
+import type { ConnectedPeer } from '../caller.ts';
 
 interface Holder {
   readonly der: Uint8Array;
@@ -17,7 +17,7 @@ const holders = new WeakMap<Uint8Array, Holder>();
  * Parses the client certificate lazily, once per connection.
  * @throws Failure
  */
-export function holderOf({ certificate: der }: Connected): Holder {
+export function clientCertificateOf({ certificate: der }: ConnectedPeer): Holder {
   if (der === undefined) throw new Failure('SVID_MISSING', 'the connection has no client certificate');
   let holder = holders.get(der);
   if (holder === undefined) {
@@ -31,13 +31,13 @@ export function holderOf({ certificate: der }: Connected): Holder {
  * Returns an unauthenticated peer if the chain is a single self-issued certificate, otherwise undefined. The signature
  * and dates are not checked: nothing in the certificate is trusted, and `key_signature` proves possession of the key.
  */
-export function strangerOf({
+export function asUnauthenticatedPeer({
   chain,
   peer,
 }: {
   readonly chain: readonly Uint8Array[];
   readonly peer: string;
-}): Connected | undefined {
+}): ConnectedPeer | undefined {
   const [der] = chain;
   if (der === undefined || chain.length > 1) return undefined;
   try {

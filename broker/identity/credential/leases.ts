@@ -4,24 +4,24 @@
  * unauthenticated.
  */
 
-import type { Connected } from '../caller.ts';
+import type { ConnectedPeer } from '../caller.ts';
 
 /** Time allowed to attest again. It starts at the first request after expiry, because idle clients do not renew. */
 const GRACE_MS = 60_000;
 
 /** Times are milliseconds since the epoch. */
-export class Leases {
-  readonly #leases = new WeakMap<Connected, { readonly until: number; closeAt?: number }>();
+export class ConnectionLeases {
+  readonly #leases = new WeakMap<ConnectedPeer, { readonly until: number; closeAt?: number }>();
 
   /** Extends the lease when the connection obtains or presents a credential. Returns true for its first credential. */
-  extend(connected: Connected, until: number): boolean {
+  extend(connected: ConnectedPeer, until: number): boolean {
     const before = this.#leases.get(connected);
     if (until > (before?.until ?? 0)) this.#leases.set(connected, { until });
     return before === undefined;
   }
 
   /** True once the lease and its grace period have expired. Called after each request without a valid credential. */
-  isOverdue(connected: Connected, now: number): boolean {
+  isOverdue(connected: ConnectedPeer, now: number): boolean {
     const lease = this.#leases.get(connected);
     if (lease === undefined || now < lease.until) return false;
     lease.closeAt ??= now + GRACE_MS;

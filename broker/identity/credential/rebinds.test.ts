@@ -5,8 +5,8 @@ import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memo
 import { portOf } from '../../state/sqlite/port.ts';
 import { BearerRows } from '../../state/tables/bearer-rows.ts';
 import type { Appraisal } from '../verifier/appraiser.ts';
-import { bindingsIn } from './bindings.ts';
-import { type Content, Credentials } from './credentials.ts';
+import { createBearerBinder } from './bindings.ts';
+import { type CredentialContent, Credentials } from './credentials.ts';
 import { followRebinds } from './rebinds.ts';
 
 const NOW = 1_000_000;
@@ -25,7 +25,7 @@ afterEach(() => all[Symbol.asyncDispose]());
 
 function bind({ store }: MemoryMember, digest: string, key: string, rebind?: typeof REBIND) {
   const appraisal = { evidence: { digest, issuer: 'k8s', isBearer: true }, expiresAt: 2 * NOW, rebind };
-  return bindingsIn(portOf(BearerRows, store), () => NOW, true)([appraisal as Appraisal], JOB, key);
+  return createBearerBinder(portOf(BearerRows, store), () => NOW, true)([appraisal as Appraisal], JOB, key);
 }
 
 const credentials = () =>
@@ -46,7 +46,7 @@ function revocation(at: Credentials): string | undefined {
     signers: [],
     bindings: [['t', 0]],
   };
-  const { credential } = at.issue(content as unknown as Content).identity;
+  const { credential } = at.issue(content as unknown as CredentialContent).identity;
   return credential.type === 'issued' ? credential.revocation?.() : undefined;
 }
 

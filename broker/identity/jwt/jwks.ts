@@ -1,7 +1,7 @@
 /** Parses an issuer's public keys (RFC 7517). The key determines the allowed algorithms; the JWT never does. */
 
 import { createPublicKey, type KeyObject, type webcrypto } from 'node:crypto';
-import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
 import { decodeText } from '../../common/text/decode.ts';
 import { isJsonObject, type JsonObject, parseStrictJson } from './strict-json.ts';
 

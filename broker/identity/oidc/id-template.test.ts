@@ -1,6 +1,6 @@
 import fc from 'fast-check';
 import { expect, test } from 'vitest';
-import { canMeet, fillTemplate } from './id-template.ts';
+import { fillTemplate, templatesOverlap } from './id-template.ts';
 
 const TEMPLATE = 'spiffe://example.org/ci/{a}/job/{/nested/b}';
 
@@ -12,7 +12,7 @@ test('no claim forges a path: each value is read back from its own segment', () 
       const id = fillTemplate(TEMPLATE, (name) => (name === 'a' ? a : b));
       const segments = /^spiffe:\/\/example.org\/ci\/([\w.-]*)\/job\/([\w.-]*)$/.exec(id)!.slice(1);
       expect(segments.map((segment) => decodeURIComponent(segment.replaceAll('_', '%')))).toEqual([a, b]);
-      expect([canMeet(TEMPLATE, id), canMeet(TEMPLATE, `${id}/x`)]).toEqual([true, false]);
+      expect([templatesOverlap(TEMPLATE, id), templatesOverlap(TEMPLATE, `${id}/x`)]).toEqual([true, false]);
     }),
   );
 });

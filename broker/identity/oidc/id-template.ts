@@ -8,7 +8,7 @@ import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts
 const PLACEHOLDER = /(?<=\/)\{([^{}]+)\}(?=\/|$)/g;
 
 /** Returns the reason why a template is invalid, or undefined if it is valid. */
-export function templateObjection(template: string, trustDomain: string): string | undefined {
+export function checkIdTemplate(template: string, trustDomain: string): string | undefined {
   const prefix = `spiffe://${trustDomain}/`;
   if (!template.startsWith(prefix) || template.startsWith(`${prefix}{`))
     return `must begin with ${prefix} and a fixed segment, so that the issuer cannot name every workload`;
@@ -35,7 +35,7 @@ export function fillTemplate(template: string, claim: (name: string) => string):
 }
 
 /** True if two templates can produce the same ID. A plain SPIFFE ID counts as a template without placeholders. */
-export function canMeet(one: string, other: string): boolean {
+export function templatesOverlap(one: string, other: string): boolean {
   const segments = (template: string) => template.replace(PLACEHOLDER, '*').split('/');
   const [these, those] = [segments(one), segments(other)];
   return (

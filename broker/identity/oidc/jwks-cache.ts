@@ -6,7 +6,7 @@ import { type IssuerKey, readJwks, type SkippedKey } from '../jwt/jwks.ts';
 import type { JwksSource } from './issuer.ts';
 
 /** The cached keys and their age, handed over by the old process during an upgrade. */
-export interface HeldKeys {
+export interface CachedJwks {
   readonly keys: readonly IssuerKey[];
   readonly ageMs: number;
 }
@@ -40,14 +40,14 @@ export class JwksCache {
   #isClosed = false;
 
   /** Nothing is loaded until `refresh` is called. */
-  constructor(options: JwksCacheOptions, held?: HeldKeys) {
+  constructor(options: JwksCacheOptions, held?: CachedJwks) {
     this.#options = options;
     if (held === undefined) return;
     this.keys = held.keys;
     this.#expireFrom(held.ageMs);
   }
 
-  get held(): HeldKeys {
+  get held(): CachedJwks {
     return { keys: this.keys, ageMs: this.#options.timers.now() - this.#loadedAt };
   }
 

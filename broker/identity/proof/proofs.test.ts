@@ -5,7 +5,7 @@ import fc from 'fast-check';
 import { EmbeddedJWK, jwtVerify, SignJWT } from 'jose';
 import { beforeEach, describe, expect, it } from 'vitest';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
-import { type Proving, streamProof, unaryProof } from '../../client/proof/make-proof.ts';
+import { type ProofContext, streamProof, unaryProof } from '../../client/proof/make-proof.ts';
 import { SealKey } from '../../client/proof/seal-key.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
@@ -13,8 +13,8 @@ import { signWithKey } from '../../proto/key-signature.ts';
 import { METHODS } from '../../proto/methods.ts';
 import { proofDigest } from '../../proto/proof-format.ts';
 import type { Caller } from '../caller.ts';
-import { NonceNeeded, Proofs } from './proofs.ts';
-import { Remembered } from './remembered.ts';
+import { NonceNeeded, ProofVerifier } from './proofs.ts';
+import { ReplayCache } from './replay-cache.ts';
 
 const BROKER = 'spiffe://example.org/lastmile/broker';
 const BODY = Buffer.from('request');
@@ -22,10 +22,10 @@ const ec = (namedCurve = 'P-256') => generateKeyPairSync('ec', { namedCurve });
 const [own, other] = [ec(), ec()];
 const jwk = own.publicKey.export({ format: 'jwk' });
 let now: number;
-let proofs: Proofs;
+let proofs: ProofVerifier;
 let nonce: string | undefined;
 
-const proving = (name = 'Sign', more: Partial<Proving> = {}): Proving => ({
+const proving = (name = 'Sign', more: Partial<ProofContext> = {}): ProofContext => ({
   key: own.privateKey,
   htu: `${BROKER}/lastmile.v1.KeyUse/${name}`,
   nonce,
@@ -93,7 +93,7 @@ function malleated(proof: string): string {
 
 beforeEach(() => {
   now = 1_800_000_000_000;
-  proofs = new Proofs(
+  proofs = new ProofVerifier(
     () => BROKER,
     () => now,
   );
@@ -180,7 +180,7 @@ describe('the proof of a call', () => {
       now += step;
       expect(outcome(proof)).toBe('PROOF_EXPIRED');
     }
-    proofs = new Proofs(
+    proofs = new ProofVerifier(
       () => BROKER,
       () => now,
     );
@@ -278,7 +278,7 @@ describe('a sealed result', () => {
 });
 
 it('a full memory refuses who filled it, has room for others, and evicts nothing', () => {
-  const memory = new Remembered<true>(2000);
+  const memory = new ReplayCache<true>(2000);
   const fill = (workload: string): number => {
     let count = 0;
     expect(() => {

@@ -10,7 +10,7 @@ import { proofDigest, SEALED_PATHS } from '../../proto/proof-format.ts';
 import type { Caller } from '../caller.ts';
 import { ProvenStream } from './proven-stream.ts';
 import { invalid, type ProofClaims, readProof } from './read-proof.ts';
-import { Remembered } from './remembered.ts';
+import { ReplayCache } from './replay-cache.ts';
 import { sealerFor } from './seal.ts';
 
 /** Maximum difference between `iat` and the broker's time, in either direction. */
@@ -39,17 +39,17 @@ export class NonceNeeded extends Failure {}
  */
 function newReplayState(): {
   readonly nonce: string;
-  readonly jtis: Remembered<true>;
-  readonly streams: Remembered<ProvenStream>;
+  readonly jtis: ReplayCache<true>;
+  readonly streams: ReplayCache<ProvenStream>;
 } {
   return {
     nonce: randomBytes(16).toString('base64url'),
-    jtis: new Remembered(MAX_PROOFS),
-    streams: new Remembered(MAX_STREAMS),
+    jtis: new ReplayCache(MAX_PROOFS),
+    streams: new ReplayCache(MAX_STREAMS),
   };
 }
 
-export class Proofs {
+export class ProofVerifier {
   readonly #brokerId: () => string;
   readonly #now: () => number;
   #replayState = newReplayState();
@@ -79,7 +79,7 @@ export class Proofs {
   #prove(caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller {
     const now = this.#now();
     // The clock moved backwards, so proofs already dropped from the cache would be fresh again. Change the nonce.
-    if (now < this.#replayState.jtis.forgottenUntil) this.#replayState = newReplayState();
+    if (now < this.#replayState.jtis.droppedUntil) this.#replayState = newReplayState();
     const { jtis, streams } = this.#replayState;
     jtis.forgetExpired(now);
     streams.forgetExpired(now);

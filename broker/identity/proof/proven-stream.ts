@@ -6,8 +6,8 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
 import { codec } from '../../proto/codec.ts';
-import { isSignedWithKey } from '../../proto/key-signature.ts';
-import { PROVEN_STREAM_MS, SEQUENCE_BYTES, streamSigningInput } from '../../proto/proof-format.ts';
+import { verifyWithKey } from '../../proto/key-signature.ts';
+import { SEQUENCE_BYTES, STREAM_PROOF_LIFETIME_MS, streamSigningInput } from '../../proto/proof-format.ts';
 import { invalid } from './read-proof.ts';
 
 const { encode, decode } = codec<{ proof: Buffer }, { proof: Buffer }>('lastmile.v1.SignStreamRequest');
@@ -21,7 +21,7 @@ export class ProvenStream {
 
   constructor(jti: string, now: number) {
     this.#jti = jti;
-    this.endsAt = now + PROVEN_STREAM_MS;
+    this.endsAt = now + STREAM_PROOF_LIFETIME_MS;
   }
 
   /**
@@ -32,16 +32,14 @@ export class ProvenStream {
     if (now >= this.endsAt)
       throw new Failure(
         'PROOF_EXPIRED',
-        `a stream with a proof accepts messages for ${PROVEN_STREAM_MS / 1000} s: open another`,
+        `a stream with a proof accepts messages for ${STREAM_PROOF_LIFETIME_MS / 1000} s: open another`,
       );
     if (this.#isBroken)
       throw new Failure('PROOF_MISMATCH', 'an earlier message of this stream was refused: open another');
     this.#isBroken = true;
     const { message, proof } = split(payload);
     const sequence = proof.readBigUInt64BE();
-    if (
-      !isSignedWithKey(key, streamSigningInput(this.#jti, sequence, message), proof.subarray(SEQUENCE_BYTES))
-    )
+    if (!verifyWithKey(key, streamSigningInput(this.#jti, sequence, message), proof.subarray(SEQUENCE_BYTES)))
       throw invalid('of this message is not a signature over this stream, its sequence number and its bytes');
     if (sequence !== this.#next)
       throw new Failure(

@@ -3,7 +3,7 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
 import { isRecord } from '../../common/unknown.ts';
-import { algorithmOfKey, isSignedWithKey } from '../../proto/key-signature.ts';
+import { algorithmOfKey, verifyWithKey } from '../../proto/key-signature.ts';
 import { PROOF_TYPE } from '../../proto/proof-format.ts';
 
 type Members = Readonly<Record<string, unknown>>;
@@ -25,7 +25,7 @@ export function readProof(proof: string, key: KeyObject): ProofClaims {
   const [, header = '', payload = '', signature = ''] = COMPACT.exec(proof) ?? [];
   if (signature === '') throw invalid('is not one JWS in compact form of at most 8 KiB');
   const signed = Buffer.from(proof.slice(0, -signature.length - 1), 'latin1');
-  if (!isSignedWithKey(key, signed, Buffer.from(signature, 'base64url')))
+  if (!verifyWithKey(key, signed, Buffer.from(signature, 'base64url')))
     throw invalid(
       'is not signed with the key of the client certificate, or the key that the credential is bound to',
     );

@@ -9,11 +9,11 @@ export const VerifierFrame = {
   Forget: 1,
   /** To the verifier: an `Authority`. */
   Trust: 2,
-  /** To the verifier: a `Question`. */
+  /** To the verifier: a `VerifierRequest`. */
   Ask: 3,
   /** To the broker: the verifier has dropped its privileges. */
   Ready: 4,
-  /** To the broker: an `Answer`, with the request's id. */
+  /** To the broker: an `VerifierResponse`, with the request's id. */
   Answer: 5,
 } as const;
 
@@ -27,14 +27,14 @@ export interface Authority {
   readonly keys: readonly (IssuerKey & { readonly signer: string })[];
 }
 
-export interface Question extends Omit<AppraisalRequest, 'content'> {
+export interface VerifierRequest extends Omit<AppraisalRequest, 'content'> {
   readonly kind: 'jwt-svid' | 'oidc';
   /** The bytes as Latin-1. */
   readonly content: string;
 }
 
 /** The verified contents of a JWT. The broker adds the issuer, strength and digest itself. */
-export interface Shown {
+export interface VerifiedJwt {
   readonly signer: string;
   readonly spiffeId: string;
   readonly sub: string;
@@ -45,8 +45,8 @@ export interface Shown {
   readonly priorActors: readonly string[];
 }
 
-export type Answer =
-  | Shown
+export type VerifierResponse =
+  | VerifiedJwt
   | { readonly reason: string; readonly message: string }
   /** Names an issuer or trust domain with no matching key. It may have published a new one. */
   | { readonly unknownKeyOf: string };

@@ -11,7 +11,7 @@ import {
   NameConstraints,
   SubjectAlternativeName,
 } from '@peculiar/asn1-x509';
-import { rsaProblem } from '../../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../../policy/names/rsa-limits.ts';
 import { IdentityError } from '../identity.ts';
 import { isCheapToParse } from './parsing-cost.ts';
 import { PssParametersError, RSASSA_PSS, readPssParameters } from './rsassa-pss.ts';
@@ -65,7 +65,7 @@ const CURVES: ReadonlySet<string> = new Set(['prime256v1', 'secp384r1', 'secp521
  * Both OpenSSL and the ASN.1 library parse it, and bytes that either leaves unparsed cause rejection.
  * @throws IdentityError
  */
-export function parseCertificate(der: Uint8Array, x509 = openssl(der)): ParsedCertificate {
+export function parseCertificate(der: Uint8Array, x509 = parseWithOpenSsl(der)): ParsedCertificate {
   if (!x509.raw.equals(der)) throw invalid('certificate is not plain DER');
   if (!isCheapToParse(der))
     throw invalid('certificate has too many names or other parts, or too long a number');
@@ -126,7 +126,7 @@ const KNOWN: ReadonlySet<string> = new Set(Object.values(OID));
  * Parses with OpenSSL only, which is about 20 times faster than `parseCertificate`.
  * @throws IdentityError
  */
-export function openssl(der: Uint8Array): X509Certificate {
+export function parseWithOpenSsl(der: Uint8Array): X509Certificate {
   if (der.byteLength > MAX_CERTIFICATE_BYTES)
     throw invalid(`certificate is larger than ${MAX_CERTIFICATE_BYTES} bytes`);
   try {

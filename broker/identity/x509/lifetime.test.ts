@@ -1,5 +1,5 @@
 import { describe, expect, test } from 'vitest';
-import { fromNow, lifeStage, lifeUrgency } from './lifetime.ts';
+import { expiryWarningLevel, fromNow, validityStage } from './lifetime.ts';
 
 const HOUR = 3_600_000;
 const hour = { notBefore: 0, notAfter: HOUR };
@@ -8,26 +8,26 @@ describe('F4: a certificate', () => {
   test('warns from a third of its life on, whatever its life is', () => {
     for (const life of [300_000, HOUR, 24 * HOUR, 3650 * 24 * HOUR]) {
       const lifetime = { notBefore: 1_000, notAfter: 1_000 + life };
-      expect(lifeStage(lifetime, 1_000 + (life * 2) / 3 - 1), `${life}`).toBe('good');
-      expect(lifeStage(lifetime, 1_000 + (life * 2) / 3), `${life}`).toBe('ending');
-      expect(lifeStage(lifetime, 1_000 + life), `${life}`).toBe('ending');
-      expect(lifeStage(lifetime, 1_001 + life), `${life}`).toBe('ended');
+      expect(validityStage(lifetime, 1_000 + (life * 2) / 3 - 1), `${life}`).toBe('good');
+      expect(validityStage(lifetime, 1_000 + (life * 2) / 3), `${life}`).toBe('ending');
+      expect(validityStage(lifetime, 1_000 + life), `${life}`).toBe('ending');
+      expect(validityStage(lifetime, 1_001 + life), `${life}`).toBe('ended');
     }
   });
 
   test('is not valid before its time, and never when its dates cannot be read', () => {
-    expect(lifeStage(hour, -1)).toBe('not-yet');
-    expect(lifeStage({ notBefore: Number.NaN, notAfter: Number.NaN }, 0)).toBe('ended');
+    expect(validityStage(hour, -1)).toBe('not-yet');
+    expect(validityStage({ notBefore: Number.NaN, notAfter: Number.NaN }, 0)).toBe('ended');
     const never = { notBefore: Number.NaN, notAfter: Number.NaN };
-    expect(lifeUrgency(never, 0)).toBeGreaterThan(0);
-    expect(lifeUrgency(never, HOUR)).toBe(lifeUrgency(never, 0));
+    expect(expiryWarningLevel(never, 0)).toBeGreaterThan(0);
+    expect(expiryWarningLevel(never, HOUR)).toBe(expiryWarningLevel(never, 0));
   });
 
   test('is told of when a third is left, at each half of it, at its end, and every hour after', () => {
     const told: number[] = [];
     let last = 0;
     for (let now = 0; now < 4 * HOUR; now += 1000) {
-      const urgency = lifeUrgency(hour, now);
+      const urgency = expiryWarningLevel(hour, now);
       if (urgency === last) continue;
       last = urgency;
       told.push(Math.round((HOUR - now) / 1000));

@@ -9,7 +9,7 @@ export interface Lifetime {
 /** `ending` means that at most a third of the lifetime remains. */
 type LifeStage = 'not-yet' | 'good' | 'ending' | 'ended';
 
-export function lifeStage({ notBefore, notAfter }: Lifetime, now: number): LifeStage {
+export function validityStage({ notBefore, notAfter }: Lifetime, now: number): LifeStage {
   // The negated comparison treats an unparsable date (NaN) as expired.
   if (!(now <= notAfter)) return 'ended';
   if (now < notBefore) return 'not-yet';
@@ -20,8 +20,8 @@ export function lifeStage({ notBefore, notAfter }: Lifetime, now: number): LifeS
  * Returns a level that rises as expiry approaches, or 0 if no warning is due. Logging once per level gives a warning
  * when a third of the lifetime remains, each time the remainder halves, at expiry, and hourly after that.
  */
-export function lifeUrgency(lifetime: Lifetime, now: number): number {
-  const stage = lifeStage(lifetime, now);
+export function expiryWarningLevel(lifetime: Lifetime, now: number): number {
+  const stage = validityStage(lifetime, now);
   if (stage === 'good') return 0;
   if (stage === 'not-yet') return 1;
   const { notBefore, notAfter } = lifetime;

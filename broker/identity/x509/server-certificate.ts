@@ -44,7 +44,7 @@ function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certific
 
 /**
  * Parses a certificate and key and test-loads them into a TLS context, which catches anything OpenSSL would reject in
- * the listener, such as a small key. It does not check validity dates; see `lifeStage`.
+ * the listener, such as a small key. It does not check validity dates; see `validityStage`.
  * @throws ServerCertificateError if they are unusable or do not match
  */
 export function readServerCertificate(certificate: string, key: string): ServerCertificate {

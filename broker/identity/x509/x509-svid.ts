@@ -3,10 +3,10 @@
 import { createHash, hash, type X509Certificate } from 'node:crypto';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { IdentityError, type WorkloadIdentity } from '../identity.ts';
-import { openssl, type ParsedCertificate, parseCertificate } from './certificate.ts';
+import { type ParsedCertificate, parseCertificate, parseWithOpenSsl } from './certificate.ts';
+import { malleatedCertificate } from './malleability.ts';
 import { checkNameConstraints } from './name-constraints.ts';
 import { bundleFor, type TrustBundle, type TrustBundles } from './trust-bundle.ts';
-import { twinOf } from './twin.ts';
 
 export const MAX_CHAIN = 5;
 const SERVER_AUTH = '1.3.6.1.5.5.7.3.1';
@@ -30,7 +30,7 @@ export function verifyX509Svid(
   if (chain.length === 0) throw new IdentityError('SVID_MISSING', 'no X.509-SVID was presented');
   if (chain.length > MAX_CHAIN)
     throw new IdentityError('SVID_INVALID', `chain is longer than ${MAX_CHAIN}`, { rule: 'path-length' });
-  const x509 = openssl(chain[0]!);
+  const x509 = parseWithOpenSsl(chain[0]!);
   // Fast path: skip the second parser for the self-signed certificate of a workload that is about to attest.
   if (x509.subjectAltName === undefined && x509.subject === x509.issuer && !x509.ca)
     throw invalid('a leaf must have one URI name, this one has 0');
@@ -118,7 +118,7 @@ function identity(
   validity: Validity,
 ): WorkloadIdentity {
   const authority = path.at(-1)!;
-  const twin = twinOf(leaf.raw, leaf.signature, path[1]!.x509.publicKey);
+  const twin = malleatedCertificate(leaf.raw, leaf.signature, path[1]!.x509.publicKey);
   return {
     spiffeId,
     credential: {

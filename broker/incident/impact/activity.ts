@@ -4,8 +4,8 @@
  */
 
 import type { Filter } from '../../audit/query/filter.ts';
-import type { Group } from '../../audit/query/questions.ts';
-import { type Inquiry, regroup, spanOf, sumOf } from './inquiry.ts';
+import type { Group } from '../../audit/query/queries.ts';
+import { type LogSnapshot, regroup, spanOf, sumOf } from './log-snapshot.ts';
 import type { Activity, Outcome } from './report.ts';
 
 const BY = ['kind', 'decision', 'performed', 'reason', 'operation', 'key', 'workload'] as const;
@@ -19,7 +19,7 @@ export interface Tally {
   readonly versionUses: readonly (Activity & { readonly version: string })[];
 }
 
-export async function tally(inquiry: Inquiry, filters: readonly Filter[]): Promise<Tally> {
+export async function tally(inquiry: LogSnapshot, filters: readonly Filter[]): Promise<Tally> {
   const { groups, total } = await inquiry.count(filters, ['version', ...BY]);
   const once =
     sumOf(groups) === total

@@ -3,9 +3,9 @@
 import { ENCRYPTING, operationsReturning } from '../../../policy/operations.ts';
 import { isWithdrawn, type KeyState } from '../../keys/key-state.ts';
 import { type Tally, tally } from './activity.ts';
-import { cite, type Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
+import { cite, type LogSnapshot, RELEASED, regroup, spanOf, sumOf } from './log-snapshot.ts';
 import type { AffectedKey, Window } from './report.ts';
-import type { Resolved } from './suspects.ts';
+import type { ResolvedSuspect } from './suspects.ts';
 
 type Harm = AffectedKey['harm'];
 type State = NonNullable<AffectedKey['state']>;
@@ -25,8 +25,8 @@ const LESSER_HARMS = new Map<string, Harm>([
 ]);
 
 export async function affectedKeys(
-  inquiry: Inquiry,
-  resolved: readonly Resolved[],
+  inquiry: LogSnapshot,
+  resolved: readonly ResolvedSuspect[],
   all: Tally,
   window: Window,
 ): Promise<AffectedKey[]> {
@@ -60,7 +60,12 @@ export async function affectedKeys(
   });
 }
 
-async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], all: Tally, window: Window) {
+async function harmedVersions(
+  inquiry: LogSnapshot,
+  resolved: readonly ResolvedSuspect[],
+  all: Tally,
+  window: Window,
+) {
   const harmed = new Map<string, Pick<AffectedKey, 'key' | 'version' | 'harm'>>();
   const add = ([key, version]: readonly string[], harm: Harm): void => {
     const known = harmed.get(`${key}@${version}`);
@@ -106,7 +111,7 @@ async function harmedVersions(inquiry: Inquiry, resolved: readonly Resolved[], a
  * Returns each version's state by key and version, citing the entry that set it. Every entry that completes a change to
  * a version records its `settings`.
  */
-async function statesOf(inquiry: Inquiry, key: readonly string[]) {
+async function statesOf(inquiry: LogSnapshot, key: readonly string[]) {
   const states = new Map<string | undefined, Map<number, State>>(key.map((name) => [name, new Map()]));
   for (const { origin, entry } of (
     await inquiry.everywhere([{ kind: 'method', key, performed: 'yes' }])

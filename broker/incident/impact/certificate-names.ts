@@ -3,7 +3,7 @@
 import { hash, X509Certificate } from 'node:crypto';
 import { pemCertificates } from '../../common/text/pem.ts';
 import { parseCertificate } from '../../identity/x509/certificate.ts';
-import { possibleTwinsOf } from '../../identity/x509/twin.ts';
+import { possibleMalleatedCertificates } from '../../identity/x509/malleability.ts';
 import type { Suspect } from './report.ts';
 
 /**
@@ -22,7 +22,7 @@ export function suspectsIn(kind: 'ca' | 'credential', file: Buffer): Suspect[] {
     if (kind === 'ca')
       return { kind, name: hash('sha256', publicKey.export({ type: 'spki', format: 'der' })) };
     const twins = signatureAlgorithm?.startsWith('ecdsa')
-      ? possibleTwinsOf(raw, parseCertificate(raw).signature)
+      ? possibleMalleatedCertificates(raw, parseCertificate(raw).signature)
       : [];
     return { kind, name: hash('sha256', raw), aliases: twins.map((twin) => hash('sha256', twin)) };
   });

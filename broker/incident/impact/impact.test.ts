@@ -2,10 +2,10 @@ import { hash } from 'node:crypto';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
-import type { Questions } from '../../audit/query/questions.ts';
+import type { LogQueries } from '../../audit/query/queries.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { assessImpact } from './impact.ts';
-import type { ImpactQuestion, ImpactReport, SuspectKind } from './report.ts';
+import type { ImpactQuery, ImpactReport, SuspectKind } from './report.ts';
 
 type More = Partial<EntryDraft>;
 const id = (name: string) => `spiffe://example.org/${name}`;
@@ -41,11 +41,7 @@ const leaves = ({ listed }: { listed: readonly { leaf: number }[] }) =>
   listed.map(({ leaf }) => leaf).reverse();
 const keysOf = ({ keys }: ImpactReport) => keys.map(({ key, version, harm }) => `${key}@${version} ${harm}`);
 
-async function impact(
-  things: string,
-  more: Partial<ImpactQuestion> = {},
-  questions = log.reader.questions(),
-) {
+async function impact(things: string, more: Partial<ImpactQuery> = {}, questions = log.reader.questions()) {
   const suspects = things
     .split(', ')
     .map((thing) => ({ kind: thing.split(' ')[0] as SuspectKind, name: thing.split(' ')[1]! }));
@@ -58,7 +54,7 @@ async function impact(
   )[0]!.report;
 }
 
-function prunedBefore(leaf: number): Questions {
+function prunedBefore(leaf: number): LogQueries {
   const whole = log.reader.questions();
   return {
     page: async (...asked) => ({ ...(await whole.page(...asked)), prunedBefore: leaf }),
@@ -69,7 +65,7 @@ function prunedBefore(leaf: number): Questions {
 it('is incomplete without the logs of the other brokers of a cluster', async () => {
   await use('thief');
   const whole = log.reader.questions();
-  const clustered: Questions = {
+  const clustered: LogQueries = {
     page: async (...asked) => ({ ...(await whole.page(...asked)), otherOrigins: ['example.org/b'] }),
     count: (...asked) => whole.count(...asked),
   };

@@ -6,13 +6,13 @@
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { findGaps, WITH_ALSO } from '../../audit/query/completeness.ts';
 import type { Filter } from '../../audit/query/filter.ts';
-import { leftOut, type NamedLog } from '../../audit/query/several.ts';
+import { type NamedLog, unqueriedOrigins } from '../../audit/query/multi-log.ts';
 import { tally } from './activity.ts';
 import { affectedKeys } from './affected-keys.ts';
-import { Inquiry, RELEASED, regroup, spanOf, sumOf } from './inquiry.ts';
-import type { Activity, ImpactQuestion, ImpactReport, Listed, Window } from './report.ts';
+import { LogSnapshot, RELEASED, regroup, spanOf, sumOf } from './log-snapshot.ts';
+import type { Activity, ImpactQuery, ImpactReport, Listed, Window } from './report.ts';
 import { dataKeysOf, stillValid, useOf } from './results.ts';
-import { describeSuspects, type Resolved, resolveSuspects, unionOf } from './suspects.ts';
+import { describeSuspects, type ResolvedSuspect, resolveSuspects, unionOf } from './suspects.ts';
 
 /**
  * Counts come from the index. This many decryptions, JWTs and certificates are also read individually, or more if the
@@ -36,11 +36,11 @@ interface Assessed {
  */
 export async function assessImpact(
   logs: readonly NamedLog[],
-  question: ImpactQuestion,
+  question: ImpactQuery,
   now: number,
 ): Promise<readonly Assessed[]> {
-  const byOrigin = new Map<string, Inquiry>();
-  for (const { origin, log } of logs) byOrigin.set(origin, await Inquiry.open(log));
+  const byOrigin = new Map<string, LogSnapshot>();
+  for (const { origin, log } of logs) byOrigin.set(origin, await LogSnapshot.open(log));
   const inquiries = [...byOrigin.values()];
   const coverages = inquiries.map(({ coverage }) => coverage);
   const windowGaps = await findGaps(logs, coverages, question, WITH_ALSO);
@@ -51,7 +51,7 @@ export async function assessImpact(
     findings.push(await findingsOf(inquiry, question, now));
   }
   const ofAll = [...inquiries.map(({ unmatched }) => unmatched).reduce((all, one) => all.intersection(one))];
-  const missing = leftOut([...byOrigin.keys()], coverages);
+  const missing = unqueriedOrigins([...byOrigin.keys()], coverages);
   if (missing.length > 0)
     ofAll.push(
       `the logs of ${missing.join(', ')}, brokers of the same cluster, are not included: name each with --also`,
@@ -77,7 +77,7 @@ export async function assessImpact(
   });
 }
 
-async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: number) {
+async function findingsOf(inquiry: LogSnapshot, question: ImpactQuery, now: number) {
   const { since, until, limit } = question;
   const window = { since, until };
   const resolved = await resolveSuspects(inquiry, question);
@@ -128,8 +128,8 @@ async function findingsOf(inquiry: Inquiry, question: ImpactQuestion, now: numbe
  * build, because they are victims.
  */
 async function followCredentials(
-  inquiry: Inquiry,
-  resolved: readonly Resolved[],
+  inquiry: LogSnapshot,
+  resolved: readonly ResolvedSuspect[],
   affected: Filter,
   window: Window,
   limit: number,

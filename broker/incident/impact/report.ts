@@ -30,7 +30,7 @@ export type Window = {
   readonly until?: string | undefined;
 };
 
-export interface ImpactQuestion extends Window {
+export interface ImpactQuery extends Window {
   /** An entry is affected if it involves any of these. */
   readonly suspects: readonly Suspect[];
   /** Restricts issuer suspects to evidence in which each of these claims has one of the listed values. */
@@ -164,7 +164,7 @@ export interface SuspectReport extends Suspect {
   readonly frozen: Citation | undefined;
 }
 
-export interface Split {
+export interface ClaimBreakdown {
   readonly issuer: string;
   readonly claim: string;
   /** Key uses that the known-good list clears. Undefined without a list. */
@@ -198,7 +198,7 @@ export interface ImpactReport extends Window {
   readonly suspects: readonly SuspectReport[];
   /** Copied from the query. */
   readonly claims: Readonly<Record<string, readonly string[]>>;
-  readonly split: Split | undefined;
+  readonly split: ClaimBreakdown | undefined;
   /** Every affected entry is counted in one row. */
   readonly activity: readonly Activity[];
   readonly credentials: Listed<Span & { readonly credential: string; readonly workload: string }>;

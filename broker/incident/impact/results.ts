@@ -5,7 +5,7 @@ import type { DigestedContent } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import type { CertificateSummary, Revocation } from '../../state/tables/certificate-rows.ts';
-import { cite, type Found, type Inquiry, RELEASED } from './inquiry.ts';
+import { cite, type EntryWithOrigin, type LogSnapshot, RELEASED } from './log-snapshot.ts';
 import type { Citation, DataKeys, Expiring, Listed, Use } from './report.ts';
 
 const DIGESTS_PER_QUERY = 1000;
@@ -32,7 +32,7 @@ function hex(content: DigestedContent | undefined): string | undefined {
 
 /** Finds the data keys that affected requests received, by generating them or by decrypting their wrapped form. */
 export async function dataKeysOf(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   affected: Filter,
   generated: Listed<Entry>,
   decrypted: Listed<Entry>,
@@ -85,10 +85,10 @@ export async function dataKeysOf(
 
 /** Traces each decryption, through any re-encryptions, to the entry that first encrypted its plaintext. */
 async function originsOf(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   decryptions: readonly Entry[],
-): Promise<ReadonlyMap<Entry, Found>> {
-  const origins = new Map<Entry, Found>();
+): Promise<ReadonlyMap<Entry, EntryWithOrigin>> {
+  const origins = new Map<Entry, EntryWithOrigin>();
   // `leaves` holds the last leaf index that the trace visited in each log.
   let open = decryptions.map((entry) => ({
     entry,
@@ -96,7 +96,7 @@ async function originsOf(
     leaves: new Map<string | undefined, number>([[undefined, entry.leaf]]),
   }));
   while (open.length > 0) {
-    const makers = new Map<string | undefined, Found>();
+    const makers = new Map<string | undefined, EntryWithOrigin>();
     for (const output of batchesOf(open.map(({ at }) => at.input))) {
       for (const maker of await inquiry.everywhere([{ output, operation: [...ENCRYPTING] }]))
         makers.set(maker.entry.output?.sha256, maker);
@@ -126,7 +126,7 @@ function* batchesOf(contents: readonly (DigestedContent | undefined)[]): Generat
  * @param now Unix milliseconds
  */
 export async function stillValid(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   made: Listed<Entry>,
   now: number,
   limit: number,
@@ -157,7 +157,7 @@ export async function stillValid(
   };
 }
 
-async function revokedCertificates(inquiry: Inquiry): Promise<ReadonlySet<string>> {
+async function revokedCertificates(inquiry: LogSnapshot): Promise<ReadonlySet<string>> {
   const entries = await inquiry.everywhere([
     { kind: 'method', operation: 'Admin.RevokeCertificates', performed: 'yes' },
   ]);

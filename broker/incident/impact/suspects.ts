@@ -3,9 +3,9 @@
 import { claimDimension, isDimension } from '../../audit/query/dimensions.ts';
 import type { Filter } from '../../audit/query/filter.ts';
 import { type Tally, tally } from './activity.ts';
-import { Generations } from './generations.ts';
-import { cite, type Inquiry, RELEASED, spanOf, sumOf, USED } from './inquiry.ts';
-import type { Citation, ImpactQuestion, Split, Suspect, SuspectReport, Window } from './report.ts';
+import { cite, type LogSnapshot, RELEASED, spanOf, sumOf, USED } from './log-snapshot.ts';
+import type { Citation, ClaimBreakdown, ImpactQuery, Suspect, SuspectReport, Window } from './report.ts';
+import { RuntimeManifests } from './runtime-manifests.ts';
 
 interface SuspectFilters {
   /** Matches the item's entries at any time. */
@@ -16,17 +16,20 @@ interface SuspectFilters {
   readonly frozenAs?: readonly string[];
   /** Matches the issuer's entries that the known-good list clears. */
   readonly cleared?: Filter;
-  readonly split?: Split;
+  readonly split?: ClaimBreakdown;
 }
 
-export interface Resolved extends SuspectFilters {
+export interface ResolvedSuspect extends SuspectFilters {
   readonly suspect: Suspect;
 }
 
-export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion): Promise<Resolved[]> {
-  let reading: Promise<Generations> | undefined;
-  const generations = () => (reading ??= Generations.read(inquiry));
-  const resolved: Resolved[] = [];
+export async function resolveSuspects(
+  inquiry: LogSnapshot,
+  question: ImpactQuery,
+): Promise<ResolvedSuspect[]> {
+  let reading: Promise<RuntimeManifests> | undefined;
+  const generations = () => (reading ??= RuntimeManifests.read(inquiry));
+  const resolved: ResolvedSuspect[] = [];
   for (const suspect of question.suspects) {
     const reach = await filtersOf(suspect, question, generations);
     const { kind, name } = suspect;
@@ -48,7 +51,7 @@ export async function resolveSuspects(inquiry: Inquiry, question: ImpactQuestion
  * Returns a filter for all suspects. Suspects of one dimension share a condition, because a filter allows many values
  * but few parts.
  */
-export function unionOf(resolved: readonly Resolved[]): Filter {
+export function unionOf(resolved: readonly ResolvedSuspect[]): Filter {
   const filters = resolved.map(({ filter }) => filter);
   const anyOf = [...Map.groupBy(filters, (filter) => Object.keys(filter).join())].flatMap(
     ([name, alike]): Filter[] =>
@@ -59,8 +62,8 @@ export function unionOf(resolved: readonly Resolved[]): Filter {
 
 async function filtersOf(
   suspect: Suspect,
-  question: ImpactQuestion,
-  generations: () => Promise<Generations>,
+  question: ImpactQuery,
+  generations: () => Promise<RuntimeManifests>,
 ): Promise<SuspectFilters> {
   const { kind, name, aliases = [] } = suspect;
   switch (kind) {
@@ -102,9 +105,9 @@ async function filtersOf(
 }
 
 async function noteLimits(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   { kind, name, aliases }: Suspect,
-  { since, until, claims }: ImpactQuestion,
+  { since, until, claims }: ImpactQuery,
 ): Promise<void> {
   if (kind === 'credential' && aliases === undefined)
     inquiry.notes.add(
@@ -127,7 +130,7 @@ async function noteLimits(
 /**
  * Records a gap if votes were pruned. A use cites votes by leaf index, and only the vote entries name the approvers.
  */
-async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> {
+async function notePrunedVotes(inquiry: LogSnapshot, window: Window): Promise<void> {
   const { prunedBefore } = inquiry.coverage;
   if (prunedBefore === 0) return;
   const { groups } = await inquiry.count([{ ...window, not: { vote: '' } }], ['vote']);
@@ -137,7 +140,7 @@ async function notePrunedVotes(inquiry: Inquiry, window: Window): Promise<void> 
 
 /** Reports the uses that a claim filter misses because their entries lack the claim, even if the JWT had it. */
 async function noteClaim(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   issuer: string,
   [claim, values]: readonly [string, readonly string[]],
   window: Window,
@@ -159,10 +162,10 @@ async function noteClaim(
 
 /** Selects entries by their unlisted values, so that an attacker is not cleared by also presenting a known-good JWT. */
 async function splitByClaim(
-  inquiry: Inquiry,
+  inquiry: LogSnapshot,
   issuer: string,
   all: Filter,
-  { split, since, until }: ImpactQuestion,
+  { split, since, until }: ImpactQuery,
 ): Promise<SuspectFilters> {
   if (split === undefined) return { filter: all };
   const { claim, knownGood } = split;
@@ -197,8 +200,8 @@ async function splitByClaim(
 }
 
 export async function describeSuspects(
-  inquiry: Inquiry,
-  resolved: readonly Resolved[],
+  inquiry: LogSnapshot,
+  resolved: readonly ResolvedSuspect[],
   all: Tally,
   window: Window,
 ): Promise<SuspectReport[]> {
@@ -222,7 +225,7 @@ export async function describeSuspects(
 }
 
 /** Returns the active freezes by kind and name. Omits a freeze that may have been lifted. */
-async function activeFreezes(inquiry: Inquiry): Promise<ReadonlyMap<string, Citation>> {
+async function activeFreezes(inquiry: LogSnapshot): Promise<ReadonlyMap<string, Citation>> {
   const freezes = new Map<string, Citation>();
   const entries = await inquiry.everywhere([{ kind: ['freeze', 'unfreeze'], decision: 'allow' }]);
   const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${entry.detail?.['begun']}`));

@@ -48,7 +48,7 @@ export const reconciliationSchema = z
   .prefault({})
   .describe('Detects key uses that are missing from the audit log.');
 
-export type OwnCount = {
+export type UsageCountSource = {
   readonly name: string;
   readonly delayMs: number;
   readonly isWithoutOthers?: true;
@@ -56,7 +56,7 @@ export type OwnCount = {
 
 export interface ReconciliationConfig {
   readonly intervalMs: number;
-  readonly tokens: readonly OwnCount[];
+  readonly tokens: readonly UsageCountSource[];
 }
 
 interface Document {

@@ -26,7 +26,7 @@ export function callsOfUse(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls
 }
 
 /** Reports the one call of a `key-proof` (self-test) entry. */
-export function callsOfProof(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
+export function callsOfSelfTest(entry: EntryDraft, catalog: Catalog, onCalls: OnCalls): void {
   const { kind, key, version, detail } = entry;
   if (kind === 'key-proof' && key !== undefined && version !== undefined)
     reportCalls(catalog.find(key, version), String(detail?.['token']), 1, onCalls);

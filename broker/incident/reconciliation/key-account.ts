@@ -4,7 +4,7 @@ import type { Tally } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import type { KeyRow } from './records.ts';
 
 /** Snapshots of the broker's tally from just before and just after the token's count was read. */
-export interface Cut {
+export interface TallySnapshots {
   readonly before: Readonly<Tally>;
   readonly after: Readonly<Tally>;
   /** Milliseconds of a monotonic clock. */
@@ -52,7 +52,7 @@ export class KeyAccount {
   readonly #doneEarlier = new Lagged();
   #idle: { readonly asked: number; readonly since: number } | undefined;
   /** Set while readings only establish a baseline. `first` is the first such reading. */
-  #baseline: { first?: Cut } | undefined;
+  #baseline: { first?: TallySnapshots } | undefined;
   #token = 0;
   #excused = 0;
   #recorded = { entries: 0, own: 0, worker: 0, unreported: 0, token: 0, excused: 0 };
@@ -107,7 +107,7 @@ export class KeyAccount {
    *
    * @param counted calls that the token counted since the previous reading
    */
-  compareToken(counted: number, cut: Cut): number {
+  compareToken(counted: number, cut: TallySnapshots): number {
     const { before, after, now, delayMs } = cut;
     this.#token += counted;
     this.#doneCounted += counted;
@@ -134,7 +134,7 @@ export class KeyAccount {
   }
 
   /** True if the key has been idle long enough for the token to count every call. */
-  #isSettled({ before, after, now, delayMs }: Cut): boolean {
+  #isSettled({ before, after, now, delayMs }: TallySnapshots): boolean {
     if (before.pending > 0 || before.asked !== after.asked) return false;
     if (this.#idle?.asked !== after.asked) this.#idle = { asked: after.asked, since: now };
     return now - this.#idle.since >= delayMs;

@@ -5,7 +5,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { UseMeter, WorkerMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
-import type { OwnCount } from './config.ts';
+import type { UsageCountSource } from './config.ts';
 import { Reconciler } from './reconciler.ts';
 import { recordNeededFrom } from './records.ts';
 import { problemsOf } from './warnings.ts';
@@ -17,7 +17,7 @@ const [KEY, LOG_KEY] = ['aa', 'ff'];
 let fixture: AuditLogFixture;
 let file: string;
 let versions: KeyVersion[];
-let counts: OwnCount[];
+let counts: UsageCountSource[];
 let broker: Awaited<ReturnType<typeof start>>;
 
 function versionOf(ckaId: string, more: Partial<KeyVersion> = {}): KeyVersion {
@@ -63,7 +63,7 @@ async function start() {
     log: (_level, message) => expect.fail(message),
     now: () => fixture.clock.now(),
   });
-  audit.onPlaced = (entry) => reconciler.entered(entry);
+  audit.onSequenced = (entry) => reconciler.entered(entry);
   /** @returns has the worker answer */
   const ask = (ckaId = KEY) => {
     metered.bound(1, ckaId);
@@ -262,7 +262,7 @@ describe('the next broker', () => {
   it.each(['before', 'after'])(
     'allows for the proofs of an upgrade that failed %s the hand-over',
     async (when) => {
-      const giveUp = broker.reconciler.shareTokens();
+      const giveUp = broker.reconciler.suspendForUpgrade();
       tokenLogs();
       expect(await round()).toEqual([]);
       await broker.audit.append(

@@ -8,12 +8,12 @@ import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import { isGivenUp } from '../../keys/key-state.ts';
+import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import type { ReconciliationConfig } from './config.ts';
-import { callsOfProof, callsOfUse, type OnCalls } from './entry-calls.ts';
+import { callsOfSelfTest, callsOfUse, type OnCalls } from './entry-calls.ts';
 import { type Finding, findingEntry, lastRecord, recordEntries, stateOf } from './records.ts';
 import { TokenAccount } from './token-account.ts';
-import { inTime, type Pause } from './waiting.ts';
+import { type Pause, resultWithin } from './waiting.ts';
 
 interface ReconcilerOptions {
   readonly audit: Pick<Sequencer, 'append' | 'size' | 'reader'>;
@@ -158,7 +158,7 @@ export class Reconciler {
    *
    * @returns a function to call if the upgrade is aborted, once the new broker has exited
    */
-  shareTokens(): () => void {
+  suspendForUpgrade(): () => void {
     const from = this.#options.audit.size;
     this.#upgradeFrom = from;
     return () =>
@@ -166,7 +166,7 @@ export class Reconciler {
         const { audit, catalog } = this.#options;
         try {
           if (this.#options.settings().tokens.length === 0) return;
-          for await (const { entry } of audit.reader.read(from)) callsOfProof(entry, catalog, this.#allow);
+          for await (const { entry } of audit.reader.read(from)) callsOfSelfTest(entry, catalog, this.#allow);
         } finally {
           for (const account of this.#accounts.values()) account.interrupt();
           if (this.#upgradeFrom === from) this.#upgradeFrom = undefined;
@@ -187,8 +187,8 @@ export class Reconciler {
   async close(proofsEnded: Promise<void>): Promise<void> {
     clearInterval(this.#timer);
     const [isRestored, isQuiet] = await Promise.all([
-      inTime(CLOSING_MS, this.#restored),
-      inTime(
+      resultWithin(CLOSING_MS, this.#restored),
+      resultWithin(
         CLOSING_MS,
         proofsEnded.then(() => true),
       ),
@@ -242,7 +242,7 @@ export class Reconciler {
     const silent = await Promise.all(
       [...this.#configured().keys()].map(async ({ name, meter }) => {
         const reports = Promise.all([...meter.workers].map((worker) => worker.count()));
-        return (await inTime(limitMs, reports)) === undefined ? [name] : [];
+        return (await resultWithin(limitMs, reports)) === undefined ? [name] : [];
       }),
     );
     this.silent = silent.flat();
@@ -305,13 +305,13 @@ export class Reconciler {
     for await (const { leafIndex, entry } of audit.reader.read(failedUpgradeFrom ?? last.leafIndex)) {
       signal.throwIfAborted();
       if (leafIndex >= firstLeaf) break;
-      callsOfProof(entry, catalog, this.#allow);
+      callsOfSelfTest(entry, catalog, this.#allow);
       if (leafIndex > last.leafIndex) callsOfUse(entry, catalog, this.#allow);
       if (entry.kind === 'log' && entry.operation === 'log.open') starts += 1;
     }
     // Checkpoint signatures have no entries. Allow at most one per entry, plus one for the entries before the record.
     for (const { objects, state } of catalog.versions(logKey))
-      for (const { tokenSerial, ckaId } of isGivenUp(state) ? [] : objects)
+      for (const { tokenSerial, ckaId } of isDestroyedOrDestroying(state) ? [] : objects)
         this.#allow(tokenSerial, ckaId, firstLeaf - last.leafIndex + 1);
     if (closed !== true || starts > 1 || failedUpgradeFrom !== undefined)
       for (const account of this.#accounts.values()) account.interrupt();

@@ -4,12 +4,12 @@ import { Tally, type TokenMeter } from '../../../hsm-adapters/supervisor/use-met
 import type { FindingKind } from '../../audit/tlog/reconciled/record.ts';
 import { messageOf } from '../../common/unknown.ts';
 import { everyObject, type KeyCatalog, type KeyVersion } from '../../keys/key-catalog.ts';
-import { isGivenUp } from '../../keys/key-state.ts';
-import type { OwnCount } from './config.ts';
-import { type Cut, KeyAccount } from './key-account.ts';
+import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
+import type { UsageCountSource } from './config.ts';
+import { KeyAccount, type TallySnapshots } from './key-account.ts';
 import type { Finding, KeyRow, TokenRecord } from './records.ts';
 import { type Cursor, TokenLog } from './token-log.ts';
-import { inTime, type Pause, whileQuiet } from './waiting.ts';
+import { type Pause, resultWithin, whileTokenPaused } from './waiting.ts';
 
 /** Each counter costs a round trip to the HSM, which blocks the worker. */
 const COUNTERS_PER_BATCH = 16;
@@ -96,7 +96,7 @@ export class TokenAccount {
    * Compares the broker's calls with the token's own count. A failed reading sets `problem`, and the next reading
    * catches up.
    */
-  async compareToken(count: OwnCount | undefined, reading: Reading): Promise<void> {
+  async compareToken(count: UsageCountSource | undefined, reading: Reading): Promise<void> {
     this.#setSource(
       count && (count.log === undefined ? `counter 0x${count.counter.toString(16)}` : `log ${count.log}`),
     );
@@ -206,12 +206,14 @@ export class TokenAccount {
 
   async #readCounters(attribute: number, delayMs: number, reading: Reading): Promise<void> {
     this.#listKeys();
-    const wanted = [...this.#versions].filter(([, { state }]) => !isGivenUp(state)).map(([ckaId]) => ckaId);
+    const wanted = [...this.#versions]
+      .filter(([, { state }]) => !isDestroyedOrDestroying(state))
+      .map(([ckaId]) => ckaId);
     const without: string[] = [];
     for (let at = 0; at < wanted.length; at += COUNTERS_PER_BATCH) {
       const ckaIds = wanted.slice(at, at + COUNTERS_PER_BATCH);
       // Use the oldest worker, because a replacement worker may not have bound every key yet.
-      const take = () => inTime(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
+      const take = () => resultWithin(COUNTERS_MS, [...this.meter.workers][0]?.count({ attribute, ckaIds }));
       const { taken: counters, cutOf } = await this.#cut(take, () => ckaIds, delayMs, reading);
       if (counters === undefined) throw new Error('no worker responds');
       for (const ckaId of ckaIds) {
@@ -227,7 +229,7 @@ export class TokenAccount {
         : `not observable for keys without a counter: ${without.length}, such as ${without[0]}`;
   }
 
-  #compareCounter(ckaId: string, counter: number, cut: Cut): void {
+  #compareCounter(ckaId: string, counter: number, cut: TallySnapshots): void {
     const account = this.account(ckaId);
     const counted = counter - (account.counter ?? counter);
     if (counted < 0) this.#found('count-broken', ckaId, 1);
@@ -239,12 +241,12 @@ export class TokenAccount {
   /** Reads the token's count between two snapshots of the tallies. */
   #cut<T>(take: () => Promise<T>, ckaIds: () => Iterable<string>, delayMs: number, reading: Reading) {
     const copy = () => new Map([...ckaIds()].map((ckaId) => [ckaId, { ...this.meter.of(ckaId) }]));
-    return whileQuiet(this.meter, reading.pause, async () => {
+    return whileTokenPaused(this.meter, reading.pause, async () => {
       const [before, now] = [copy(), this.#now()];
       const taken = await take();
       const after = copy();
       if (!reading.isAlone()) throw new Error('an upgrade is under way');
-      const cutOf = (ckaId: string): Cut => ({
+      const cutOf = (ckaId: string): TallySnapshots => ({
         before: before.get(ckaId) ?? UNUSED,
         after: after.get(ckaId) ?? UNUSED,
         now,
@@ -254,7 +256,7 @@ export class TokenAccount {
     });
   }
 
-  #compare(ckaId: string, counted: number, cut: Cut): void {
+  #compare(ckaId: string, counted: number, cut: TallySnapshots): void {
     const kind = this.#interruptedAt === undefined ? 'around-the-broker' : 'undecided';
     this.#found(kind, ckaId, this.account(ckaId).compareToken(counted, cut), this.until);
   }

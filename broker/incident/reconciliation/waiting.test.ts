@@ -1,6 +1,6 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { TokenMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
-import { whileQuiet } from './waiting.ts';
+import { whileTokenPaused } from './waiting.ts';
 
 let isPaused: boolean;
 const pause = () => {
@@ -17,14 +17,14 @@ it('reads while the token is paused and has answered the calls that would hide a
   const meter = new TokenMeter();
   const tally = meter.of('aa');
   tally.pending = 1;
-  const seen = whileQuiet(meter, pause, async () => [isPaused, tally.pending]);
+  const seen = whileTokenPaused(meter, pause, async () => [isPaused, tally.pending]);
   tally.pending = 0;
   await vi.advanceTimersByTimeAsync(1);
   expect([await seen, isPaused]).toEqual([[true, 0], false]);
 });
 
 it('gives the token work again after 100 ms when the reading hangs', () => {
-  void whileQuiet(new TokenMeter(), pause, () => new Promise(() => undefined));
+  void whileTokenPaused(new TokenMeter(), pause, () => new Promise(() => undefined));
   vi.advanceTimersByTime(99);
   expect(isPaused).toBe(true);
   vi.advanceTimersByTime(1);

@@ -13,7 +13,11 @@ const MAX_PAUSE_MS = 100;
  * count yet, so without a pause a busy key could always hide that many bypasses. If the pause times out, only that
  * precision is lost.
  */
-export async function whileQuiet<T>(meter: TokenMeter, pause: Pause, read: () => Promise<T>): Promise<T> {
+export async function whileTokenPaused<T>(
+  meter: TokenMeter,
+  pause: Pause,
+  read: () => Promise<T>,
+): Promise<T> {
   const until = performance.now() + MAX_PAUSE_MS;
   const resume = pause();
   const timer = setTimeout(resume, MAX_PAUSE_MS);
@@ -28,7 +32,7 @@ export async function whileQuiet<T>(meter: TokenMeter, pause: Pause, read: () =>
 }
 
 /** Returns the result of `work`, or undefined after `limitMs`. The work is not cancelled. */
-export async function inTime<T>(limitMs: number, work: Promise<T> | undefined): Promise<T | undefined> {
+export async function resultWithin<T>(limitMs: number, work: Promise<T> | undefined): Promise<T | undefined> {
   const late = Promise.withResolvers<undefined>();
   const timer = setTimeout(() => late.resolve(undefined), limitMs);
   return await Promise.race([work, late.promise]).finally(() => clearTimeout(timer));

@@ -1,6 +1,6 @@
 /** Builds the reconciliation warnings that `lastmile status` shows. */
 
-import { AROUND, BETWEEN, describeFinding } from '../../audit/tlog/reconciled/record.ts';
+import { BROKER_BYPASS, describeFinding, WORKER_FAULTS } from '../../audit/tlog/reconciled/record.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { Reconciler } from './reconciler.ts';
 import type { Finding } from './records.ts';
@@ -15,9 +15,9 @@ export function findingText({ kind, count, token, key, ckaId }: Finding): string
 export function problemsOf({ accounts, silent, lostState, isOverdue }: Reconciler): readonly string[] {
   return [
     ...accounts.flatMap(({ name, problem }) =>
-      problem === undefined ? [] : `${AROUND}: token ${name}: ${problem}`,
+      problem === undefined ? [] : `${BROKER_BYPASS}: token ${name}: ${problem}`,
     ),
-    ...silent.map((name) => `${BETWEEN}: the worker of token ${name} did not report its counters`),
+    ...silent.map((name) => `${WORKER_FAULTS}: the worker of token ${name} did not report its counters`),
     ...(lostState === undefined
       ? []
       : [`reconciliation could not resume from its last record: ${lostState}`]),
@@ -37,6 +37,8 @@ export function reconciliationWarnings(
       ? []
       : [`open reconciliation findings: ${findings.length}; ${lastmile`audit reconcile`} lists them`]),
     ...problemsOf(reconciler),
-    ...(unobserved.length === 0 ? [] : [`${AROUND}: not observable on token ${unobserved.join(', ')}`]),
+    ...(unobserved.length === 0
+      ? []
+      : [`${BROKER_BYPASS}: not observable on token ${unobserved.join(', ')}`]),
   ];
 }

@@ -9,12 +9,12 @@ import type { CallOf } from '../../state/cluster/call.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { keysNamedIn } from '../catalog-rows.ts';
-import type { EncryptionCounter } from '../gcm-uses.ts';
+import type { EncryptionCounter } from '../gcm-limits.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { isGivenUp, isInService } from '../key-state.ts';
+import { isDestroyedOrDestroying, isInService } from '../key-state.ts';
 import { isLost, type OtherBrokers } from '../replicas.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
-import { Questions } from './questions.ts';
+import { PeerQueries } from './peer-queries.ts';
 
 interface SharedKeysOptions {
   readonly cluster: Cluster;
@@ -25,7 +25,7 @@ interface SharedKeysOptions {
   /** Called after another broker changed this key's versions and the local self-tests have finished. */
   readonly onProven: (key: string) => void;
   /** True if a compromised version of this key is replaced automatically. */
-  readonly isReplacedAtOnce: (key: string) => boolean;
+  readonly isAutoReplaced: (key: string) => boolean;
 }
 
 const VERSION_STATUS = {
@@ -50,7 +50,7 @@ const RETEST_DELAYS_MS = [1000, 5000, 25_000];
 const SUCCESSOR_MS = 5000;
 
 export class SharedKeys implements OtherBrokers, Disposable {
-  readonly questions: Questions;
+  readonly questions: PeerQueries;
   readonly #options: SharedKeysOptions;
   readonly #opened = new DisposableStack();
   readonly #timers = new Set<NodeJS.Timeout>();
@@ -58,7 +58,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
   constructor(options: SharedKeysOptions) {
     const { cluster, catalog, keys, encryptions } = options;
     this.#options = options;
-    this.questions = this.#opened.use(new Questions(cluster));
+    this.questions = this.#opened.use(new PeerQueries(cluster));
     this.questions.answer(VERSION_STATUS, ({ name, version }) => this.#versionStatus(name, version));
     this.questions.answer(HAS_TOKEN, (serial) => keys.tokenOf(serial) !== undefined);
     encryptions.share(cluster);
@@ -184,18 +184,20 @@ export class SharedKeys implements OtherBrokers, Disposable {
   }
 
   #follow(calls: readonly CallOf<KeyRows>[]): void {
-    const { catalog, keys, onProven, isReplacedAtOnce } = this.#options;
+    const { catalog, keys, onProven, isAutoReplaced: isReplacedAtOnce } = this.#options;
     // No calls means that any key may have changed: after an upgrade, or after this listener fell behind.
     for (const one of calls.length === 0 ? catalog.all() : []) {
-      if (!isGivenUp(one.state)) void Promise.allSettled([this.#selfTest(one)]);
+      if (!isDestroyedOrDestroying(one.state)) void Promise.allSettled([this.#selfTest(one)]);
       else if (keys.bindings(one.id).length > 0) keys.forget(one);
     }
     for (const name of keysNamedIn(calls)) {
       const versions = catalog.versions(name);
       // Skip unbound versions, because each `forget` rebuilds all bindings.
       for (const one of versions)
-        if (isGivenUp(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
-      const proofs = versions.filter(({ state }) => !isGivenUp(state)).map((one) => this.#selfTest(one));
+        if (isDestroyedOrDestroying(one.state) && keys.bindings(one.id).length > 0) keys.forget(one);
+      const proofs = versions
+        .filter(({ state }) => !isDestroyedOrDestroying(state))
+        .map((one) => this.#selfTest(one));
       void Promise.allSettled(proofs).then(() => this.#opened.disposed || onProven(name));
     }
     for (const { method, parameters } of calls) {
@@ -218,14 +220,14 @@ export class SharedKeys implements OtherBrokers, Disposable {
       const token = keys.tokenOf(tokenSerial);
       return token !== undefined && isLoggedIn(token);
     });
-    return keys.bindVoided({ ...version, objects });
+    return keys.bindIfMissing({ ...version, objects });
   }
 
   async #retestFailed(version: KeyVersion): Promise<void> {
     const { keys } = this.#options;
     for (const object of version.objects) {
       const token = keys.tokenOf(object.tokenSerial);
-      if (token !== undefined && keys.isRefuted(token, version.id)) await keys.proveNow(version, object);
+      if (token !== undefined && keys.isRefuted(token, version.id)) await keys.selfTestNow(version, object);
     }
   }
 
@@ -233,7 +235,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     if (afterMs === undefined) return;
     this.#after(afterMs, () => {
       const version = this.#options.catalog.find(made.name, made.version);
-      if (version === undefined || isGivenUp(version.state)) return;
+      if (version === undefined || isDestroyedOrDestroying(version.state)) return;
       void Promise.allSettled([this.#retestFailed(version)]).then(() => this.#scheduleRetest(version, later));
     });
   }

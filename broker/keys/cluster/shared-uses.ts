@@ -7,13 +7,13 @@ import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import {
+  combineOutstanding,
   type LoggedUses,
   type Outstanding,
-  outstandingInAll,
   partOfOutstanding,
-} from '../consumers/outstanding.ts';
+} from '../consumers/outstanding-ciphertexts.ts';
 import type { KeyVersion } from '../key-catalog.ts';
-import type { Questions } from './questions.ts';
+import type { PeerQueries } from './peer-queries.ts';
 
 const UNAWARE = {
   name: 'unaware',
@@ -58,11 +58,11 @@ const MAX_WORKLOADS = 20;
 type Sum = z.infer<typeof USES.answer>[number];
 
 export class SharedUses {
-  readonly #questions: Questions;
+  readonly #questions: PeerQueries;
   readonly #reader: LoggedUses;
 
   constructor(
-    questions: Questions,
+    questions: PeerQueries,
     consumers: Pick<KeyConsumers, 'unawareOf'>,
     reader: LoggedUses & VersionUses,
   ) {
@@ -84,7 +84,7 @@ export class SharedUses {
    * Returns `KeyConsumers.unawareOf` from each live peer. A stopped broker has no connections, and its consumers are in
    * the replicated state.
    *
-   * @throws see `Questions.ask`
+   * @throws see `PeerQueries.ask`
    */
   async unawareOf(key: string, version: number, since: number) {
     const asking = { of: 'live', limitMs: ANSWER_MS } as const;
@@ -95,12 +95,9 @@ export class SharedUses {
    * Returns the uses of these versions that the peers' audit logs record.
    *
    * @param of pass `live` only if an undercount is harmless
-   * @throws see `Questions.ask`
+   * @throws see `PeerQueries.ask`
    */
-  async usesElsewhere(
-    versions: readonly KeyVersion[],
-    of: 'listed' | 'live',
-  ): Promise<readonly VersionUse[]> {
+  async usesAtPeers(versions: readonly KeyVersion[], of: 'listed' | 'live'): Promise<readonly VersionUse[]> {
     const key = versions[0]?.name;
     if (key === undefined) return [];
     const question = { key, versions: versions.map(({ version }) => version) };
@@ -112,16 +109,16 @@ export class SharedUses {
   /**
    * Counts outstanding ciphertexts in the audit logs of all brokers, including this one.
    *
-   * @throws see `Questions.ask` and `outstandingOf`
+   * @throws see `PeerQueries.ask` and `outstandingOf`
    */
   async outstanding({ name, version, purpose }: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
-    if (purpose !== 'encrypt') return outstandingInAll([]);
+    if (purpose !== 'encrypt') return combineOutstanding([]);
     const others = await this.#questions.ask(
       OUTSTANDING,
       { name, version },
       { of: 'listed', limitMs: COUNT_MS, signal },
     );
-    return outstandingInAll([
+    return combineOutstanding([
       await partOfOutstanding(this.#reader, { name, version }, signal),
       ...others.values(),
     ]);

@@ -1,13 +1,13 @@
 /** Defines the record that the broker keeps for each workload that uses a key. */
 
 import type { ConsumerRow } from '../../state/tables/consumer-rows.ts';
-import type { Looks } from './looks.ts';
-import { LOOK_LASTS_MS, type Statements } from './statements.ts';
+import { type ClientDeclarations, FETCH_STALE_MS } from './client-declarations.ts';
+import type { KeyFetches } from './key-fetches.ts';
 
 /** One workload's activity on one key version. This store row is mutated in place, because every key use updates it. */
-export interface Trace extends Omit<ConsumerRow, 'stated'> {
+export interface VersionActivity extends Omit<ConsumerRow, 'stated'> {
   /** Shared with the workload's `Consumer`. */
-  readonly statements: Statements;
+  readonly statements: ClientDeclarations;
   usedAt: number;
   lookedAt: number;
   /** When the row was last queued for writing. */
@@ -19,14 +19,14 @@ export interface Consumer {
   /** Last use of any version, in Unix milliseconds; 0 means never. */
   usedAt: number;
   lookedAt: number;
-  readonly statements: Statements;
+  readonly statements: ClientDeclarations;
   /** The client software of the most recent request. */
   client?: string | undefined;
-  readonly traces: Map<number, Trace>;
-  readonly looks: Looks;
+  readonly traces: Map<number, VersionActivity>;
+  readonly looks: KeyFetches;
 }
 
-export function longestAgo(consumers: Iterable<Consumer>): Consumer | undefined {
+export function leastRecentFetcher(consumers: Iterable<Consumer>): Consumer | undefined {
   let last: Consumer | undefined;
   for (const one of consumers) if (last === undefined || one.lookedAt < last.lookedAt) last = one;
   return last;
@@ -40,11 +40,11 @@ export function knownVersion({ traces, looks }: Consumer, now: number): number {
   let known = 0;
   for (const { version, lookedAt: at } of traces.values()) if (at > 0) known = Math.max(known, version);
   for (const { version, at } of looks.values())
-    if (now - at < LOOK_LASTS_MS) known = Math.min(known, version);
+    if (now - at < FETCH_STALE_MS) known = Math.min(known, version);
   return known;
 }
 
-export function oldestOf(traces: ReadonlyMap<number, Trace>): number {
-  const at = ({ usedAt, lookedAt: looked }: Trace): number => Math.max(usedAt, looked);
+export function leastRecentVersion(traces: ReadonlyMap<number, VersionActivity>): number {
+  const at = ({ usedAt, lookedAt: looked }: VersionActivity): number => Math.max(usedAt, looked);
   return [...traces.values()].reduce((one, other) => (at(other) < at(one) ? other : one)).version;
 }

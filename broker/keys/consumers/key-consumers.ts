@@ -6,9 +6,15 @@
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { type ConsumerRow, ConsumerRows, type ConsumerStore } from '../../state/tables/consumer-rows.ts';
-import { type Consumer, knownVersion, longestAgo, oldestOf, type Trace } from './consumer.ts';
-import { type HandedLooks, makeRoom, noteWatch, takeOverLooks } from './looks.ts';
-import { LOOK_LASTS_MS, Statements } from './statements.ts';
+import { ClientDeclarations, FETCH_STALE_MS } from './client-declarations.ts';
+import {
+  type Consumer,
+  knownVersion,
+  leastRecentFetcher,
+  leastRecentVersion,
+  type VersionActivity,
+} from './consumer.ts';
+import { compactFetches, type HandedOverFetches, noteWatch, takeOverFetches } from './key-fetches.ts';
 
 /** The longest lookback that a policy may set. */
 const RETENTION_MS = 90 * 86_400_000;
@@ -80,7 +86,7 @@ export class KeyConsumers {
   readonly #limits: ConsumerLimits;
   readonly #keys = new Map<string, KeyUsers>();
   #count = 0;
-  readonly #unwritten = new Set<Trace>();
+  readonly #unwritten = new Set<VersionActivity>();
   readonly #listeners: ((key: string) => void)[] = [];
   #cancelTimer: (() => void) | undefined;
   #writing: Promise<void> = Promise.resolve();
@@ -179,7 +185,7 @@ export class KeyConsumers {
     const isNews = look === undefined || look.version < version;
     if (look === undefined) {
       look = { version, at: now };
-      makeRoom(consumer.looks, this.#limits.connections, now);
+      compactFetches(consumer.looks, this.#limits.connections, now);
       consumer.looks.set(connection.over ?? connection, look);
     }
     look.at = now;
@@ -206,7 +212,7 @@ export class KeyConsumers {
   }
 
   /** Exports the per-connection state for `takeOver` in the next broker process. */
-  handOver(): readonly HandedLooks[] {
+  handOver(): readonly HandedOverFetches[] {
     return [...this.#keys].flatMap(([key, { consumers }]) =>
       [...consumers].flatMap(([workload, { looks }]) =>
         looks.size === 0 ? [] : { key, workload, looks: [...looks.values()] },
@@ -214,10 +220,10 @@ export class KeyConsumers {
     );
   }
 
-  takeOver(handed: readonly HandedLooks[]): void {
+  takeOver(handed: readonly HandedOverFetches[]): void {
     for (const { key, workload, looks } of handed) {
       const consumer = this.#keys.get(key)?.consumers.get(workload);
-      if (consumer !== undefined) takeOverLooks(consumer.looks, looks);
+      if (consumer !== undefined) takeOverFetches(consumer.looks, looks);
     }
     for (const key of this.#keys.keys()) for (const follower of this.#listeners) follower(key);
   }
@@ -289,11 +295,11 @@ export class KeyConsumers {
     this.#cancelTimer?.();
   }
 
-  #traceOf(consumer: Consumer, key: string, version: number): Trace {
+  #traceOf(consumer: Consumer, key: string, version: number): VersionActivity {
     const { traces, workload, statements } = consumer;
     let trace = traces.get(version);
     if (trace === undefined) {
-      if (traces.size === MAX_VERSIONS) traces.delete(oldestOf(traces));
+      if (traces.size === MAX_VERSIONS) traces.delete(leastRecentVersion(traces));
       trace = { key, workload, version, statements, usedAt: 0, lookedAt: 0, writtenAt: 0 };
       traces.set(version, trace);
     }
@@ -317,8 +323,8 @@ export class KeyConsumers {
     if (consumer !== undefined) return consumer;
     if (consumers.size >= this.#limits.perKey || this.#count >= this.#limits.total) {
       users.hasOthers = true;
-      const last = at === 0 ? undefined : longestAgo(consumers.values());
-      const isOld = last !== undefined && last.lookedAt < at - LOOK_LASTS_MS;
+      const last = at === 0 ? undefined : leastRecentFetcher(consumers.values());
+      const isOld = last !== undefined && last.lookedAt < at - FETCH_STALE_MS;
       users.othersLookedAt = Math.max(users.othersLookedAt, isOld ? last.lookedAt : at);
       if (!isOld) return undefined;
       this.#drop(users, last);
@@ -327,7 +333,7 @@ export class KeyConsumers {
       workload,
       usedAt: 0,
       lookedAt: 0,
-      statements: new Statements(),
+      statements: new ClientDeclarations(),
       traces: new Map(),
       looks: new Map(),
     };
@@ -344,7 +350,7 @@ export class KeyConsumers {
   #recordActivity(
     consumer: Consumer,
     { client }: Connection,
-    trace: Trace,
+    trace: VersionActivity,
     now: number,
     isNew: boolean,
   ): void {
@@ -366,7 +372,7 @@ export class KeyConsumers {
   /** Never rejects. Rows that fail to write are retried later. */
   async #writeAll(): Promise<void> {
     const { store, now, after, log } = this.#options;
-    let batch: readonly Trace[] = [];
+    let batch: readonly VersionActivity[] = [];
     try {
       while (this.#unwritten.size > 0) {
         batch = [...this.#unwritten].slice(0, BATCH);
@@ -376,7 +382,7 @@ export class KeyConsumers {
           batch.map(({ writtenAt: _then, statements, ...row }) => ({ ...row, stated: statements.stored })),
         );
       }
-      if (now() - this.#prunedAt > LOOK_LASTS_MS) await this.#prune(now());
+      if (now() - this.#prunedAt > FETCH_STALE_MS) await this.#prune(now());
     } catch (error) {
       for (const trace of batch) this.#unwritten.add(trace);
       log('warn', 'cannot store key consumers; will retry', { error: String(error) });

@@ -3,11 +3,11 @@
 import { AdapterError, type PermittedAlgorithms, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { kindOf } from '../expected-attributes.ts';
-import type { EncryptionCounter } from '../gcm-uses.ts';
+import type { EncryptionCounter } from '../gcm-limits.ts';
 import type { KeyVersion, TokenObject } from '../key-catalog.ts';
-import { isPassing, prove } from '../key-proof.ts';
+import { isTransientTokenError, selfTestKey } from '../key-self-test.ts';
 
-export interface Held {
+export interface VersionObject {
   readonly version: KeyVersion;
   readonly object: TokenObject;
 }
@@ -19,7 +19,7 @@ interface DestroyOptions {
   /**
    * Other keys expected on the token. If none of them is found either, the token is not listing its objects reliably.
    */
-  readonly others: readonly Held[];
+  readonly others: readonly VersionObject[];
   /** Audits the destroy call. Not called if the object is absent or fails its self-test. */
   readonly recorded: (destroy: () => Promise<void>) => Promise<void>;
 }
@@ -36,17 +36,19 @@ const REF = 0xffff_fffd;
  */
 export async function destroyObject(
   token: TokenAdapter,
-  held: Held,
+  held: VersionObject,
   { origin, encryptions, others, recorded }: DestroyOptions,
 ): Promise<boolean> {
   const { version, object } = held;
   const wasThere = await withObject(token, held, async (permitted) => {
     const binding = { token, object: REF, permitted };
-    const finding = await prove(binding, version, object, { origin, encryptions }).catch((error: unknown) => {
-      // Given another key's ciphertext, some modules return an error and others return the wrong plaintext.
-      if (isPassing(error) || !(error instanceof AdapterError)) throw error;
-      return error.message;
-    });
+    const finding = await selfTestKey(binding, version, object, { origin, encryptions }).catch(
+      (error: unknown) => {
+        // Given another key's ciphertext, some modules return an error and others return the wrong plaintext.
+        if (isTransientTokenError(error) || !(error instanceof AdapterError)) throw error;
+        return error.message;
+      },
+    );
     if (finding !== undefined)
       throw new Failure(
         'CONFLICT',
@@ -67,7 +69,7 @@ export async function destroyObject(
 /** Binds the object and runs `use`. Returns false if the object does not exist. */
 async function withObject(
   { administration }: TokenAdapter,
-  { version, object: { ckaId, publicKey } }: Held,
+  { version, object: { ckaId, publicKey } }: VersionObject,
   use: (permitted: PermittedAlgorithms | undefined) => Promise<void> = async () => undefined,
 ): Promise<boolean> {
   try {

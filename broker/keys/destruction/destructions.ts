@@ -7,9 +7,9 @@
  */
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
-import type { KeyTerms } from '../../../policy/decision.ts';
+import type { KeyPolicy } from '../../../policy/decision.ts';
+import { type AddAuditDetail, auditedBrokerChange } from '../../audit/entry/audited-change.ts';
 import { AuditError, type AuditLog, type EntryValue } from '../../audit/entry/entry.ts';
-import { type Note, recordedOwnChange } from '../../audit/entry/recorded-change.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { toOperatorFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -21,16 +21,16 @@ import {
   DestructionRows,
   type DestructionStore,
 } from '../../state/tables/destruction-rows.ts';
-import { onTakingOver, StewardNotes } from '../cluster/steward.ts';
-import type { EncryptionCounter } from '../gcm-uses.ts';
+import { LeaderNotes, onBecomingLeader } from '../cluster/leader-tasks.ts';
+import type { EncryptionCounter } from '../gcm-limits.ts';
 import { type KeyCatalog, type KeyVersion, settingsOf, type TokenObject } from '../key-catalog.ts';
-import { isGivenUp, type KeyState } from '../key-state.ts';
+import { isDestroyedOrDestroying, type KeyState } from '../key-state.ts';
 import type { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
 import type { TokenKeys } from '../token-keys.ts';
-import { destroyObject, type Held } from './destroy-object.ts';
-import { type LossSources, outstandingIn, refuseLoss } from './loss.ts';
+import { checkDataLoss, type DataLossSources, outstandingIn } from './data-loss.ts';
+import { destroyObject, type VersionObject } from './destroy-object.ts';
 
-export interface DestructionsOptions extends LossSources {
+export interface DestructionsOptions extends DataLossSources {
   readonly store: DestructionStore;
   readonly catalog: KeyCatalog;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'report' | 'forget'>;
@@ -38,7 +38,7 @@ export interface DestructionsOptions extends LossSources {
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly encryptions: EncryptionCounter;
   /** Returns the key's entry under `keys` in the active policy. */
-  readonly terms: (key: string) => KeyTerms | undefined;
+  readonly terms: (key: string) => KeyPolicy | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
   readonly cluster?: Cluster | undefined;
   /** The broker's clock, which ignores changes to the system time. */
@@ -70,7 +70,7 @@ export class Destructions {
   >();
   readonly #closing = new AbortController();
   readonly #following = new DisposableStack();
-  #notes: StewardNotes | undefined;
+  #notes: LeaderNotes | undefined;
   #timer: NodeJS.Timeout | undefined;
   #polling: Promise<void> = Promise.resolve();
 
@@ -90,8 +90,8 @@ export class Destructions {
   /** Only the leader destroys keys. The other brokers display its progress. */
   #share(cluster: Cluster): void {
     const notes = () => [...this.#problems].map(([about, problem]) => ({ about, problem, awaited: '' }));
-    this.#notes = this.#following.use(new StewardNotes(cluster, 'destructions', notes));
-    this.#following.use(onTakingOver(cluster, () => this.#pollAfter(0)));
+    this.#notes = this.#following.use(new LeaderNotes(cluster, 'destructions', notes));
+    this.#following.use(onBecomingLeader(cluster, () => this.#pollAfter(0)));
     const following = cluster.follow(DestructionRows, async () => {
       this.#rows = await this.#options.store.all();
       this.#pollAfter(0);
@@ -115,7 +115,7 @@ export class Destructions {
     { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
     signal: AbortSignal,
   ): Promise<void> {
-    await refuseLoss(
+    await checkDataLoss(
       this.#options.lifecycle.check('destroy', key, version),
       abandoned,
       this.#options,
@@ -339,12 +339,12 @@ export class Destructions {
    * Returns another key verified on the token since the last login or, failing that, all the other keys that the
    * catalog lists there.
    */
-  #othersOn(tokenSerial: string, { id }: KeyVersion): readonly Held[] {
+  #othersOn(tokenSerial: string, { id }: KeyVersion): readonly VersionObject[] {
     const { keys, catalog } = this.#options;
     const { proven } = keys.report(keys.tokenOf(tokenSerial)!);
     const others = catalog.all().flatMap((version) => {
       const object = version.objects.find((one) => one.tokenSerial === tokenSerial);
-      return object === undefined || version.id === id || isGivenUp(version.state)
+      return object === undefined || version.id === id || isDestroyedOrDestroying(version.state)
         ? []
         : [{ version, object }];
     });
@@ -372,9 +372,9 @@ export class Destructions {
   #audited<T>(
     row: DestructionRow,
     more: { readonly [name: string]: EntryValue },
-    change: (note: Note) => Promise<T>,
+    change: (note: AddAuditDetail) => Promise<T>,
   ): Promise<T> {
-    return recordedOwnChange(this.#options.audit, 'Admin.DestroyKeyVersion', row, more, change);
+    return auditedBrokerChange(this.#options.audit, 'Admin.DestroyKeyVersion', row, more, change);
   }
 }
 

@@ -7,7 +7,7 @@ import type { RotationStep } from '../../state/tables/key-rows.ts';
 import type { SharedKeys } from '../cluster/shared-keys.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService, type KeyState } from '../key-state.ts';
-import { lostOn } from '../replicas.ts';
+import { tokensMissingVersion } from '../replicas.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
 export type Transition =
@@ -140,7 +140,7 @@ export class KeyLifecycle {
     const enough = Promise.withResolvers<void>();
     let timer: NodeJS.Timeout | undefined;
     const proofs = version.objects.map(async (object) => {
-      if (await this.#keys.proveNow(version, object))
+      if (await this.#keys.selfTestNow(version, object))
         timer ??= setTimeout(enough.resolve, OTHER_SELF_TESTS_MS);
     });
     await Promise.race([Promise.all(proofs), enough.promise]);
@@ -179,7 +179,7 @@ export class KeyLifecycle {
     const isDiscarded =
       transition === 'deactivate' &&
       current.state === 'pre-activation' &&
-      lostOn(current, this.#keys).length > 0;
+      tokensMissingVersion(current, this.#keys).length > 0;
     if (!isDiscarded && !isAllowed(transition, current))
       throw new Failure(
         'CONFLICT',

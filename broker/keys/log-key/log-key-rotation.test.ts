@@ -3,7 +3,7 @@ import { AuditLogFixture, draftOf, ORIGIN } from '../../../test/fakes/audit-log-
 import { RotatingFixture } from '../../../test/fakes/rotating-fixture.ts';
 import { AuditError, type AuditLog } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { namesAny } from '../../audit/tlog/key-list.ts';
+import { hasSignatureLineFor } from '../../audit/tlog/key-list.ts';
 import { parseVerifierKey } from '../../audit/tlog/note.ts';
 import { parseTlogProof, verifyTlogProof } from '../../audit/tlog/tlog-proof.ts';
 import { verifyLog } from '../../audit/tlog/verify/verify-log.ts';
@@ -55,9 +55,9 @@ async function expectKeys(signing: number[], believed = signing.slice(0, 1)): Pr
   await log.append(draftOf('api'));
   await log.publish();
   const { note } = (await log.reader.getCheckpoint())!;
-  expect(vkeys().flatMap((one, i) => (namesAny(note, [parseVerifierKey(one)]) ? i + 1 : []))).toEqual(
-    signing,
-  );
+  expect(
+    vkeys().flatMap((one, i) => (hasSignatureLineFor(note, [parseVerifierKey(one)]) ? i + 1 : [])),
+  ).toEqual(signing);
   const report = await verifyLog({
     read: (path) => log.reader.readPublished(path),
     verifierKeys: vkeys().slice(0, 1),
@@ -263,7 +263,7 @@ lifecycle: [{ id: agreed, methods: [Admin.${method}], quorum: { approvals: 1, of
 );
 
 describe('in a cluster, where the steward is another broker', () => {
-  const prepare = () => fixture.keys.administration.prepareNextOfLog('two');
+  const prepare = () => fixture.keys.administration.prepareNextLogKey('two');
   const bring = (version: number, state: KeyState) =>
     fixture.keys.catalog.changeStates([fixture.keys.catalog.find(key, version)!], state);
   async function replace(version: number): Promise<void> {

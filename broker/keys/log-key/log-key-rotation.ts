@@ -17,8 +17,8 @@ import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isInService } from '../key-state.ts';
 import { STATUS_MAX_AGE_SECONDS } from '../publication/key-status.ts';
 import { holdersOf, isLost } from '../replicas.ts';
-import { type LogKeySteps, recorded } from '../rotation/deeds.ts';
-import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../rotation/plan.ts';
+import { OVERLAP_OF_SIGNATURES_MS, URGENT } from '../rotation/plan-rotation.ts';
+import { auditedKeyChange, type LogKeySteps } from '../rotation/rotation-steps.ts';
 import type { TokenKeys } from '../token-keys.ts';
 import type { LogSigners } from './log-signers.ts';
 
@@ -28,7 +28,7 @@ export interface LogKeyOptions {
   readonly keys: TokenKeys;
   /** Undefined outside a cluster. */
   readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
-  readonly administration: Pick<KeyAdministration, 'checkNextOfLog' | 'prepareNextOfLog'>;
+  readonly administration: Pick<KeyAdministration, 'checkNextLogKey' | 'prepareNextLogKey'>;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: { now(): number };
   /** True if the broker serves /jwks.json. */
@@ -55,7 +55,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
 
   const changeState = (version: KeyVersion, state: 'active' | 'deactivated', requester: Requester) => {
     const method = state === 'active' ? 'Admin.ActivateKeyVersion' : 'Admin.DeactivateKeyVersion';
-    return recorded(method, requester, { version: version.version, state }, options, async () => {
+    return auditedKeyChange(method, requester, { version: version.version, state }, options, async () => {
       const [changed] = (await catalog.changeStates([version], state)) ?? [];
       if (changed === undefined) throw new Failure('CONFLICT', `${version.id} has changed meanwhile`);
       return changed;
@@ -79,7 +79,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
     plan({ by, reason, token: named, overlapMs = OVERLAP_OF_SIGNATURES_MS, isUrgent = false }) {
       const version = inUse();
       const token = named || holdersOf(version, keys)[0]!;
-      administration.checkNextOfLog(token);
+      administration.checkNextLogKey(token);
       const cachedMs = STATUS_MAX_AGE_SECONDS * 1000;
       if (overlapMs < cachedMs && !isUrgent && options.isPublishing())
         throw new Failure(
@@ -105,9 +105,9 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
       if (next === undefined) {
         // Check before writing the audit entry, because a blocked step is retried repeatedly.
         inUse();
-        administration.checkNextOfLog(token);
-        next = await recorded('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
-          administration.prepareNextOfLog(token),
+        administration.checkNextLogKey(token);
+        next = await auditedKeyChange('Admin.PrepareKeyVersion', row, { tokens: [token] }, options, () =>
+          administration.prepareNextLogKey(token),
         );
       }
       await signers.sync(keys);
@@ -122,7 +122,7 @@ export function logKeySteps(options: LogKeyOptions): LogKeySteps {
         for (const needed of (await signers.isHandedTo(next))
           ? [next]
           : [catalog.find(key, 0) ?? inUse(), next]) {
-          const proofs = await Promise.all(needed.objects.map((object) => keys.proveNow(needed, object)));
+          const proofs = await Promise.all(needed.objects.map((object) => keys.selfTestNow(needed, object)));
           if (!proofs.includes(true))
             throw new Failure(
               'TOKEN_UNREACHABLE',

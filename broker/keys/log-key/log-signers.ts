@@ -12,9 +12,9 @@ import { LOG_SUBJECT, type Sequencer } from '../../audit/sequencer.ts';
 import { parseTreeHead } from '../../audit/tlog/checkpoint.ts';
 import {
   formatKeyList,
+  hasSignatureLineFor,
   KEY_LIST_OPERATION,
   type KeyList,
-  namesAny,
   parseKeyList,
 } from '../../audit/tlog/key-list.ts';
 import { formatVerifierKey, makeVerifierKey, parseNote, parseVerifierKey } from '../../audit/tlog/note.ts';
@@ -174,7 +174,9 @@ export class LogSigners {
     const isSigned =
       checkpoint !== undefined &&
       parseNote(checkpoint.note).signatures.length === wanted.length &&
-      wanted.every(({ verifierKey }) => namesAny(checkpoint.note, [parseVerifierKey(verifierKey)]));
+      wanted.every(({ verifierKey }) =>
+        hasSignatureLineFor(checkpoint.note, [parseVerifierKey(verifierKey)]),
+      );
     if (isDue || !isSigned) await this.#audit.publish();
   }
 
@@ -193,7 +195,7 @@ export class LogSigners {
       .filter(({ objects }) => objects.length > 0)
       .map((one) => this.#signerOf(one, keys))
       .filter(({ verifierKey }) => !lists.some(({ retired }) => retired.includes(verifierKey)))
-      .find(({ verifierKey }) => namesAny(checkpoint, [parseVerifierKey(verifierKey)]));
+      .find(({ verifierKey }) => hasSignatureLineFor(checkpoint, [parseVerifierKey(verifierKey)]));
     if (signing === undefined || signing.version.version >= inUse.version) return undefined;
     const { version } = signing;
     return ['active', 'deactivated'].includes(version.state) && !isLost(version, keys) ? signing : undefined;
@@ -242,7 +244,7 @@ export class LogSigners {
     const before =
       known
         .map((object) => verifierKeyOf(this.#audit.origin, object))
-        .find((vkey) => namesAny(checkpoint, [parseVerifierKey(vkey)])) ?? '';
+        .find((vkey) => hasSignatureLineFor(checkpoint, [parseVerifierKey(vkey)])) ?? '';
     if (before === verifierKey || this.#audit.failure !== undefined) return;
     const detail = { verifierKey, before: { verifierKey: before, checkpoint } };
     await this.#audit.append({ ...entryOf(active), operation: 'log.key', detail });

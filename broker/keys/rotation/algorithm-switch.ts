@@ -1,23 +1,23 @@
 /** Checks that verifiers accept a key's new algorithm, both when the switch is requested and again at activation. */
 
-import type { KeyTerms } from '../../../policy/decision.ts';
+import type { KeyPolicy } from '../../../policy/decision.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { KeyConsumers } from '../consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { LOOKBACK_MS } from './awareness.ts';
+import { LOOKBACK_MS } from './consumer-wait.ts';
 
 type Algorithm = KeyVersion['algorithms'][number];
 
 /** Maximum workloads named in a message. The rest are counted. */
 const MAX_NAMED = 3;
 
-export function some(names: readonly string[]): string {
+export function abbreviateNames(names: readonly string[]): string {
   return `${names.slice(0, MAX_NAMED).join(', ')}${names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''}`;
 }
 
 /** Returns a message if an audience under `verifiers` does not accept the algorithm. */
-export function audienceAgainst(next: Algorithm, terms: KeyTerms | undefined): string | undefined {
+export function audienceRejection(next: Algorithm, terms: KeyPolicy | undefined): string | undefined {
   const one = terms?.publication?.verifiers?.find(({ algorithms }) => !algorithms.includes(next));
   return (
     one &&
@@ -26,7 +26,7 @@ export function audienceAgainst(next: Algorithm, terms: KeyTerms | undefined): s
 }
 
 /** Returns a message if a workload has declared only other algorithms. The caller appends the override command. */
-export function workloadsAgainst(
+export function workloadRejection(
   next: Algorithm,
   key: string,
   verifiers: ReturnType<KeyConsumers['verifiersOf']>['verifiers'],
@@ -35,7 +35,7 @@ export function workloadsAgainst(
     .filter(({ accepts }) => accepts?.includes(next) === false)
     .map(({ workload, accepts }) => `${workload} (${accepts?.join(', ') || 'none'})`);
   if (against.length === 0) return undefined;
-  return `${next} is not among the algorithms stated by ${some(against)}: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
+  return `${next} is not among the algorithms stated by ${abbreviateNames(against)}: see ${lastmile`keys consumers ${key}`} and update them, or continue without them`;
 }
 
 /** Returns the algorithm of `next` that the active version lacks. Undefined if there is none, or no active version. */
@@ -51,15 +51,15 @@ export function switchesTo(next: KeyVersion, catalog: Pick<KeyCatalog, 'find'>):
 export function requireAccepted(
   next: KeyVersion,
   catalog: Pick<KeyCatalog, 'find'>,
-  terms: KeyTerms | undefined,
+  terms: KeyPolicy | undefined,
   consumers?: Pick<KeyConsumers, 'verifiersOf'>,
 ): void {
   const algorithm = switchesTo(next, catalog);
   if (algorithm === undefined) return;
-  const audience = audienceAgainst(algorithm, terms);
+  const audience = audienceRejection(algorithm, terms);
   if (audience !== undefined) throw new Failure('CONFLICT', audience);
   const known = consumers?.verifiersOf(next.name, terms?.rotation.lookbackMs ?? LOOKBACK_MS);
-  const workloads = workloadsAgainst(algorithm, next.name, known?.verifiers ?? []);
+  const workloads = workloadRejection(algorithm, next.name, known?.verifiers ?? []);
   const id = `${next.name}@${next.version}`;
   if (workloads !== undefined)
     throw new Failure('CONFLICT', `${workloads}: ${lastmile`keys activate ${id} --reason '…'`}`);

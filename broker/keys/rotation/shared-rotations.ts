@@ -3,7 +3,7 @@
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
 import { type RotationRow, RotationRows } from '../../state/tables/rotation-rows.ts';
-import { type Note, onTakingOver, StewardNotes, until } from '../cluster/steward.ts';
+import { type LeaderNote, LeaderNotes, onBecomingLeader, waitForCluster } from '../cluster/leader-tasks.ts';
 
 /** Long enough for another broker to take over from a crashed leader. */
 const LEADER_WAIT_MS = 8000;
@@ -13,7 +13,7 @@ interface RotationCallbacks {
   readonly takeOver: (keys?: readonly string[]) => Promise<void>;
   readonly wakeAll: () => void;
   /** Returns the rotations that wait for something other than their due time, blocked ones first. */
-  readonly waiting: () => readonly (readonly [RotationRow, Omit<Note, 'about'>])[];
+  readonly waiting: () => readonly (readonly [RotationRow, Omit<LeaderNote, 'about'>])[];
 }
 
 /** Includes the step, so that one step's note is not shown for the next. */
@@ -22,13 +22,13 @@ const about = ({ key, step, since }: RotationRow): string => `${key} ${step} ${s
 export class SharedRotations implements Disposable {
   readonly #cluster: Cluster;
   readonly #opened = new DisposableStack();
-  readonly #notes: StewardNotes;
+  readonly #notes: LeaderNotes;
 
   constructor(cluster: Cluster, { takeOver, wakeAll, waiting }: RotationCallbacks) {
     this.#cluster = cluster;
     const notes = () => waiting().map(([row, note]) => ({ ...note, about: about(row) }));
-    this.#notes = this.#opened.use(new StewardNotes(cluster, 'rotations', notes));
-    this.#opened.use(onTakingOver(cluster, wakeAll));
+    this.#notes = this.#opened.use(new LeaderNotes(cluster, 'rotations', notes));
+    this.#opened.use(onBecomingLeader(cluster, wakeAll));
     this.#opened.use(cluster.follow(PlanRows, () => takeOver()));
     const following = cluster.follow(RotationRows, async (calls) => {
       if (calls.length === 0) await takeOver();
@@ -41,7 +41,7 @@ export class SharedRotations implements Disposable {
   }
 
   /** Returns the leader's note on a rotation, or undefined if this broker is the leader. */
-  noteOf(row: RotationRow): Omit<Note, 'about'> | undefined {
+  noteOf(row: RotationRow): Omit<LeaderNote, 'about'> | undefined {
     if (this.#cluster.isSteward) return undefined;
     return this.#notes.about(about(row)) ?? { problem: '', awaited: '' };
   }
@@ -49,7 +49,7 @@ export class SharedRotations implements Disposable {
   /** Waits until the leader has run the due steps or reported them blocked, or until a timeout. */
   attended(isDone: () => boolean): Promise<void> {
     const cluster = this.#cluster;
-    return until(
+    return waitForCluster(
       cluster,
       () => isDone() || cluster.isSteward || cluster.obstacle !== undefined,
       LEADER_WAIT_MS,

@@ -1,7 +1,7 @@
 /** Runs each token in lastmile.yaml behind its own worker process, and audits its state changes. */
 
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
-import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import { pinSource } from '../../../hsm-adapters/supervisor/pin-source.ts';
 import { createTokenAdapter } from '../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
@@ -20,12 +20,12 @@ import { KnownTokenRows, TokenRows, type TokenStore } from '../../state/tables/t
 import type { TokenKeys } from '../token-keys.ts';
 import { acceptToken } from './accept-token.ts';
 import { shareTokens } from './cluster/share.ts';
-import { StoredLedger } from './login-ledger.ts';
+import { PinRetryLedger } from './pin-retry-ledger.ts';
 import type { ProcessUsers } from './process-users.ts';
-import { TokenJournal } from './token-journal.ts';
+import { TokenAuditor } from './token-audit.ts';
 import { PIPELINING } from './token-pool.ts';
-import { restrictedUnderOtherName } from './workers/other-names.ts';
-import { PinsInForce } from './workers/pins-in-force.ts';
+import { ActivePins } from './workers/active-pins.ts';
+import { restrictedUnderOtherName } from './workers/renamed-tokens.ts';
 import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
 import { TokenWorkers } from './workers/token-workers.ts';
 
@@ -55,7 +55,7 @@ interface ConfiguredTokensOptions {
 }
 
 /**
- * Owns the token workers and audits their state. Call `closeJournal` before closing the audit log and `close` after,
+ * Owns the token workers and audits their state. Call `flushAudit` before closing the audit log and `close` after,
  * because a token signs the last checkpoint.
  */
 export class ConfiguredTokens {
@@ -69,12 +69,12 @@ export class ConfiguredTokens {
   readonly #users = new Map<string, ProcessUsers['workers'][number]>();
   #onState: ((token: TokenAdapter) => void) | undefined;
   readonly #options: ConfiguredTokensOptions;
-  readonly #ledger: StoredLedger;
-  readonly #pins: PinsInForce;
+  readonly #ledger: PinRetryLedger;
+  readonly #pins: ActivePins;
   #keys: TokenKeys | undefined;
   readonly #store: TokenStore;
   readonly #writes: RestrictionWrites;
-  readonly #journal: TokenJournal;
+  readonly #journal: TokenAuditor;
   readonly #log: Log;
   /** Suppresses warnings about token state during shutdown. */
   #isClosing = false;
@@ -82,7 +82,7 @@ export class ConfiguredTokens {
   /** Starts the workers. A token that an operator drained stays drained. */
   static async open(options: ConfiguredTokensOptions): Promise<ConfiguredTokens> {
     const store = portOf(TokenRows, options.store);
-    const pins = await PinsInForce.open({
+    const pins = await ActivePins.open({
       store: portOf(PinRows, options.store),
       known: new KnownTokenRows(options.store),
       audit: options.audit,
@@ -101,7 +101,7 @@ export class ConfiguredTokens {
     store: TokenStore,
     untold: ReadonlySet<string>,
     drained: ReadonlySet<string>,
-    pins: PinsInForce,
+    pins: ActivePins,
   ) {
     const { config, users, writes, audit, log } = options;
     this.#store = store;
@@ -109,7 +109,7 @@ export class ConfiguredTokens {
     this.#log = log;
     this.#options = options;
     this.#pins = pins;
-    this.#ledger = new StoredLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
+    this.#ledger = new PinRetryLedger({ store, labels: new KnownTokenRows(options.store), writes, untold });
     this.workers = new TokenWorkers({
       config,
       pins,
@@ -119,7 +119,7 @@ export class ConfiguredTokens {
       keys: () => this.#keys!,
       ledger: (name) => this.ledgerOf(name),
     });
-    this.#journal = new TokenJournal({
+    this.#journal = new TokenAuditor({
       audit,
       clock: systemClock,
       onFailure: (error) =>
@@ -170,7 +170,7 @@ export class ConfiguredTokens {
   }
 
   /** Call before the first `reconfigure`. `TokenKeys` needs the token list, so it is created after this class. */
-  proveWith(keys: TokenKeys): void {
+  setTokenKeys(keys: TokenKeys): void {
     this.#keys = keys;
   }
 
@@ -362,7 +362,7 @@ export class ConfiguredTokens {
   }
 
   /** Flushes pending audit entries while the log is still open. Later token events are not audited. */
-  async closeJournal(): Promise<void> {
+  async flushAudit(): Promise<void> {
     this.#isClosing = true;
     await this.#ledger.close();
     await this.workers.shared?.tokens.close();

@@ -22,7 +22,7 @@ export function placementOf(version: KeyVersion | undefined): string {
   return placement;
 }
 
-export function nothingServes(version: KeyVersion | undefined, keys: TokenKeys): Failure {
+export function noUsableTokenFailure(version: KeyVersion | undefined, keys: TokenKeys): Failure {
   if (version === undefined) return new Failure('TOKEN_UNREACHABLE', 'no token can be reached');
   const holders = version.objects.map((object) => keys.tokenOf(object.tokenSerial));
   if (holders.some((token) => token !== undefined && isServing(token) && keys.isRefuted(token, version.id))) {

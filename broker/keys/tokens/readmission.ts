@@ -10,9 +10,9 @@ import { deviceText } from '../../../hsm-adapters/firmware.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { givesWay } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
-import { isGivenUp } from '../key-state.ts';
-import { isLost, lostOn, placesOf } from '../replicas.ts';
-import type { Rotation } from '../rotation/step.ts';
+import { isDestroyedOrDestroying } from '../key-state.ts';
+import { isLost, tokensMissingVersion, tokensOfVersion } from '../replicas.ts';
+import type { Rotation } from '../rotation/rotation-state.ts';
 import type { TokenKeys } from '../token-keys.ts';
 
 interface Sources {
@@ -21,9 +21,9 @@ interface Sources {
 }
 
 /** Self-tests every key again. Reconnects to the device only if no request depends on its worker. */
-export async function lookAgain(keys: TokenKeys, token: TokenAdapter): Promise<void> {
+export async function recheckToken(keys: TokenKeys, token: TokenAdapter): Promise<void> {
   if (isServing(token)) {
-    await keys.proveAll(token);
+    await keys.selfTestAll(token);
     // With no verified key, reconnect: the module may still show the device as it was before reinitialisation.
     if (keys.report(token).proven.length > 0) return;
   }
@@ -46,7 +46,7 @@ export function remedyFor(
 ): 'begin' | 'redo' | 'hurry' | 'wait' | 'none' {
   if (isReservedKeyName(key)) return 'none';
   const lacksReplica = (version: KeyVersion | undefined): boolean =>
-    version !== undefined && lostOn(version, keys).length > 0;
+    version !== undefined && tokensMissingVersion(version, keys).length > 0;
   const inUse = catalog.find(key, 0);
   // A new rotation may supersede one that is only waiting to deactivate the previous version.
   if (rotation === undefined || givesWay(rotation)) {
@@ -76,7 +76,9 @@ export function describeReadmission(
   const rotationOf = new Map(rotations.map((rotation) => [rotation.key, rotation]));
   const versions = catalog
     .all()
-    .filter((version) => !isGivenUp(version.state) && placesOf(version, keys).includes(token));
+    .filter(
+      (version) => !isDestroyedOrDestroying(version.state) && tokensOfVersion(version, keys).includes(token),
+    );
   const proven = new Set(keys.report(token).proven);
   const known = token.devices.find(({ serial }) => serial === token.knownSerial);
   const serials = new Set(versions.flatMap(({ objects }) => objects.map(({ tokenSerial }) => tokenSerial)));
@@ -96,8 +98,8 @@ export function describeReadmission(
         state: version.state,
         purpose: version.purpose,
         inUse: catalog.find(version.name, 0) === version,
-        leftOn: placesOf(version, keys)
-          .filter((other) => other !== token && !lostOn(version, keys).includes(other))
+        leftOn: tokensOfVersion(version, keys)
+          .filter((other) => other !== token && !tokensMissingVersion(version, keys).includes(other))
           .map(({ name }) => name),
       })),
     toReplace: [...new Set(versions.map(({ name }) => name))].filter((key) => {

@@ -3,7 +3,7 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyCatalog, type KeyVersion, originalObjects, type TokenObject } from '../key-catalog.ts';
-import { isGivenUp } from '../key-state.ts';
+import { isDestroyedOrDestroying } from '../key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../token-keys.ts';
 
 /** An object on the token with `serial` that is verified to be the same key as `original`. */
@@ -21,7 +21,7 @@ interface Copy {
  */
 export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: KeyVersion): Promise<Copy> {
   const { name, state, knownSerial: serial, advice = 'try again when it serves' } = token;
-  if (isGivenUp(version.state))
+  if (isDestroyedOrDestroying(version.state))
     throw new Failure('CONFLICT', `${version.id} is ${version.state}, permanently`);
   if (!isLoggedIn(token) || serial === undefined)
     throw new Failure('TOKEN_UNREACHABLE', `token ${name} is ${state}: ${advice}`);
@@ -68,12 +68,12 @@ export async function bindCopy(
   if (original.tokenSerial !== serial) await catalog.addReplica(version, original, serial);
   const now = catalog.find(version.name, version.version)!;
   const object = now.objects.find(({ tokenSerial }) => tokenSerial === serial);
-  if (object === undefined || isGivenUp(now.state))
+  if (object === undefined || isDestroyedOrDestroying(now.state))
     throw new Failure(
       'CONFLICT',
       `${now.id} is being destroyed, or its object on that token belongs to another key`,
     );
   // If the token has gone offline since, its next login runs the self-test.
-  await keys.proveNow(now, object);
+  await keys.selfTestNow(now, object);
   return now;
 }

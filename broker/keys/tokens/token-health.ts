@@ -17,7 +17,7 @@ type Verdict =
   | 'nothing';
 
 /** One operation in flight at a token. */
-export interface Stay {
+export interface InFlightOperation {
   readonly givenAt: number;
   /** Its queue depth per session, counting itself. At least 1. */
   readonly rounds: number;
@@ -109,7 +109,7 @@ export class TokenHealth {
   }
 
   /** Records the start of an operation. `before` is the number already in flight. */
-  given(now: number, before: number, capacity: number): Stay {
+  given(now: number, before: number, capacity: number): InFlightOperation {
     if (before === 0) this.#progressAt = now;
     this.#givenAt = now;
     const isTrial = this.#circuit === 'half-open';
@@ -122,7 +122,7 @@ export class TokenHealth {
     };
   }
 
-  ended(stay: Stay, verdict: Verdict, now: number, error?: unknown): void {
+  ended(stay: InFlightOperation, verdict: Verdict, now: number, error?: unknown): void {
     this.#countError(verdict, error);
     if (stay.login !== this.#login) return;
     if (stay.isTrial) this.#trialsOut--;

@@ -33,7 +33,7 @@ describe('choosing a token', () => {
   it('waits for another token rather than behind a key that is being made, unless no other will do', async () => {
     vi.useFakeTimers({ toFake: ['performance'] });
     const [one, two] = fixture.tokens as [FakeToken, FakeToken];
-    one.isOccupied = true;
+    one.isGeneratingKey = true;
     const taken = await Promise.all(Array.from({ length: ROOM }, () => choose()));
     const next = choose();
     expect(pool.waiting).toBe(1);
@@ -41,14 +41,14 @@ describe('choosing a token', () => {
     expect([...taken, await next].map(({ token }) => token)).toEqual(Array(ROOM).fill(two));
 
     expect((await pool.choose('a', version, callFor(), two)).token).toBe(one);
-    two.isOccupied = true;
+    two.isGeneratingKey = true;
     expect((await choose()).token).toBe(one);
   });
 
   it('waits behind a key that is being made rather than for a token that has fallen silent', async () => {
     vi.useFakeTimers({ toFake: ['performance'] });
     const [one, two] = fixture.tokens as [FakeToken, FakeToken];
-    one.isOccupied = true;
+    one.isGeneratingKey = true;
     expect((await choose()).token).toBe(two);
     vi.advanceTimersByTime(1000);
     expect((await choose()).token).toBe(one);

@@ -7,8 +7,8 @@ import { FairQueue } from '../../common/fair-queue.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 import type { Binding, TokenKeys } from '../token-keys.ts';
-import { nothingServes, placementOf } from './placement.ts';
-import { type Circuit, type Stay, TokenHealth, verdictOf } from './token-health.ts';
+import { noUsableTokenFailure, placementOf } from './placement.ts';
+import { type Circuit, type InFlightOperation, TokenHealth, verdictOf } from './token-health.ts';
 
 interface Waiting {
   readonly version: KeyVersion | undefined;
@@ -34,7 +34,7 @@ interface Queue {
 
 /** A reserved slot at a token. */
 interface Slot extends Binding {
-  readonly stay: Stay;
+  readonly stay: InFlightOperation;
 }
 
 /** A token's load statistics, for status and metrics. */
@@ -316,7 +316,7 @@ export class TokenPool {
     const isCandidate = (binding: Binding): boolean =>
       this.#isUsable(binding) && this.health(binding.token, now).circuit(now) !== 'open';
     const usable = all.every(isCandidate) ? all : all.filter(isCandidate);
-    if (usable.length === 0) throw nothingServes(version, this.#keys);
+    if (usable.length === 0) throw noUsableTokenFailure(version, this.#keys);
     const others =
       except !== undefined && usable.length > 1 ? usable.filter(({ token }) => token !== except) : usable;
     return this.#keys.regions.nearest(others);
@@ -352,9 +352,9 @@ export class TokenPool {
       const serviceMs = (isEqual ? fastest : known) * (isDegraded ? DEGRADED_FACTOR : 1);
       const hasRoom = inFlight < this.#depth(token, health);
       const isTrial = health.circuit(now) === 'half-open' || (health.isDue(now) && (!isEqual || isDegraded));
-      if (isTrial && inFlight === 0 && !token.isOccupied) return candidate;
+      if (isTrial && inFlight === 0 && !token.isGeneratingKey) return candidate;
       const rounds = 1 + (inFlight + (hasRoom ? 0 : waiting)) / token.capacity;
-      const cost = serviceMs * rounds + (token.isOccupied ? OCCUPIED_MS : 0);
+      const cost = serviceMs * rounds + (token.isGeneratingKey ? OCCUPIED_MS : 0);
       if (cost < leastCost) {
         best = hasRoom ? candidate : undefined;
         leastCost = cost;

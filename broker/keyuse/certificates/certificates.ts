@@ -2,7 +2,7 @@
 
 import type { CertificateProfile } from '../../../policy/decision.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
-import type { CertificateOutlet } from '../../proto/certificate-update.ts';
+import type { SendCertificateUpdate } from '../../proto/certificate-update.ts';
 import {
   CertificateRows,
   type CertificateStore,
@@ -12,7 +12,7 @@ import { CrlRows } from '../../state/tables/crl-rows.ts';
 import type { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
 import { coalesced } from './coalesced.ts';
 import { Crl, type CrlOptions, type UnstoredRevocations } from './crl.ts';
-import { Feed } from './feed.ts';
+import { PublicationFeed } from './feed.ts';
 import { IssuerKeys } from './issuer-keys.ts';
 
 const TICK_MS = 2000;
@@ -39,7 +39,7 @@ interface Gateway {
   /**
    * Returns the channel to the current gateway process, or undefined if none is listening. Each process has its own.
    */
-  readonly outlet: () => CertificateOutlet | undefined;
+  readonly outlet: () => SendCertificateUpdate | undefined;
 }
 
 export class Certificates {
@@ -56,7 +56,7 @@ export class Certificates {
   readonly #running = new Set<Promise<void>>();
   /** Undefined if publication is off, in which case no CRLs are signed. */
   #gateway: Gateway | undefined;
-  #feed: Feed | undefined;
+  #feed: PublicationFeed | undefined;
   #cancelTick: () => void;
   readonly #subscriptions = new DisposableStack();
   readonly #write = coalesced(async () => {
@@ -234,7 +234,7 @@ export class Certificates {
     const outlet = this.#gateway?.outlet();
     if (outlet === undefined) return;
     if (this.#feed?.outlet !== outlet)
-      this.#feed = new Feed(outlet, {
+      this.#feed = new PublicationFeed(outlet, {
         ...this.#options,
         keys: this.keys,
         crls: () => [...this.#crls.values()],

@@ -6,7 +6,7 @@ import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
 import { parseEntry } from '../../audit/entry/entry-format.ts';
 import { profileFindingsOf } from '../../server/policy/profile-check.ts';
 import { CertificateReplay } from '../../server/recovery/certificates.ts';
-import { Differences } from '../../server/recovery/differences.ts';
+import { StateDifferences } from '../../server/recovery/differences.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { CertificateRows } from '../../state/tables/certificate-rows.ts';
 import { CrlRows } from '../../state/tables/crl-rows.ts';
@@ -264,7 +264,7 @@ describe('an issuer', () => {
     const place = { time: new Date().toISOString(), salt: '', seq: 0, prev: '' };
     for (const [i, draft] of ca.log.entries.entries())
       replay.look(parseEntry(Buffer.from(formatEntry(draft, { ...place, leaf: i }))));
-    const differences = new Differences();
+    const differences = new StateDifferences();
     replay.settle(differences);
     expect(differences.warnings()[0]).toContain('2 issued certificates, a revocation of a certificate');
     await ca.bring(1, 'suspended');

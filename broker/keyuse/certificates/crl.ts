@@ -13,7 +13,7 @@ import { messageOf } from '../../common/unknown.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { CertificateStore, RevokedCertificate } from '../../state/tables/certificate-rows.ts';
 import type { CrlRow, CrlStore } from '../../state/tables/crl-rows.ts';
-import type { OwnSigning } from '../operations/own-signing.ts';
+import type { IssuerSigning } from '../operations/issuer-signing.ts';
 import { coalesced } from './coalesced.ts';
 import type { IssuerKey, IssuerKeys } from './issuer-keys.ts';
 
@@ -28,7 +28,7 @@ export interface CrlOptions {
   readonly store: CertificateStore;
   readonly crlStore: CrlStore;
   readonly cluster?: Cluster | undefined;
-  readonly signing: Pick<OwnSigning, 'objection' | 'sign'>;
+  readonly signing: Pick<IssuerSigning, 'objection' | 'sign'>;
   readonly audit: { readonly size: number };
   /**
    * Added to the audit log's size in CRL numbers if this log succeeds another, whose CRLs verifiers have already seen.

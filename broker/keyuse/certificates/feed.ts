@@ -3,7 +3,7 @@
  * so the broker holds no list of certificates and sends none twice.
  */
 
-import type { CertificateOutlet, PublishedCertificate } from '../../proto/certificate-update.ts';
+import type { PublishedCertificate, SendCertificateUpdate } from '../../proto/certificate-update.ts';
 import type { CertificateRow, CertificateStore } from '../../state/tables/certificate-rows.ts';
 import type { Crl } from './crl.ts';
 import type { IssuerKeys } from './issuer-keys.ts';
@@ -18,8 +18,8 @@ interface FeedSources {
   readonly crls: () => readonly Crl[];
 }
 
-export class Feed {
-  readonly outlet: CertificateOutlet;
+export class PublicationFeed {
+  readonly outlet: SendCertificateUpdate;
   /** The cRLNumber served at each path. */
   readonly numbers = new Map<string, number>();
   /** The number of certificates for which the gateway had no capacity. */
@@ -29,7 +29,7 @@ export class Feed {
   /** One certificate from each issuer key, by `authorityKeyId`. */
   readonly #issuers = new Map<string, CertificateRow>();
 
-  constructor(outlet: CertificateOutlet, sources: FeedSources) {
+  constructor(outlet: SendCertificateUpdate, sources: FeedSources) {
     this.outlet = outlet;
     this.#sources = sources;
   }

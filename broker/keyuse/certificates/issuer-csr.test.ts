@@ -5,7 +5,7 @@ import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use
 import { ParentCa } from '../../../test/fakes/parent-ca.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import { issuerWarnings } from '../../server/policy/issuer-terms.ts';
+import { issuerWarnings } from '../../server/policy/issuer-validity.ts';
 import { parseCsr } from './issuance/csr.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 

@@ -8,7 +8,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { type KeyVersion, kidOf } from '../../keys/key-catalog.ts';
 import { distinct, distinctPublicKeys } from '../../keys/public-keys.ts';
-import type { OwnSigning } from '../operations/own-signing.ts';
+import type { IssuerSigning } from '../operations/issuer-signing.ts';
 import { encoded, integer, sequence, signed, tagged } from './issuance/der.ts';
 import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
@@ -37,10 +37,10 @@ interface IssuerCsr {
  *
  * @param versions all versions of one key, oldest first
  * @param wanted the version, or 0 for the pre-active one
- * @throws Failure CONFLICT or REQUEST_INVALID, or an error from `OwnSigning.sign`
+ * @throws Failure CONFLICT or REQUEST_INVALID, or an error from `IssuerSigning.sign`
  */
 export async function issuerCsrs(
-  signing: Pick<OwnSigning, 'sign'>,
+  signing: Pick<IssuerSigning, 'sign'>,
   profiles: readonly CertificateProfile[],
   versions: readonly KeyVersion[],
   wanted: number,

@@ -3,7 +3,7 @@ import { failureOf, KeyUseFixture, policyOf } from '../../../test/fakes/key-use-
 import { ParentCa, webProfile } from '../../../test/fakes/parent-ca.ts';
 import { withTenants } from '../../../test/fakes/tenant-policy.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import { issuerObjection } from '../../server/policy/issuer-terms.ts';
+import { checkNextIssuerKey } from '../../server/policy/issuer-validity.ts';
 import { profileFindingsOf } from '../../server/policy/profile-check.ts';
 import { issuerCsrs } from './issuer-csr.ts';
 import { IssuerKeys } from './issuer-keys.ts';
@@ -38,7 +38,7 @@ it.each([
     expect((await profileFindingsOf(bytes, 'p', Date.now())).issues).toEqual([]);
     const profiles = policyOf(new TextDecoder().decode(bytes)).certificateProfiles;
     expect((await new IssuerKeys(fixture.catalog).of(profiles)).length > 0).toBe(hasSay);
-    expect(issuerObjection(profiles, { id: `${key}#2`, publicKeys: [] }, publicKeys) !== undefined).toBe(
+    expect(checkNextIssuerKey(profiles, { id: `${key}#2`, publicKeys: [] }, publicKeys) !== undefined).toBe(
       hasSay,
     );
     const { message } = await failureOf(issuerCsrs(fixture.keyUse.ownSigning, profiles, [version], 0));

@@ -2,7 +2,7 @@
 
 import type { CancelSignal, OperationContext } from '../../../hsm-adapters/adapter.ts';
 import type { RequestTrace } from '../../common/telemetry/traces/request-trace.ts';
-import type { RequestUse } from './request-use.ts';
+import type { RetryState } from './retry-state.ts';
 
 /** The bounds of the margin that `Call.answerBy` leaves for a response to reach the caller. */
 const MIN_MARGIN_MS = 250;
@@ -29,7 +29,7 @@ export class Call implements CancelSignal, OperationContext {
   /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
   isEmergency = false;
   /** The state of earlier tries, if the request has a `request_id`. */
-  request: RequestUse | undefined;
+  request: RetryState | undefined;
   #isCancelled = false;
   #isHurried = false;
   #waits: Set<() => void> | undefined;

@@ -2,7 +2,7 @@
 
 import type { Attempt, DigestedContent, EntryDraft } from '../../audit/entry/entry.ts';
 import type { RequestRow } from '../../state/tables/request-rows.ts';
-import type { CostRecord } from './request-use.ts';
+import type { ReservationRecord } from './retry-state.ts';
 
 /** A public result that consumes a serial number. It is stored in full so that it is never produced twice. */
 export interface StoredResult {
@@ -18,7 +18,7 @@ interface StoredRequest extends Pick<RequestRow, 'subject' | 'id' | 'digest' | '
   readonly version: number | undefined;
   /** The random values in the built content. `at` is the time that the content is built for. */
   readonly randoms: readonly Uint8Array[];
-  readonly record: CostRecord | undefined;
+  readonly record: ReservationRecord | undefined;
   readonly content: Uint8Array | undefined;
   readonly attempts: readonly Attempt[];
   readonly result: StoredResult | undefined;

@@ -10,7 +10,7 @@ import {
 } from '../../../test/fakes/key-use-fixture.ts';
 import { sha256Text } from '../../keys/algorithms.ts';
 import { parseCiphertext } from '../../keys/ciphertext.ts';
-import { MAX_ENCRYPTIONS } from '../../keys/gcm-uses.ts';
+import { MAX_ENCRYPTIONS } from '../../keys/gcm-limits.ts';
 import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 
 const NONE = new Uint8Array();

@@ -13,14 +13,20 @@ import {
   joinCiphertext,
   parseCiphertext,
 } from '../../keys/ciphertext.ts';
-import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-uses.ts';
+import { type EncryptionCounter, RecentIvs } from '../../keys/gcm-limits.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { GuardedToken } from '../guarded-token.ts';
 import type { Call } from '../idempotency/call.ts';
-import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
-import { type Done, type KeyPermitted, type Performed, Refused, type Run } from '../use.ts';
-import { digestIn } from '../use-entry.ts';
+import { associatedDataProblem, MAX_PLAINTEXT_BYTES } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
+import {
+  type CompletedUse,
+  type KeyPermitted,
+  type Performed,
+  Refused,
+  type TokenOperation,
+} from '../use.ts';
+import { contentDigestOf } from '../use-entry.ts';
 
 const EMPTY = new Uint8Array();
 
@@ -67,11 +73,11 @@ interface Encrypted {
  * Tracks recent IVs, and counts each use of an AES-GCM key before calling the token.
  */
 export class Encryption {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
   readonly #encryptions: EncryptionCounter;
   readonly #ivs = new RecentIvs();
 
-  constructor(steps: Steps, encryptions: EncryptionCounter) {
+  constructor(steps: KeyUseSteps, encryptions: EncryptionCounter) {
     this.#steps = steps;
     this.#encryptions = encryptions;
   }
@@ -80,7 +86,7 @@ export class Encryption {
     caller: Caller,
     call: Call,
     request: EncryptRequest,
-  ): Promise<Done & { readonly ciphertext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
     return this.#steps.audited(async () => {
       const { plaintext, associatedData } = request;
       const use = this.#steps.use(caller, call, {
@@ -89,7 +95,7 @@ export class Encryption {
         content: 'plaintext',
         bytes: plaintext.length,
       });
-      this.#steps.wellFormed(use, () => {
+      this.#steps.validateRequest(use, () => {
         if (plaintext.length === 0) return 'plaintext is empty';
         if (plaintext.length > MAX_PLAINTEXT_BYTES) {
           return 'plaintext is over 64 KiB: use GenerateDataKey and encrypt with that locally (the command line does)';
@@ -112,7 +118,7 @@ export class Encryption {
     caller: Caller,
     call: Call,
     request: DataKeyRequest,
-  ): Promise<Done & { readonly plaintext: Uint8Array; readonly wrapped: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly plaintext: Uint8Array; readonly wrapped: Uint8Array }> {
     return this.#steps.audited(async () => {
       const length = request.length === 0 ? 32 : request.length;
       const use = this.#steps.use(caller, call, {
@@ -121,7 +127,7 @@ export class Encryption {
         content: 'none',
         bytes: length,
       });
-      this.#steps.wellFormed(use, () =>
+      this.#steps.validateRequest(use, () =>
         [16, 24, 32, 48, 64].includes(length)
           ? associatedDataProblem(request.associatedData)
           : 'length must be 16, 24, 32, 48 or 64 bytes',
@@ -142,7 +148,7 @@ export class Encryption {
     caller: Caller,
     call: Call,
     request: DecryptRequest,
-  ): Promise<Done & { readonly plaintext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly plaintext: Uint8Array }> {
     return this.#steps.audited(async () => {
       const opened = await this.#decrypt(this.#permitCiphertext(caller, call, request, 'decrypt'), request);
       const { value: plaintext, permitted } = opened;
@@ -159,12 +165,12 @@ export class Encryption {
     caller: Caller,
     call: Call,
     request: DecryptRequest,
-  ): Promise<Done & { readonly ciphertext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly ciphertext: Uint8Array }> {
     return this.#steps.audited(async () => {
       const readable = this.#permitCiphertext(caller, call, request, 're-encrypt');
       const { associatedData } = request;
       const sealing = (bytes: number) => () => {
-        const permitted = this.#steps.toSeal(readable.permitted);
+        const permitted = this.#steps.permitReEncryption(readable.permitted);
         assertEncryptable(permitted, bytes, associatedData);
         return permitted;
       };
@@ -174,7 +180,7 @@ export class Encryption {
       const { value: plaintext, input } = opened;
       try {
         const { ciphertext, version, leafIndex } = await this.#conclude(
-          await this.#steps.sealAnew(
+          await this.#steps.performReEncryption(
             opened,
             sealing(plaintext.length),
             (permitted) =>
@@ -182,7 +188,7 @@ export class Encryption {
                 permitted,
                 associatedData,
                 () => plaintext,
-                () => digestIn(input!),
+                () => contentDigestOf(input!),
               ),
             findingOf,
           ),
@@ -208,7 +214,7 @@ export class Encryption {
       content: 'ciphertext',
       bytes: request.ciphertext.length,
     });
-    this.#steps.wellFormed(use, () =>
+    this.#steps.validateRequest(use, () =>
       request.ciphertext.length === 0
         ? 'ciphertext is empty'
         : request.ciphertext.length > MAX_PLAINTEXT_BYTES + 512
@@ -233,7 +239,7 @@ export class Encryption {
     input: DigestedContent,
     source: (token: GuardedToken, context: OperationContext) => Uint8Array | Promise<Uint8Array>,
     associatedData: Uint8Array,
-  ): Promise<Done & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
     assertEncryptable(permitted, input.bytes, associatedData);
     return this.#conclude(
       await this.#steps.perform(
@@ -253,7 +259,7 @@ export class Encryption {
     associatedData: Uint8Array,
     source: (token: GuardedToken, context: OperationContext) => Uint8Array | Promise<Uint8Array>,
     contentSha256: (plaintext: Uint8Array) => Uint8Array,
-  ): Run<Encrypted> {
+  ): TokenOperation<Encrypted> {
     const header = ciphertextHeader(jose, version.name, version.version);
     return async (token, { object }, context) => {
       const plaintext = await source(token, context);
@@ -266,7 +272,7 @@ export class Encryption {
 
   async #conclude(
     performed: Performed<Encrypted>,
-  ): Promise<Done & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
+  ): Promise<CompletedUse & { readonly plaintext: Uint8Array; readonly ciphertext: Uint8Array }> {
     const { ciphertext, plaintext } = performed.value;
     const leafIndex = await this.#steps.conclude(performed, {
       kind: 'ciphertext',

@@ -10,8 +10,8 @@ import { actsFor } from '../../identity/caller-facts.ts';
 import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog, KeyVersion, PublishedKey } from '../../keys/key-catalog.ts';
 import type { Call } from '../idempotency/call.ts';
-import { acceptsProblem } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
+import { acceptsProblem } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
 import { Refused } from '../use.ts';
 import { publishedKeysOf } from './key-watch.ts';
 
@@ -41,12 +41,12 @@ interface UsableKey {
 
 /** Reveals nothing about keys for which the caller has no rule, not even their existence. Only refusals are audited. */
 export class KeyLookup {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
   readonly #policy: () => PolicySet;
   readonly #catalog: KeyCatalog;
   readonly #consumers: KeyConsumers;
 
-  constructor(steps: Steps, policy: () => PolicySet, catalog: KeyCatalog, consumers: KeyConsumers) {
+  constructor(steps: KeyUseSteps, policy: () => PolicySet, catalog: KeyCatalog, consumers: KeyConsumers) {
     this.#steps = steps;
     this.#policy = policy;
     this.#catalog = catalog;
@@ -67,7 +67,7 @@ export class KeyLookup {
         bytes: 0,
       });
       const { accepts = [], withNext = false } = request;
-      this.#steps.wellFormed(use, () =>
+      this.#steps.validateRequest(use, () =>
         withNext && request.version !== 0
           ? 'the next version is returned only with the active one: do not name a version'
           : acceptsProblem(accepts),
@@ -100,7 +100,7 @@ export class KeyLookup {
   /** Returns the keys that the caller may use, each with its allowed operations. */
   usableKeys(caller: Caller, call: Call): Promise<readonly UsableKey[]> {
     return this.#steps.audited(async () => {
-      this.#steps.wellFormed(
+      this.#steps.validateRequest(
         this.#steps.use(caller, call, {
           operation: 'verify',
           recordedAs: 'list-keys',

@@ -6,7 +6,7 @@
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
 import { isKeyName, isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { RecentMemo } from '../../../policy/names/recent-memo.ts';
+import { RecentCache } from '../../../policy/names/recent-cache.ts';
 import { PURPOSE_OF } from '../../../policy/operations.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor } from '../../identity/caller-facts.ts';
@@ -15,10 +15,10 @@ import type { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { type KeyCatalog, type KeyVersion, type PublishedKey, publishKey } from '../../keys/key-catalog.ts';
 import { isWithdrawn } from '../../keys/key-state.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
-import type { Rotation } from '../../keys/rotation/step.ts';
+import type { Rotation } from '../../keys/rotation/rotation-state.ts';
 import type { Call } from '../idempotency/call.ts';
-import { acceptsProblem } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
+import { acceptsProblem } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
 
 /** The limit per response, which is about 1.5 MB if all keys are large. */
 const MAX_VERSIONS = 2_000;
@@ -53,7 +53,7 @@ interface KeyUpdates {
 }
 
 export interface KeyWatchOptions {
-  readonly steps: Steps;
+  readonly steps: KeyUseSteps;
   readonly policy: () => PolicySet;
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
@@ -75,7 +75,7 @@ export class KeyWatch {
   readonly #options: KeyWatchOptions;
   readonly #waiting = new Set<Waiting>();
   /** Caches usable key names by SPIFFE ID and subject. Reset when the policy or the set of keys changes. */
-  #usable = new RecentMemo<readonly string[]>(MAX_CACHED_WORKLOADS);
+  #usable = new RecentCache<readonly string[]>(MAX_CACHED_WORKLOADS);
   #policy: PolicySet | undefined;
   #names: ReadonlySet<string> = new Set();
   #turns: Promise<void> = Promise.resolve();
@@ -93,7 +93,7 @@ export class KeyWatch {
     const isAny = key === undefined || !this.#names.has(key);
     if (isAny) {
       this.#names = new Set(this.#options.catalog.names());
-      this.#usable = new RecentMemo(MAX_CACHED_WORKLOADS);
+      this.#usable = new RecentCache(MAX_CACHED_WORKLOADS);
     }
     for (const { names, wake } of [...this.#waiting]) if (isAny || names.includes(key)) wake();
   }
@@ -125,7 +125,7 @@ export class KeyWatch {
           bytes: 0,
         });
         // Runs after each wait, so that a caller that was frozen meanwhile gets no more updates.
-        steps.wellFormed(use, () => watchProblem(asked) ?? acceptsProblem(accepts));
+        steps.validateRequest(use, () => watchProblem(asked) ?? acceptsProblem(accepts));
         const names = this.#namesFor(caller, asked.keys);
         const news = this.#snapshot(names);
         const isNew = news.cursor !== asked.cursor;
@@ -188,7 +188,7 @@ export class KeyWatch {
   #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
     const { catalog, policy } = this.#options;
     const set = policy();
-    if (set !== this.#policy) this.#usable = new RecentMemo(MAX_CACHED_WORKLOADS);
+    if (set !== this.#policy) this.#usable = new RecentCache(MAX_CACHED_WORKLOADS);
     this.#policy = set;
     const [spiffeId, subject] = [identity.spiffeId.id, actsFor(identity)];
     const who = `${spiffeId} ${subject ?? ''}`;

@@ -5,9 +5,9 @@ import { AdapterError } from '../../../hsm-adapters/adapter.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import { messageProblem } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
-import type { Done, KeyPermitted, Performed, Use } from '../use.ts';
+import { messageProblem } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
+import type { CompletedUse, KeyPermitted, Performed, Use } from '../use.ts';
 
 interface MacRequest {
   readonly key: string;
@@ -26,13 +26,17 @@ interface VerifyMacRequest extends MacRequest {
  * token.
  */
 export class MessageAuthentication {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
 
-  constructor(steps: Steps) {
+  constructor(steps: KeyUseSteps) {
     this.#steps = steps;
   }
 
-  compute(caller: Caller, call: Call, request: MacRequest): Promise<Done & { readonly mac: Uint8Array }> {
+  compute(
+    caller: Caller,
+    call: Call,
+    request: MacRequest,
+  ): Promise<CompletedUse & { readonly mac: Uint8Array }> {
     return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'mac',
@@ -47,7 +51,11 @@ export class MessageAuthentication {
     });
   }
 
-  verify(caller: Caller, call: Call, request: VerifyMacRequest): Promise<Done & { readonly valid: boolean }> {
+  verify(
+    caller: Caller,
+    call: Call,
+    request: VerifyMacRequest,
+  ): Promise<CompletedUse & { readonly valid: boolean }> {
     return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
         operation: 'verify-mac',
@@ -70,7 +78,7 @@ export class MessageAuthentication {
     isReleased: boolean,
   ): Promise<{ performed: Performed<{ readonly value: Uint8Array }>; permitted: KeyPermitted }> {
     const { message } = request;
-    this.#steps.wellFormed(use, () => messageProblem(message, 'Compute the MAC of a digest of it'));
+    this.#steps.validateRequest(use, () => messageProblem(message, 'Compute the MAC of a digest of it'));
     const admitted = this.#steps.admit(use, request.version);
     const permitted = admitted instanceof Promise ? await admitted : admitted;
     const performed = await this.#steps.perform(

@@ -3,16 +3,16 @@
 import { hash as digestNow } from 'node:crypto';
 import type { Caller } from '../../identity/caller.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { Steps } from '../steps.ts';
+import type { KeyUseSteps } from '../steps.ts';
 import type { Permitted } from '../use.ts';
 
 const NO_CONTENT = digestNow('sha256', new Uint8Array(), 'buffer');
 const NO_KEY = { key: '', algorithm: '' };
 
 export class RandomBytes {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
 
-  constructor(steps: Steps) {
+  constructor(steps: KeyUseSteps) {
     this.#steps = steps;
   }
 
@@ -28,7 +28,7 @@ export class RandomBytes {
         content: 'none',
         bytes: length,
       });
-      this.#steps.wellFormed(use, () =>
+      this.#steps.validateRequest(use, () =>
         length >= 1 && length <= 1024 ? undefined : 'length must be 1 to 1024 bytes',
       );
       const permitted: Permitted = { ...use, decision: this.#steps.decide(use), version: undefined };

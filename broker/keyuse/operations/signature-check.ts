@@ -9,7 +9,7 @@ import { VerifierError } from '../../common/crypto/verifier-error.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { FACTS, normaliseEcdsa, sha256Text } from '../../keys/algorithms.ts';
 import type { Performed } from '../../proto/reasons.ts';
-import type { Content } from '../request-form.ts';
+import type { Content } from '../request-validation.ts';
 import type { KeyPermitted } from '../use.ts';
 
 /** A key with `verify: sampled` has one in this many signatures verified. */
@@ -33,7 +33,7 @@ export class SignatureCheck {
    * @throws Failure if the verifier is
    * unavailable
    */
-  async findingIn(
+  async findFault(
     { version, jose }: Pick<KeyPermitted, 'version' | 'jose'>,
     content: Content,
     data: Uint8Array,
@@ -44,7 +44,7 @@ export class SignatureCheck {
     let isValid = curve === undefined || signature.length === 2 * curve.bytes;
     if (isValid && (version.verify === 'always' || (version.verify === 'sampled' && this.#isSampled()))) {
       const object = version.objects.find((candidate) => candidate.tokenSerial === token.info?.serial);
-      const asked = verifiable(jose, content, data);
+      const asked = verifierInput(jose, content, data);
       try {
         isValid =
           object !== undefined &&
@@ -70,7 +70,7 @@ export class SignatureCheck {
  * three times as long. Otherwise it uses the digest if the algorithm has one, to avoid copying and hashing the message
  * again.
  */
-export function verifiable(
+export function verifierInput(
   jose: Algorithm,
   { kind, bytes }: Content,
   digest: Uint8Array,

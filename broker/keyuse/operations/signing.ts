@@ -5,10 +5,10 @@ import type { Caller } from '../../identity/caller.ts';
 import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
 import { contentForApprovers } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import { type Content, contentProblem, describeContent, wholeMessage } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
-import type { Done } from '../use.ts';
-import { digestIn } from '../use-entry.ts';
+import { type Content, contentProblem, describeContent, requireMessage } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
+import type { CompletedUse } from '../use.ts';
+import { contentDigestOf } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
 export interface SignRequest {
@@ -20,15 +20,15 @@ export interface SignRequest {
   readonly der: boolean;
 }
 
-export interface Signed extends Done {
+export interface Signed extends CompletedUse {
   readonly signature: Uint8Array;
 }
 
 export class Signing {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
   readonly #check: SignatureCheck;
 
-  constructor(steps: Steps, check: SignatureCheck) {
+  constructor(steps: KeyUseSteps, check: SignatureCheck) {
     this.#steps = steps;
     this.#check = check;
   }
@@ -41,7 +41,7 @@ export class Signing {
         content: request.content?.kind ?? 'none',
         bytes: request.content?.bytes.length ?? 0,
       });
-      this.#steps.wellFormed(use, () => contentProblem(request.content, request.algorithm, request.der));
+      this.#steps.validateRequest(use, () => contentProblem(request.content, request.algorithm, request.der));
       const content = request.content!;
       const admitted = this.#steps.admit(use, request.version);
       const permitted = admitted instanceof Promise ? await admitted : admitted;
@@ -56,11 +56,11 @@ export class Signing {
         permitted,
         input,
         (token, { object, permitted: left }, context) => {
-          const handed = left?.[jose] === 'message' ? wholeMessage(content) : data;
-          token.reserve(() => digestIn(input));
+          const handed = left?.[jose] === 'message' ? requireMessage(content) : data;
+          token.reserve(() => contentDigestOf(input));
           return token.sign({ object, algorithm: jose, data: handed }, context);
         },
-        (signature, token) => this.#check.findingIn(permitted, content, data, signature, token),
+        (signature, token) => this.#check.findFault(permitted, content, data, signature, token),
         () => contentForApprovers(content),
       );
       const signature = performed.value;

@@ -13,41 +13,41 @@ import { toFailure } from '../../common/errors/adapter-failure.ts';
 import { denied, Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
 import { actsFor, callerFields } from '../../identity/caller-facts.ts';
-import type { Standing } from '../../identity/standing.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import { kidOf } from '../../keys/key-catalog.ts';
 import { distinct } from '../../keys/public-keys.ts';
 import type { IssuedCertificate } from '../../state/tables/certificate-rows.ts';
 import { factsForApprovers, nothingToShow } from '../content-for-approvers.ts';
 import type { Call } from '../idempotency/call.ts';
-import type { RequestUse } from '../idempotency/request-use.ts';
+import type { RetryState } from '../idempotency/retry-state.ts';
 import type { StoredResult } from '../idempotency/stored-request.ts';
-import { describeContent } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
+import { describeContent } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../typed-request.ts';
-import { type Done, isPlain, type KeyPermitted, Refused } from '../use.ts';
-import { digestIn } from '../use-entry.ts';
+import { type CompletedUse, type KeyPermitted, needsNoEnforcement, Refused } from '../use.ts';
+import { contentDigestOf } from '../use-entry.ts';
 import { describeSignature, type SignatureCheck } from './signature-check.ts';
 
 /** The audit entry's `input` if the request fails before any content is built. */
 const NOTHING_BUILT: DigestedContent = { kind: 'message', bytes: 0 };
 
-type Result = Done & { readonly result: Uint8Array };
+type Result = CompletedUse & { readonly result: Uint8Array };
 
 /** Resolves once the certificate is durably recorded, and so can be revoked. */
 export type OnIssued = (certificate: Omit<IssuedCertificate, 'issuedAt'>) => Promise<void>;
 
 export class TypedSigning {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
   readonly #check: SignatureCheck;
-  readonly #standing: Standing;
+  readonly #standing: CallerValidator;
   readonly #policy: () => PolicySet;
   readonly #onIssued: OnIssued;
 
   constructor(
-    steps: Steps,
+    steps: KeyUseSteps,
     check: SignatureCheck,
-    standing: Standing,
+    standing: CallerValidator,
     policy: () => PolicySet,
     onIssued: OnIssued,
   ) {
@@ -66,12 +66,12 @@ export class TypedSigning {
       const isKept = request.type === 'x509';
       if (idempotent !== undefined) {
         idempotent.isBuilt = true;
-        if (isKept || !isPlain(permitted.decision)) {
+        if (isKept || !needsNoEnforcement(permitted.decision)) {
           const { at } = idempotent;
           await this.#steps.lookUp(idempotent, permitted);
           // A retry must sign the same bytes, so use the time and key version of the earlier try.
-          const isOther = idempotent.at !== at && request.atMoment !== undefined;
-          if (isOther) request = await request.atMoment!(idempotent.at);
+          const isOther = idempotent.at !== at && request.rebuildAt !== undefined;
+          if (isOther) request = await request.rebuildAt!(idempotent.at);
           const isBound =
             (idempotent.boundVersion ?? permitted.version.version) !== permitted.version.version;
           if (isOther || isBound) permitted = this.#permit(caller, call, request);
@@ -106,13 +106,13 @@ export class TypedSigning {
           const { content, finish, certificate } = built.content;
           const data = hash === undefined ? content.bytes : digestNow(hash, content.bytes, 'buffer');
           const input = describeContent(content, hash, data);
-          token.reserve(() => digestIn(input), input);
+          token.reserve(() => contentDigestOf(input), input);
           const handed = left?.[jose] === 'message' ? content.bytes : data;
           const signature = await token.sign({ object, algorithm: jose, data: handed }, context);
           return { content, finish, certificate, input, data, signature };
         },
         ({ content, data, signature }, token) =>
-          this.#check.findingIn(permitted, content, data, signature, token),
+          this.#check.findFault(permitted, content, data, signature, token),
         () => factsForApprovers(request.type, request.forApprovers ?? request.facts),
       );
       const { finish, certificate, input, signature } = performed.value;
@@ -151,7 +151,7 @@ export class TypedSigning {
       expiresAt: request.expiresAt,
       stands: (): boolean => request.stands?.(distinct(permitted.version.objects)) !== false,
     });
-    this.#steps.wellFormed(use, () => undefined);
+    this.#steps.validateRequest(use, () => undefined);
     const permitted = this.#steps.permit(use, call.request?.boundVersion ?? request.version);
     if (use.stands?.() === false) throw new Refused(use, denied(), permitted.decision);
     return restrictToSigners(request, permitted);
@@ -160,7 +160,7 @@ export class TypedSigning {
   /** Returns a result that was stored before a restart, and writes its audit entry if the earlier try did not. */
   async #returnStored(
     permitted: KeyPermitted,
-    request: RequestUse,
+    request: RetryState,
     { bytes, input, output, detail }: StoredResult,
   ): Promise<Result> {
     const { version } = permitted.version;
@@ -185,7 +185,7 @@ export class TypedSigning {
    * True if the caller has any rule for this operation and key. Check it before parsing content, which costs more than
    * a decision.
    */
-  mayAskFor(caller: Caller, operation: TypedOperation, key: string): boolean {
+  mayRequest(caller: Caller, operation: TypedOperation, key: string): boolean {
     return (
       this.#standing.objection(caller) === undefined &&
       this.#policy()
@@ -204,7 +204,7 @@ export class TypedSigning {
     const { operation, key } = request;
     const use = this.#steps.use(caller, call, { operation, request, content: 'typed', bytes: 0 });
     // Only callers with a rule get the details, which could reveal the names of certificate profiles.
-    const mayAsk = this.mayAskFor(caller, operation, key);
+    const mayAsk = this.mayRequest(caller, operation, key);
     const answer = this.#standing.objection(caller) ?? (mayAsk ? failure : denied());
     return this.#steps.refuse(new Refused(use, answer));
   }

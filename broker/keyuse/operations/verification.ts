@@ -9,12 +9,12 @@ import type { Caller } from '../../identity/caller.ts';
 import { ecdsaFromDer, FACTS } from '../../keys/algorithms.ts';
 import { distinctPublicKeys } from '../../keys/public-keys.ts';
 import { nothingToShow } from '../content-for-approvers.ts';
-import type { Consumption } from '../enforcement/consumption.ts';
+import type { Enforcer } from '../enforcement/enforcer.ts';
 import type { Call } from '../idempotency/call.ts';
-import { contentProblem } from '../request-form.ts';
-import type { Steps } from '../steps.ts';
+import { contentProblem } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
 import { Refused } from '../use.ts';
-import { verifiable, verifierFailure } from './signature-check.ts';
+import { verifierFailure, verifierInput } from './signature-check.ts';
 import type { SignRequest } from './signing.ts';
 import { VerificationQuota } from './verification-quota.ts';
 
@@ -26,12 +26,12 @@ interface VerifyRequest extends SignRequest {
 }
 
 export class Verification {
-  readonly #steps: Steps;
+  readonly #steps: KeyUseSteps;
   readonly #verifier: SignatureVerifier;
-  readonly #consumption: Pick<Consumption, 'counted'>;
+  readonly #consumption: Pick<Enforcer, 'counted'>;
   readonly #quota = new VerificationQuota();
 
-  constructor(steps: Steps, verifier: SignatureVerifier, consumption: Pick<Consumption, 'counted'>) {
+  constructor(steps: KeyUseSteps, verifier: SignatureVerifier, consumption: Pick<Enforcer, 'counted'>) {
     this.#steps = steps;
     this.#verifier = verifier;
     this.#consumption = consumption;
@@ -49,7 +49,7 @@ export class Verification {
         content: request.content?.kind ?? 'none',
         bytes: request.content?.bytes.length ?? 0,
       });
-      this.#steps.wellFormed(use, () =>
+      this.#steps.validateRequest(use, () =>
         request.signature.length === 0 || request.signature.length > MAX_SIGNATURE_BYTES
           ? `signature must be 1 to ${MAX_SIGNATURE_BYTES} bytes`
           : contentProblem(request.content, request.algorithm, request.der),
@@ -73,7 +73,7 @@ export class Verification {
       if (signature === undefined) return { valid: false, version: version.version };
       const { kind, bytes } = content;
       const digest = kind === 'digest' || hash === undefined ? bytes : digestNow(hash, bytes, 'buffer');
-      const question = verifiable(jose, content, digest);
+      const question = verifierInput(jose, content, digest);
       const leave = this.#quota.admit(use, question.data.length);
       try {
         for (const publicKey of distinctPublicKeys(version)) {

@@ -10,7 +10,7 @@ import {
   parseStrictJson,
 } from '../../identity/jwt/strict-json.ts';
 import { ecdsaToDer, FACTS } from '../../keys/algorithms.ts';
-import { readable } from '../content-for-approvers.ts';
+import { asDisplayableText } from '../content-for-approvers.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../typed-request.ts';
 import { frozen } from './facts.ts';
 import { invalid } from './invalid.ts';
@@ -92,7 +92,7 @@ export function dsseRequest(input: DsseInput): TypedRequest {
     type: 'dsse',
     bytes: payload.length,
     facts,
-    forApprovers: { ...facts, payload: readable(payload) ?? { base64: body.toString('base64') } },
+    forApprovers: { ...facts, payload: asDisplayableText(payload) ?? { base64: body.toString('base64') } },
     build: async (signer) => ({
       content: { kind: 'message', bytes: message },
       finish: (signature) => envelope(payloadType, body, signature, signer),

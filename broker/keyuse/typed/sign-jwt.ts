@@ -109,7 +109,7 @@ export function jwtRequest(
     facts,
     expiresAt: exp * 1000,
     forApprovers,
-    atMoment: (at) => jwtRequest(input, at, defaultNotBefore),
+    rebuildAt: (at) => jwtRequest(input, at, defaultNotBefore),
     build,
   };
 }

@@ -16,7 +16,7 @@ import { KeyRows } from '../../state/tables/key-rows.ts';
 import { LogRows, SignedTreeMemory } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { loadConfig } from '../config/config.ts';
-import { lastInLog, policyDispute } from '../policy/activations.ts';
+import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
 import { requireState } from '../wiring/missing-data.ts';
@@ -107,8 +107,8 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
         `${still.message}: its files are inconsistent with each other, so the log cannot be continued. Restore a complete copy of the directory, or start a new log with a new audit.origin and audit.directory`,
       );
     }
-    const logged = await lastInLog(log.reader);
-    const policy = policyDispute(logged, rows.known());
+    const logged = await scanLastActivation(log.reader);
+    const policy = describePolicyMismatch(logged, rows.known());
     const { leafIndex } = await log.append({
       kind: 'log',
       subject: 'lastmile',
@@ -132,7 +132,9 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
 async function findInconsistency(log: Sequencer, rows: PolicyRows): Promise<string | undefined> {
   const { failure } = log;
   const dispute =
-    failure === undefined ? policyDispute(await lastInLog(log.reader), rows.known()) : undefined;
+    failure === undefined
+      ? describePolicyMismatch(await scanLastActivation(log.reader), rows.known())
+      : undefined;
   await log.close();
   if (failure !== undefined && failure.reason !== 'AUDIT_INCONSISTENT')
     throw new AuditError(failure.reason, failure.message, failure);

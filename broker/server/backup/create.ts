@@ -15,8 +15,8 @@ import { requireTile } from '../../audit/tlog/published.ts';
 import { TILE_WIDTH, type TileName, tilePath, tileWidth } from '../../audit/tlog/tile.ts';
 import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
 import { lockDirectory } from '../../audit/write/directory-lock.ts';
+import { EVIDENCE, EVIDENCE_FILE } from '../../audit/write/evidence-store.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
-import { EVIDENCE, EVIDENCE_FILE } from '../../audit/write/kept-evidence.ts';
 import { SEGMENTS } from '../../audit/write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from '../../audit/write/storage.ts';
 import { lastmile } from '../../common/command-hint.ts';
@@ -25,7 +25,7 @@ import { createFile, isFileMissing, syncDirectory } from '../../common/fs/replac
 import { VERSION } from '../../common/telemetry/version.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
-import { OF_BACKUP } from '../recovery/restored.ts';
+import { BACKUP_LOG_MARKER } from '../recovery/restored.ts';
 import { SNAPSHOT_FILE, sha256OfFile, writeSnapshot } from '../recovery/snapshots.ts';
 import { FORMAT, MANIFEST, type Manifest, STATE_FILE } from './manifest.ts';
 import type { BackupReport, CreateOptions } from './reports.ts';
@@ -131,7 +131,10 @@ async function copyLogAndFiles(
   const evidence = (await pathsIn(log, EVIDENCE)).filter((path) => EVIDENCE_FILE.test(path));
   for (const path of ['format', snapshotPath(prunedBefore), ...evidence, ...more])
     await copy.ifPresent('log', log, path);
-  await copy.put(`log/${OF_BACKUP}`, Buffer.from('This log is part of a backup. No broker writes to it.\n'));
+  await copy.put(
+    `log/${BACKUP_LOG_MARKER}`,
+    Buffer.from('This log is part of a backup. No broker writes to it.\n'),
+  );
   // Copy these after the log, so that every file that its entries refer to is included.
   const state = new FileStorage(config.state);
   for (const path of await filesBesideState(state)) await copy.ifPresent('state', state, path);

@@ -13,7 +13,7 @@ import { readBytes } from '../../common/text/read-file.ts';
 export const MANIFEST = 'manifest.json';
 export const FORMAT = 'lastmile-backup-v1';
 export const STATE_FILE = 'state/state.db';
-export const ANOTHER_COPY = 'use another copy of this backup, or the previous backup';
+export const USE_ANOTHER_COPY_HINT = 'use another copy of this backup, or the previous backup';
 /** Large because the manifest lists every log tile. This is just below V8's maximum string length. */
 const MAX_MANIFEST_BYTES = 500 << 20;
 
@@ -45,7 +45,7 @@ export async function readManifest(directory: string): Promise<Manifest> {
       throw new CliError(
         EXIT.incomplete,
         `${directory} has no ${MANIFEST}: it is not a backup, or its creation or copying did not finish`,
-        { advice: ANOTHER_COPY, cause },
+        { advice: USE_ANOTHER_COPY_HINT, cause },
       );
     if (!(cause instanceof SyntaxError)) throw cause;
   }
@@ -55,11 +55,11 @@ export async function readManifest(directory: string): Promise<Manifest> {
     .object({ format: z.string().startsWith('lastmile-backup-'), lastmile: z.string() })
     .safeParse(value).data;
   if (head !== undefined && head.format !== FORMAT)
-    throw ofNewerVersion(head.lastmile, `its format is ${head.format}`);
-  throw new CliError(EXIT.unverified, `${file} is damaged`, { advice: ANOTHER_COPY });
+    throw newerVersionError(head.lastmile, `its format is ${head.format}`);
+  throw new CliError(EXIT.unverified, `${file} is damaged`, { advice: USE_ANOTHER_COPY_HINT });
 }
 
-export function ofNewerVersion(version: string, what: string): CliError {
+export function newerVersionError(version: string, what: string): CliError {
   return new CliError(
     EXIT.failed,
     `the backup was created by Lastmile ${version}: ${what}, which ${VERSION} does not support`,

@@ -32,7 +32,7 @@ export interface OldLog {
 }
 
 /** Exposes only the part of a log that its checkpoint covers. Anyone with write access could have added to the rest. */
-export class SignedPart extends FileStorage {
+export class CheckpointedStorage extends FileStorage {
   override async read(path: string): Promise<Uint8Array> {
     if (path === TREE_HEAD) throw new StorageError('not-found', `${path} is not signed`);
     return await super.read(path);

@@ -61,11 +61,11 @@ export interface RestoreReport {
     readonly knownUntil: { readonly leafIndex: number; readonly time: string };
     /** Inclusive ranges of earlier leaf indexes that no source contained. */
     readonly gaps: readonly (readonly [number, number])[];
-  } & Restricted;
+  } & RestoreRestrictions;
 }
 
 /** The approvals, budgets and guards that are treated as exhausted because their recent use is unknown. */
-export interface UsedUp {
+export interface ExhaustedAllowances {
   readonly voidApprovals: number;
   /** IDs of the rules whose budgets are now exhausted. */
   readonly spentRules: readonly string[];
@@ -74,7 +74,7 @@ export interface UsedUp {
 }
 
 /** The restrictions that a restore imposed, and the items that it could not recover. */
-export interface Restricted extends UsedUp {
+export interface RestoreRestrictions extends ExhaustedAllowances {
   /** Number of active freezes, including those of `frozenRules`. */
   readonly freezes: number;
   /** Keys that do not encrypt until they are rotated. */

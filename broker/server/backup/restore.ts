@@ -31,17 +31,17 @@ import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { RESTORE_ENTRY, requireOwnLog } from '../recovery/restored.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
-import { BUNDLE_ENTRY } from '../reload/bundle-record.ts';
+import { BUNDLE_ENTRY } from '../reload/bundle-auditor.ts';
 import { checkLogFormat, claimLogFormat } from '../upgrade/log-format.ts';
-import { configureRetention } from '../wiring/retaining.ts';
+import { configureRetention } from '../wiring/retention.ts';
 import { verifierKeysIn } from '../wiring/signed-log.ts';
 import { filesBesideState } from './create.ts';
+import { type LogTransition, transitionToNewLog } from './log-transition.ts';
 import { type Manifest, STATE_FILE } from './manifest.ts';
-import { type OldLog, SignedPart } from './old-log.ts';
+import { CheckpointedStorage, type OldLog } from './old-log.ts';
 import type { RestoreOptions, RestoreReport } from './reports.ts';
-import { type Succession, succeed } from './succession.ts';
-import { intoTarget } from './target.ts';
-import { changed, requireSoundLog, verifyBackup } from './verify.ts';
+import { withRestoreTarget } from './target.ts';
+import { damagedBackupError, requireValidLog, verifyBackup } from './verify.ts';
 
 const MAX_REASON_BYTES = 256;
 /** Maximum length kept from the old origin, so that the suffix fits within the 255 characters of `audit.origin`. */
@@ -77,7 +77,7 @@ export async function restore(options: RestoreOptions): Promise<RestoreReport> {
     });
   const stem = manifest.origin.replace(/\/restored-[0-9a-f]{16}$/, '').slice(0, MAX_STEM);
   const origin = `${stem}/restored-${randomBytes(8).toString('hex')}`;
-  return await intoTarget(config, keepLog ? 'kept' : { origin }, async () => {
+  return await withRestoreTarget(config, keepLog ? 'kept' : { origin }, async () => {
     await copyState(options, config, manifest);
     using opened = new DisposableStack();
     const store = opened.adopt(new StateStore(join(config.state, 'state.db')), (open) => open.close());
@@ -107,7 +107,7 @@ async function copyState(
     await chmod(file, 0o600);
     // Hash the copy, because the backup may have been modified since it was verified.
     if ((await sha256OfFile(file)) !== files[STATE_FILE]?.sha256)
-      throw changed(`${STATE_FILE} has changed since it was verified`);
+      throw damagedBackupError(`${STATE_FILE} has changed since it was verified`);
     await putApplicationId(file, STATE_IDS.live);
   } else {
     // Check first, because opening would create the database.
@@ -139,7 +139,7 @@ async function beginLog(restoring: RestoreContext, origin: string): Promise<Rest
   }
   const old = await openOldLog(restoring);
   const at = new Date().toISOString();
-  const succession = await succeed(config, store, old, { origin, at });
+  const succession = await transitionToNewLog(config, store, old, { origin, at });
   const { restricted, knownUntil, gaps } = succession;
 
   await claimLogFormat(config.audit.directory);
@@ -176,7 +176,7 @@ async function beginLog(restoring: RestoreContext, origin: string): Promise<Rest
 }
 
 /** Returns entries for the active policy, freezes and trust bundles, so that the new log is self-contained. */
-function initialEntries(store: StateStore, { policy, bundles }: Succession): readonly EntryDraft[] {
+function initialEntries(store: StateStore, { policy, bundles }: LogTransition): readonly EntryDraft[] {
   const own = { subject: LOG_SUBJECT, decision: 'allow', performed: 'yes' } as const;
   const freezes = new FreezeRows(store).all().map(
     ({ kind, subject, reason, by, since }): EntryDraft => ({
@@ -213,7 +213,7 @@ async function openOldLog({
   const advice = 'name a complete copy of the same log that is newer than the backup, or omit --log';
   if (options.log !== undefined) {
     await checkLogFormat(directory);
-    await requireSoundLog(directory, advice, { verifierKeys: options.verifierKeys });
+    await requireValidLog(directory, advice, { verifierKeys: options.verifierKeys });
   }
   // A state that has moved to another log stores positions in that log, which do not apply to this one.
   if (
@@ -224,7 +224,7 @@ async function openOldLog({
       advice: 'omit --state',
     });
   const isSignedAlone = options.verifierKeys !== undefined && options.log === undefined;
-  const storage = isSignedAlone ? new SignedPart(directory) : new FileStorage(directory);
+  const storage = isSignedAlone ? new CheckpointedStorage(directory) : new FileStorage(directory);
   const signedTree = isSignedAlone ? undefined : tree;
   try {
     const recovered = await recover({ storage, origin, verifierKeys, signedTree, isReadOnly: true });

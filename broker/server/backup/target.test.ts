@@ -5,7 +5,7 @@ import { afterEach, beforeEach, expect, it } from 'vitest';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { LOCK } from '../../audit/write/directory-lock.ts';
 import { type LastmileConfig, parseConfig } from '../config/config.ts';
-import { intoTarget } from './target.ts';
+import { withRestoreTarget } from './target.ts';
 
 const YAML = `${SMALLEST_CONFIG}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]\n`;
 let directory: string;
@@ -20,7 +20,7 @@ beforeEach(async () => {
   directory = mkdtempSync(join(tmpdir(), 'lastmile-target-'));
   const parsed = parseConfig(Buffer.from(YAML), { file: at('lastmile.yaml') });
   config = { ...parsed, state: at('state'), audit: { ...parsed.audit, directory: at('log') } };
-  await intoTarget(config, { origin: 'killed' }, async () =>
+  await withRestoreTarget(config, { origin: 'killed' }, async () =>
     cpSync(at('state'), at('left'), { recursive: true }),
   );
   cpSync(at('left'), at('state'), { recursive: true });
@@ -29,10 +29,10 @@ afterEach(() => rmSync(directory, { recursive: true }));
 
 it.each(['format', 'treehead'])('removes the log of a restore that was killed after its %s', async (file) => {
   writeFileSync(at(`log/${file}`), head('killed'));
-  expect(await intoTarget(config, { origin: 'next' }, inLog)).toEqual([]);
+  expect(await withRestoreTarget(config, { origin: 'next' }, inLog)).toEqual([]);
 });
 
 it.each(['treehead', 'checkpoint'])('keeps a log with another %s that was put there since', async (file) => {
   writeFileSync(at(`log/${file}`), head('old'));
-  expect(await intoTarget(config, 'kept', inLog)).toEqual([file]);
+  expect(await withRestoreTarget(config, 'kept', inLog)).toEqual([file]);
 });

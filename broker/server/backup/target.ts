@@ -13,7 +13,7 @@ import { readIfPresent } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { isLeftover, replaceFile, syncDirectory } from '../../common/fs/replace-file.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import { RESTORING } from '../recovery/restored.ts';
+import { RESTORE_MARKER } from '../recovery/restored.ts';
 
 /**
  * Runs `write` while holding the log's lock. If it throws, its output is removed; if the process is killed, the next
@@ -21,13 +21,13 @@ import { RESTORING } from '../recovery/restored.ts';
  * @param log the origin of the log that `write` creates, or `kept` to preserve the log directory
  * @throws CliError; AuditError if a broker is running
  */
-export async function intoTarget<T>(
+export async function withRestoreTarget<T>(
   config: LastmileConfig,
   log: { readonly origin: string } | 'kept',
   write: () => Promise<T>,
 ): Promise<T> {
   const { state, audit } = config;
-  const marker = join(state, RESTORING);
+  const marker = join(state, RESTORE_MARKER);
   for (const directory of [state, audit.directory]) await requireOwnedDirectory(directory);
   using _lock = lockDirectory(audit.directory);
   const undo = async (): Promise<void> => {
@@ -37,7 +37,7 @@ export async function intoTarget<T>(
     await empty(state, config);
     await rm(marker);
   };
-  if ((await readdir(state)).includes(RESTORING)) await undo();
+  if ((await readdir(state)).includes(RESTORE_MARKER)) await undo();
   await requireEmpty(
     state,
     config,
@@ -95,8 +95,8 @@ async function requireOwnedDirectory(directory: string): Promise<void> {
 async function contentOf(directory: string, { state, audit }: LastmileConfig): Promise<readonly string[]> {
   return (await readdir(directory)).filter(
     (name) =>
-      ![LOCK, RESTORING, 'lost+found'].includes(name) &&
-      !isLeftover(name, (whole) => whole === RESTORING) &&
+      ![LOCK, RESTORE_MARKER, 'lost+found'].includes(name) &&
+      !isLeftover(name, (whole) => whole === RESTORE_MARKER) &&
       ![state, audit.directory].includes(join(directory, name)),
   );
 }

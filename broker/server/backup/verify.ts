@@ -15,7 +15,13 @@ import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { STATE_IDS, STATE_SCHEMA } from '../../state/sqlite/database.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';
 import { checkLogFormat } from '../upgrade/log-format.ts';
-import { ANOTHER_COPY, type Manifest, ofNewerVersion, readManifest, STATE_FILE } from './manifest.ts';
+import {
+  type Manifest,
+  newerVersionError,
+  readManifest,
+  STATE_FILE,
+  USE_ANOTHER_COPY_HINT,
+} from './manifest.ts';
 import type { BackupReport } from './reports.ts';
 
 const MAX_LISTED_FILES = 5;
@@ -31,14 +37,15 @@ export async function verifyBackup(
   const manifest = await readManifest(directory);
   await requireFiles(directory, manifest);
   const header = headerOf(join(directory, STATE_FILE));
-  if (header?.applicationId !== STATE_IDS.backup) throw changed(`${STATE_FILE} is not the state of a backup`);
+  if (header?.applicationId !== STATE_IDS.backup)
+    throw damagedBackupError(`${STATE_FILE} is not the state of a backup`);
   if (header.userVersion > STATE_SCHEMA)
-    throw ofNewerVersion(manifest.lastmile, `its state has schema ${header.userVersion}`);
+    throw newerVersionError(manifest.lastmile, `its state has schema ${header.userVersion}`);
   await checkLogFormat(join(directory, 'log'));
 
   const { origin, createdAt, snapshotEntry, files } = manifest;
   let recorded: unknown;
-  const log = await requireSoundLog(join(directory, 'log'), ANOTHER_COPY, {
+  const log = await requireValidLog(join(directory, 'log'), USE_ANOTHER_COPY_HINT, {
     verifierKeys,
     onEntry: (leafIndex, bytes) => {
       if (leafIndex !== snapshotEntry) return;
@@ -46,9 +53,10 @@ export async function verifyBackup(
       if (operation === 'Admin.SnapshotState') recorded = detail?.['sha256'];
     },
   });
-  if (log.origin !== origin) throw changed(`its log is ${log.origin}, and its manifest says ${origin}`);
+  if (log.origin !== origin)
+    throw damagedBackupError(`its log is ${log.origin}, and its manifest says ${origin}`);
   if (snapshotEntry !== undefined && recorded !== files[STATE_FILE]?.sha256)
-    throw changed(`its log has no entry ${snapshotEntry} with the digest of ${STATE_FILE}`);
+    throw damagedBackupError(`its log has no entry ${snapshotEntry} with the digest of ${STATE_FILE}`);
   const isStateSigned = snapshotEntry !== undefined && snapshotEntry < log.checkpointSize;
   return {
     manifest,
@@ -65,7 +73,7 @@ export async function verifyBackup(
 }
 
 /** @throws CliError describing the first invalid or missing item */
-export async function requireSoundLog(
+export async function requireValidLog(
   directory: string,
   advice: string,
   options: Pick<VerifyLogOptions, 'verifierKeys' | 'onEntry'>,
@@ -100,11 +108,13 @@ async function requireFiles(directory: string, { files }: Manifest): Promise<voi
   }
   const all = [...damaged, ...missing];
   const said = `${all.slice(0, MAX_LISTED_FILES).join('; ')}${all.length > MAX_LISTED_FILES ? `; and ${all.length - MAX_LISTED_FILES} more` : ''}`;
-  if (damaged.length > 0) throw changed(said);
+  if (damaged.length > 0) throw damagedBackupError(said);
   if (missing.length > 0)
-    throw new CliError(EXIT.incomplete, `the backup is incomplete: ${said}`, { advice: ANOTHER_COPY });
+    throw new CliError(EXIT.incomplete, `the backup is incomplete: ${said}`, {
+      advice: USE_ANOTHER_COPY_HINT,
+    });
 }
 
-export function changed(what: string): CliError {
-  return new CliError(EXIT.unverified, `the backup is damaged: ${what}`, { advice: ANOTHER_COPY });
+export function damagedBackupError(what: string): CliError {
+  return new CliError(EXIT.unverified, `the backup is damaged: ${what}`, { advice: USE_ANOTHER_COPY_HINT });
 }

@@ -1,13 +1,13 @@
 /** Connects this broker's tokens, log signers and key usage data to the rest of the cluster. */
 
-import { agreementsNeeded } from '../../api/control/keys/key-agreement.ts';
+import { requiredApprovalRules } from '../../api/control/keys/key-approval.ts';
 import { SharedKeys } from '../../keys/cluster/shared-keys.ts';
-import type { EncryptionCounter } from '../../keys/gcm-uses.ts';
+import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { LogSigners } from '../../keys/log-key/log-signers.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
-import type { PolicyHolder } from '../policy/policy-in-force.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
 
 /** Retry interval for a log key handover that a token failure interrupted. No local rotation would retry it. */
 const SIGNER_RETRY_MS = 15_000;
@@ -38,7 +38,7 @@ export function shareKeys(
       onProven: (key) => {
         if (key === signers.key && signers.outcome !== undefined) void signedLog.connectSigner(keys);
       },
-      isReplacedAtOnce: (key) => agreementsNeeded(policy.current, 'Admin.RotateKey', key).length === 0,
+      isAutoReplaced: (key) => requiredApprovalRules(policy.current, 'Admin.RotateKey', key).length === 0,
     }),
   );
 }

@@ -10,7 +10,7 @@ import { StateError } from '../../state/sqlite/database.ts';
  * @returns its `public_key`
  * @throws StateError
  */
-export async function memberKey(file: string): Promise<string> {
+export async function ensureMemberKey(file: string): Promise<string> {
   const pem = generateKeyPairSync('ed25519').privateKey.export({ type: 'pkcs8', format: 'pem' });
   await writeFile(file, pem, { mode: 0o600, flag: 'wx', flush: true }).catch(
     (cause: NodeJS.ErrnoException) => {

@@ -2,7 +2,7 @@ import { mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterAll, expect, test } from 'vitest';
-import { memberKey } from './member-key.ts';
+import { ensureMemberKey } from './member-key.ts';
 import { requireOwnKey } from './membership.ts';
 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-member-'));
@@ -10,16 +10,16 @@ afterAll(() => rmSync(directory, { recursive: true }));
 
 test('a key is made once, for its owner alone, and never in the place of another file', async () => {
   const file = join(directory, 'once.key');
-  expect(await memberKey(file)).toBe(await memberKey(file));
+  expect(await ensureMemberKey(file)).toBe(await ensureMemberKey(file));
   expect(statSync(file).mode & 0o077).toBe(0);
   writeFileSync(file, 'a PIN');
-  await expect(memberKey(file)).rejects.toThrow('does not contain an Ed25519 private key');
-  await expect(memberKey(join(directory, 'no/such.key'))).rejects.toThrow('cannot be written');
+  await expect(ensureMemberKey(file)).rejects.toThrow('does not contain an Ed25519 private key');
+  await expect(ensureMemberKey(join(directory, 'no/such.key'))).rejects.toThrow('cannot be written');
 });
 
 test('a broker does not start with another key than the others know it by', async () => {
   const key = join(directory, 'own.key');
-  const [own, other] = [await memberKey(key), await memberKey(join(directory, 'other.key'))];
+  const [own, other] = [await ensureMemberKey(key), await ensureMemberKey(join(directory, 'other.key'))];
   const members = [
     { origin: 'a', publicKey: own },
     { origin: 'b', publicKey: other },

@@ -14,7 +14,7 @@ import { PostgresJournal } from '../../state/cluster/postgres/postgres-journal.t
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
 import type { ClusterConfig } from '../config/cluster.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import type { ConfigPart } from '../config/config-part.ts';
+import type { ReloadableComponent } from '../config/reloadable.ts';
 import { publicKeyOf, publicKeyText, readMemberKey } from './member-key.ts';
 import { repairsOf } from './repairs.ts';
 
@@ -27,7 +27,7 @@ interface MembershipOptions {
   readonly log: Log;
 }
 
-export interface Membership extends ConfigPart {
+export interface Membership extends ReloadableComponent {
   readonly member: Member;
   readonly repairs: (policyText: () => Promise<Uint8Array | undefined>) => Repairs;
 }

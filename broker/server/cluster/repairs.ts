@@ -4,7 +4,7 @@ import type { Repairs } from '../../api/control/repair-service.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import { countingOf, loaded, usingUp } from '../recovery/used-up.ts';
+import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
 
 interface RepairParts {
   readonly cluster: Cluster & ClusterRepair;
@@ -21,7 +21,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
         'CONFLICT',
         'this broker does not have the text of the active policy, so its budgets and guards are unknown: use another broker',
       );
-    return countingOf(loaded(text, 'the active policy').rules);
+    return lifetimeAllowancesOf(loadValidPolicy(text, 'the active policy').rules);
   }
 
   return {
@@ -45,7 +45,7 @@ export function repairsOf({ cluster, store, policyText }: RepairParts): Repairs 
       const { calls, usedUp } =
         counting === undefined
           ? { calls: [], usedUp: { voidApprovals: 0, spentRules: [], frozenRules: [] } }
-          : usingUp(store, counting, {
+          : planExhaustion(store, counting, {
               ofApprovals: 'the cluster continued without a broker that may have used it',
               ofFreezes:
                 "the cluster continued without a broker: this rule's guards do not know what that broker signed last",

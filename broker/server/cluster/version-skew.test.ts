@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
-import { SameSoftware } from './version-skew.ts';
+import { VersionSkewMonitor } from './version-skew.ts';
 
-type Sources = ConstructorParameters<typeof SameSoftware>[1];
+type Sources = ConstructorParameters<typeof VersionSkewMonitor>[1];
 
 function running(
   { cluster }: MemoryMember,
@@ -12,7 +12,7 @@ function running(
   modules: Record<string, string>,
 ) {
   const attestation = { issuers: [{ name: 'ci', jwks: { file: `/${cluster.origin}/jwks.json` } }] };
-  const software = new SameSoftware(cluster, {
+  const software = new VersionSkewMonitor(cluster, {
     program: { build },
     configuration: {
       current: { administrators, attestation } as unknown as Sources['configuration']['current'],

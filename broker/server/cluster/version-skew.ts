@@ -20,7 +20,7 @@ interface SoftwareSources {
 
 const REPORT = 'software';
 
-export class SameSoftware implements Disposable {
+export class VersionSkewMonitor implements Disposable {
   readonly #cluster: Pick<Cluster, 'report' | 'peers'>;
   readonly #sources: SoftwareSources;
   readonly #reporting: Disposable;

@@ -8,7 +8,7 @@ import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { leadsTo } from '../../common/config/paths.ts';
 import { duration, isLoopback } from '../../common/config/values.ts';
-import { canMeet, templateObjection } from '../../identity/oidc/id-template.ts';
+import { checkIdTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issuer.ts';
 import { toEgress } from './egress.ts';
 import type { ConfigDocument } from './schema.ts';
@@ -247,7 +247,7 @@ export function checkAttestation(document: ConfigDocument, findings: Findings): 
     if (issuer.extraAudiences?.includes(issuer.audience))
       add('must not include the broker’s own audience', 'extra_audiences');
     if (jwks.maxAgeMs <= jwks.refreshMs) add('`jwks_max_age` must be longer than `jwks_refresh`');
-    add(templateObjection(issuer.spiffeId, document.trust_domain), 'spiffe_id');
+    add(checkIdTemplate(issuer.spiffeId, document.trust_domain), 'spiffe_id');
     if (owners?.every((claim) => issuer.require[claim] === undefined))
       add(
         `any account can get JWTs from this issuer: restrict it to yours under \`require\`, with ${owners.join(' or ')}`,
@@ -270,7 +270,10 @@ function issuerConflict(one: Issuer, other: Issuer): FileFinding {
     (one.extraAudiences?.includes(other.audience) || other.extraAudiences?.includes(one.audience))
   )
     return `has the same \`issuer\` as ${name}, so neither may list the other’s \`audience\` in \`extra_audiences\``;
-  if ([one.vouchesFor, other.vouchesFor].includes('subjects') && canMeet(one.spiffeId, other.spiffeId))
+  if (
+    [one.vouchesFor, other.vouchesFor].includes('subjects') &&
+    templatesOverlap(one.spiffeId, other.spiffeId)
+  )
     return `its \`spiffe_id\` can produce the same IDs as that of ${name}: subjects need IDs of their own`;
   return undefined;
 }

@@ -4,7 +4,7 @@
  */
 
 import { isAbsolute, resolve } from 'node:path';
-import { productionObjection } from '../../../hsm-adapters/profiles/profiles.ts';
+import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
@@ -160,7 +160,7 @@ function checkTokens(tokens: readonly TokenDocument[], findings: Findings): void
 /** Rejects HSM profiles that are unfit for production keys, or whose connection to the device does not protect them. */
 function checkProfiles(tokens: readonly TokenDocument[], findings: Findings): void {
   for (const [i, { profile }] of tokens.entries()) {
-    const objection = productionObjection(profile);
+    const objection = productionRejectionReason(profile);
     if (objection === undefined) continue;
     findings.add(['tokens', i, 'profile'], `${quoteSource(profile)} is refused in production: ${objection}`);
   }

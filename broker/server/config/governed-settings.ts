@@ -2,7 +2,7 @@
 
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { LastmileConfig } from './config.ts';
-import type { ConfigPart } from './config-part.ts';
+import type { ReloadableComponent } from './reloadable.ts';
 
 /** Canonical JSON by configuration key. An upgrade passes it between versions, so it must not depend on defaults. */
 export type AuthenticationSettings = Readonly<Record<string, string>>;
@@ -43,7 +43,10 @@ export function checkGovernedSettings(active: AuthenticationSettings, next: Last
     );
 }
 
-export function governedSettings(active: () => LastmileConfig, isGoverned: () => boolean): ConfigPart {
+export function governedSettings(
+  active: () => LastmileConfig,
+  isGoverned: () => boolean,
+): ReloadableComponent {
   const reasons = (next: LastmileConfig) =>
     isGoverned() ? checkGovernedSettings(authenticationSettings(active()), next) : [];
   return {

@@ -3,7 +3,7 @@
 import { isAbsolute, resolve } from 'node:path';
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
-import { NOTICE_TYPES } from '../../api/egress/notice.ts';
+import { NOTIFICATION_TYPES } from '../../api/egress/notification.ts';
 import type { Destination } from '../../api/egress/protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
 import { credential, path, program } from '../../common/config/paths.ts';
@@ -27,10 +27,10 @@ export const destinationSchema = z.strictObject({
     .regex(/^[a-z0-9][a-z0-9-]{0,62}$/, 'must be 1 to 63 of a-z, 0-9 and dash')
     .describe('The name that identifies this destination in logs.'),
   events: z
-    .array(z.enum(NOTICE_TYPES))
+    .array(z.enum(NOTIFICATION_TYPES))
     .min(1)
-    .max(NOTICE_TYPES.length)
-    .default([...NOTICE_TYPES])
+    .max(NOTIFICATION_TYPES.length)
+    .default([...NOTIFICATION_TYPES])
     .describe('The event types to deliver.'),
   webhook: z
     .strictObject({

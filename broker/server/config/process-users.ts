@@ -2,7 +2,7 @@
 
 import { stat } from 'node:fs/promises';
 import { isolationReport, type RoleUsers, roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
-import { storesOf, type TokenPlace } from '../../../hsm-adapters/supervisor/token-files.ts';
+import { type TokenLocation, tokenPathsOf } from '../../../hsm-adapters/supervisor/token-files.ts';
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { LastmileConfig } from './config.ts';
 
@@ -43,7 +43,7 @@ export async function workerUsers(
   taken: ProcessUsers['workers'] = [],
 ): Promise<ProcessUsers['workers']> {
   const roles = configuredUsers(isolation);
-  const owners = await Promise.all(tokens.map((token) => ownerAmongWorkers(token, isolation.uidBase)));
+  const owners = await Promise.all(tokens.map((token) => owningWorkerIndex(token, isolation.uidBase)));
   const used = new Set([...owners, ...taken.map((user) => user && user.uid - isolation.uidBase - 10)]);
   const numbers = owners.map((owner, position) => owner ?? (used.has(position) ? undefined : position));
   let free = 0;
@@ -57,8 +57,8 @@ export async function workerUsers(
  * Returns the index of the worker user that owns the token's files, which keeps the user stable when tokens are
  * reordered in lastmile.yaml. Checks the working directory first, then the token's storage.
  */
-export async function ownerAmongWorkers(token: TokenPlace, uidBase: number): Promise<number | undefined> {
-  for (const path of [token.directory, ...(await storesOf(token)).map((store) => store.path)]) {
+export async function owningWorkerIndex(token: TokenLocation, uidBase: number): Promise<number | undefined> {
+  for (const path of [token.directory, ...(await tokenPathsOf(token)).map((store) => store.path)]) {
     const number = ((await ownerOf(path)) ?? 0) - uidBase - 10;
     if (number >= 0 && number <= 999) return number;
   }

@@ -4,7 +4,7 @@ import { access, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import { createFile, isFileMissing } from '../../common/fs/replace-file.ts';
-import { createClientProfile, type Reach } from './client-profiles.ts';
+import { type ConnectionSettings, createClientProfile } from './client-profiles.ts';
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 import { requireAuthority } from './renew.ts';
@@ -18,7 +18,7 @@ import { requireAuthority } from './renew.ts';
 export async function addClient(
   directory: string,
   client: { readonly name: string; readonly spiffeId: string },
-  reach: Reach,
+  reach: ConnectionSettings,
   now: number = Date.now(),
 ): Promise<void> {
   await requireDevelopmentInstance(directory);

@@ -8,17 +8,21 @@ import { readText } from '../../common/text/read-file.ts';
 import { parseCertificate } from '../../identity/x509/certificate.ts';
 import { type LastmileConfig, loadConfig } from '../config/config.ts';
 import { addClient } from './add-client.ts';
-import { followReach, maintainedAddresses, type Reach } from './client-profiles.ts';
+import {
+  type ConnectionSettings,
+  managedProfileAddresses,
+  updateManagedProfiles,
+} from './client-profiles.ts';
 import { InitError } from './init-error.ts';
 import { requireDevelopmentInstance } from './instance.ts';
 
 /** Updates the managed client profiles to the broker's current addresses and identity. */
-export async function keepProfilesCurrent(
+export async function syncClientProfiles(
   config: LastmileConfig,
   listening: { readonly workloads: string; readonly control: string },
   log: Log,
 ): Promise<void> {
-  const names = await followReach(config.directory, await connectionSettingsOf(config, listening));
+  const names = await updateManagedProfiles(config.directory, await connectionSettingsOf(config, listening));
   if (names.length > 0)
     log('info', 'client profiles updated to match the configuration', { names: names.join(' ') });
 }
@@ -50,7 +54,7 @@ export async function addClientTo({
   const config = loadConfig(join(directory, 'lastmile.yaml'));
   const { workloads, control } = config.listen;
   // If lastmile.yaml says port 0, only the client profiles record the actual port.
-  const addresses = (await maintainedAddresses(directory)) ?? {
+  const addresses = (await managedProfileAddresses(directory)) ?? {
     workloads: formatAddress(workloads),
     control: formatAddress(control),
   };
@@ -67,7 +71,7 @@ export async function addClientTo({
 async function connectionSettingsOf(
   config: LastmileConfig,
   { workloads, control }: Readonly<Record<'workloads' | 'control', string>>,
-): Promise<Reach> {
+): Promise<ConnectionSettings> {
   const { trustBundle, broker } = config;
   // Clients read only PEM. If the broker has no PEM bundle, they keep trusting the CA that issued their SVIDs.
   const isPem = trustBundle !== undefined && !(await readText(trustBundle)).trimStart().startsWith('{');

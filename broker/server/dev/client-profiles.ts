@@ -10,7 +10,7 @@ import { BROKER_DNS_NAME, BROKER_ID } from './demo-identities.ts';
 import { InitError } from './init-error.ts';
 
 /** The broker's addresses and expected identity, which are the same for all clients. */
-export interface Reach {
+export interface ConnectionSettings {
   /** `host:port` of KeyUse. */
   readonly target: string;
   /** `host:port` of Admin, Audit and Approvals. */
@@ -27,7 +27,7 @@ export interface Reach {
  * The content of `client/<name>.json`: one identity's connection settings, used by `--as NAME`, the demo and custom
  * clients. Paths are relative to the instance.
  */
-export interface ClientProfile extends Reach {
+export interface ClientProfile extends ConnectionSettings {
   readonly certificate: string;
   readonly key: string;
   /** Present while the broker manages this file. */
@@ -39,10 +39,10 @@ const MAINTAINED =
   'the broker rewrites this file to match lastmile.yaml: remove this line to manage the file yourself';
 
 /** Returns the connection settings of a new development instance, which listens on loopback. */
-export function loopbackReach(ports: {
+export function loopbackConnectionSettings(ports: {
   readonly workloadsPort: number;
   readonly controlPort: number;
-}): Reach {
+}): ConnectionSettings {
   return {
     target: `127.0.0.1:${ports.workloadsPort}`,
     control: `127.0.0.1:${ports.controlPort}`,
@@ -57,7 +57,11 @@ export function loopbackReach(ports: {
  *
  * @throws InitError (`NAME_TAKEN`) if the profile exists; the file is not modified
  */
-export async function createClientProfile(directory: string, name: string, reach: Reach): Promise<void> {
+export async function createClientProfile(
+  directory: string,
+  name: string,
+  reach: ConnectionSettings,
+): Promise<void> {
   const profile: ClientProfile = {
     ...reach,
     certificate: `pki/${name}.crt`,
@@ -75,7 +79,10 @@ export async function createClientProfile(directory: string, name: string, reach
  *
  * @returns the names of the changed profiles
  */
-export async function followReach(directory: string, reach: Reach): Promise<readonly string[]> {
+export async function updateManagedProfiles(
+  directory: string,
+  reach: ConnectionSettings,
+): Promise<readonly string[]> {
   const changed: string[] = [];
   for (const name of await profileNames(directory)) {
     const bytes = await readBytes(fileOf(directory, name));
@@ -90,7 +97,7 @@ export async function followReach(directory: string, reach: Reach): Promise<read
 }
 
 /** Returns the broker's addresses from the first managed profile, or undefined if there is none. */
-export async function maintainedAddresses(
+export async function managedProfileAddresses(
   directory: string,
 ): Promise<{ readonly workloads: string; readonly control: string } | undefined> {
   for (const name of await profileNames(directory)) {
@@ -132,7 +139,11 @@ function parseManagedProfile(bytes: Buffer, name: string): Record<string, unknow
 /** True for an unedited profile that predates the `maintained` field. Only the ports varied in those profiles. */
 function isLegacyProfile(profile: Record<string, unknown>, name: string): boolean {
   const { target, control, ...rest } = profile;
-  const { target: _, control: __, ...expected } = loopbackReach({ workloadsPort: 0, controlPort: 0 });
+  const {
+    target: _,
+    control: __,
+    ...expected
+  } = loopbackConnectionSettings({ workloadsPort: 0, controlPort: 0 });
   return (
     [target, control].every((address) => /^127\.0\.0\.1:\d{1,5}$/.test(String(address))) &&
     isDeepStrictEqual(rest, { ...expected, certificate: `pki/${name}.crt`, key: `pki/${name}.key` })

@@ -4,11 +4,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { addClient } from './add-client.ts';
-import { followReach, loopbackReach } from './client-profiles.ts';
+import { loopbackConnectionSettings, updateManagedProfiles } from './client-profiles.ts';
 import { createInstance } from './instance.ts';
 
 const NOW = Date.UTC(2030, 0, 15);
-const REACH = loopbackReach({ workloadsPort: 17443, controlPort: 17444 });
+const REACH = loopbackConnectionSettings({ workloadsPort: 17443, controlPort: 17444 });
 const SHIPPING = { name: 'shipping', spiffeId: 'spiffe://example.org/ns/shipping/sa/labels' };
 const ALL = ['auditor', 'billing', 'operator', 'payments'];
 
@@ -85,17 +85,21 @@ describe('addClient', () => {
   });
 });
 
-describe('followReach', () => {
+describe('updateManagedProfiles', () => {
   test('has all profiles of ours say where the broker is now, once', async () => {
-    expect([...(await followReach(directory, REACH))].sort()).toEqual(ALL);
+    expect([...(await updateManagedProfiles(directory, REACH))].sort()).toEqual(ALL);
     for (const name of ALL)
       expect(profile(name)).toMatchObject({ target: '127.0.0.1:17443', control: '127.0.0.1:17444' });
-    expect(await followReach(directory, REACH)).toEqual([]);
+    expect(await updateManagedProfiles(directory, REACH)).toEqual([]);
   });
 
   test('takes up the other things that lastmile.yaml says, and drops what it does not say any more', async () => {
     const { brokerDnsName: _, ...rest } = REACH;
-    await followReach(directory, { ...rest, brokerId: 'spiffe://example.org/b', trustBundle: '/etc/ca.pem' });
+    await updateManagedProfiles(directory, {
+      ...rest,
+      brokerId: 'spiffe://example.org/b',
+      trustBundle: '/etc/ca.pem',
+    });
     expect(profile('payments')).toMatchObject({
       brokerId: 'spiffe://example.org/b',
       trustBundle: '/etc/ca.pem',
@@ -109,7 +113,7 @@ describe('followReach', () => {
       file('payments'),
       JSON.stringify({ ...profile('payments'), key: 'elsewhere.key', comment: 'with our key' }),
     );
-    await followReach(directory, REACH);
+    await updateManagedProfiles(directory, REACH);
     expect(profile('payments')).toMatchObject({
       target: '127.0.0.1:17443',
       key: 'elsewhere.key',
@@ -119,7 +123,7 @@ describe('followReach', () => {
 
   test('takes up profiles of a version that did not say whose they are', async () => {
     writeFileSync(file('billing'), `${JSON.stringify(without(profile('billing'), 'maintained'), null, 2)}\n`);
-    expect(await followReach(directory, REACH)).toContain('billing');
+    expect(await updateManagedProfiles(directory, REACH)).toContain('billing');
     expect(profile('billing')).toHaveProperty('maintained');
   });
 
@@ -134,13 +138,13 @@ describe('followReach', () => {
   ])('C1: leaves a profile alone %s', async (_what, change) => {
     const mine = JSON.stringify(change(profile('payments')));
     writeFileSync(file('payments'), mine);
-    expect(await followReach(directory, REACH)).not.toContain('payments');
+    expect(await updateManagedProfiles(directory, REACH)).not.toContain('payments');
     expect(readFileSync(file('payments'), 'utf8')).toBe(mine);
   });
 
   test('C1: leaves what is not JSON alone', async () => {
     writeFileSync(file('payments'), '{ target: mine }');
-    await followReach(directory, REACH);
+    await updateManagedProfiles(directory, REACH);
     expect(readFileSync(file('payments'), 'utf8')).toBe('{ target: mine }');
   });
 });

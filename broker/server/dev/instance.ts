@@ -5,7 +5,7 @@ import { chmod, chown, lstat, mkdir, readdir, readFile, rename, rm, stat, writeF
 import { dirname, join, resolve } from 'node:path';
 import { commandName } from '../../common/command-hint.ts';
 import { isFileMissing, syncDirectory } from '../../common/fs/replace-file.ts';
-import { createClientProfile, loopbackReach } from './client-profiles.ts';
+import { createClientProfile, loopbackConnectionSettings } from './client-profiles.ts';
 import { BROKER_DNS_NAME, BROKER_ID, CLIENTS, TRUST_DOMAIN } from './demo-identities.ts';
 import { InitError } from './init-error.ts';
 import {
@@ -228,7 +228,8 @@ async function populate(
   );
   await write(join(directory, 'policy.yaml'), POLICY_YAML);
   await writePki(directory, now);
-  for (const { name } of CLIENTS) await createClientProfile(directory, name, loopbackReach(ports));
+  for (const { name } of CLIENTS)
+    await createClientProfile(directory, name, loopbackConnectionSettings(ports));
   for (const token of options.tokens)
     await options.initialiseToken(await prepareToken(directory, token, module));
 }

@@ -7,7 +7,7 @@ import { InitError } from './init-error.ts';
  * The paths at which distributions install the SoftHSM2 library. A test checks that deploy/bootstrap.sh has the same
  * list.
  */
-export const SOFTHSM2_PLACES = [
+export const SOFTHSM2_PATHS = [
   '/usr/lib/softhsm/libsofthsm2.so',
   '/usr/lib/x86_64-linux-gnu/softhsm/libsofthsm2.so',
   '/usr/lib/aarch64-linux-gnu/softhsm/libsofthsm2.so',
@@ -21,7 +21,7 @@ export const SOFTHSM2_PLACES = [
  *
  * @throws InitError if none exists. A system error for an inaccessible path is rethrown, not treated as a missing file.
  */
-export function findSoftHsm2(places: readonly string[] = SOFTHSM2_PLACES): string {
+export function findSoftHsm2(places: readonly string[] = SOFTHSM2_PATHS): string {
   const present = places.find((place) => statSync(place, { throwIfNoEntry: false }) !== undefined);
   if (present === undefined) {
     throw new InitError(

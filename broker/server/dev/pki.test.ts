@@ -8,9 +8,9 @@ import {
   CA_LIFE_MS,
   createDevelopmentCa,
   DEVELOPMENT_CA_NAME,
-  issueAgain,
   issueX509Svid,
   type PemPair,
+  reissueCertificate,
   SVID_LIFE_MS,
 } from './pki.ts';
 
@@ -52,7 +52,7 @@ describe('the development CA', () => {
       { spiffeId: SPIFFE_ID, dnsNames: ['lastmile.internal'], ipAddresses: ['127.0.0.1'] },
       NOW,
     );
-    const second = await issueAgain(ca, first.certificatePem, NOW + SVID_LIFE_MS);
+    const second = await reissueCertificate(ca, first.certificatePem, NOW + SVID_LIFE_MS);
     const [a, b] = [new X509Certificate(first.certificatePem), new X509Certificate(second)];
     expect(b.subjectAltName).toBe(
       'URI:spiffe://example.org/ns/payments/sa/api, DNS:lastmile.internal, IP Address:127.0.0.1',

@@ -121,7 +121,7 @@ export async function issueX509Svid(ca: PemPair, request: SvidRequest, now: numb
  * Reissues a certificate with a new serial number and the validity period of a new SVID. Keeps its key, subject and
  * extensions, even if another tool created it. The caller must check that this CA issued it.
  */
-export async function issueAgain(ca: PemPair, certificatePem: string, now: number): Promise<string> {
+export async function reissueCertificate(ca: PemPair, certificatePem: string, now: number): Promise<string> {
   const crypto = provider();
   const issuer = new X509Certificate(ca.certificatePem);
   const old = new X509Certificate(certificatePem);

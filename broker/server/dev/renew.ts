@@ -72,8 +72,8 @@ async function renewIfDue(
   const why = renewalRejection(certificate, authority);
   if (why !== undefined) return { why };
 
-  const { issueAgain } = await import('./pki.ts');
-  const pem = await issueAgain(authority, certificate.toString(), now);
+  const { reissueCertificate } = await import('./pki.ts');
+  const pem = await reissueCertificate(authority, certificate.toString(), now);
   const text = content.toString('utf8').replace(PEM_CERTIFICATE, () => pem.trimEnd());
   if (await replaceFile(file, text, { expected: content })) return 'renewed';
   return { why: 'another process changed it during the renewal' };

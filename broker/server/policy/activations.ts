@@ -1,7 +1,7 @@
 /** Writes and reads the audit entries for policy activations. */
 
 import type { PolicySet } from '../../../policy/decision.ts';
-import type { ApprovalUse } from '../../approvals/request/petition.ts';
+import type { ApprovalUse } from '../../approvals/request/approval-requirement.ts';
 import { canonicalize } from '../../audit/entry/canonical.ts';
 import type { Appended, AuditError, EntryDraft, EntryValue } from '../../audit/entry/entry.ts';
 import { BOUNDS } from '../../audit/entry/entry-format.ts';
@@ -119,7 +119,7 @@ export function activationEntry(
 }
 
 /** Newest first; `limit` is 1 to 1000. */
-export async function activationsIn(
+export async function listActivations(
   audit: PolicyLog,
   history: PolicyHistoryStore,
   limit: number,
@@ -142,7 +142,9 @@ export async function activationsIn(
 /**
  * Returns the latest activation, or undefined if there is none. Scans every entry, because the index is not trusted.
  */
-export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise<KnownPolicy | undefined> {
+export async function scanLastActivation(
+  reader: Pick<ActivationReader, 'read'>,
+): Promise<KnownPolicy | undefined> {
   let last: KnownPolicy | undefined;
   // Retention keeps every activation, so gaps in the archive do not matter.
   for await (const { entry } of reader.read(0, () => undefined)) {
@@ -160,17 +162,18 @@ export async function lastInLog(reader: Pick<ActivationReader, 'read'>): Promise
  * never trusted to show that a policy has no governance.
  * @throws StateError if the log and the state disagree; AuditError if the log has also failed
  */
-export async function policyInForce(
+export async function lastActivatedPolicy(
   audit: PolicyLog,
   known: KnownPolicies,
 ): Promise<KnownPolicy | undefined> {
   const [newest] = await audit.reader.query({ ...ACTIVATION, limit: 1 });
   const indexed = newest && policyFromDetail(newest.entry.detail ?? {});
-  const isAgreed = (logged: KnownPolicy | undefined): boolean => policyDispute(logged, known) === undefined;
+  const isAgreed = (logged: KnownPolicy | undefined): boolean =>
+    describePolicyMismatch(logged, known) === undefined;
   const isRemembered = known.inForce !== undefined;
   if (isAgreed(indexed) && (isRemembered || indexed?.isGoverned === true)) return indexed;
-  const logged = await lastInLog(audit.reader);
-  const dispute = policyDispute(logged, known);
+  const logged = await scanLastActivation(audit.reader);
+  const dispute = describePolicyMismatch(logged, known);
   if (dispute === undefined) return logged;
   throw (
     audit.failure ??
@@ -181,7 +184,7 @@ export async function policyInForce(
 }
 
 /** Describes how the log and the state disagree about the active policy, or returns undefined if they agree. */
-export function policyDispute(
+export function describePolicyMismatch(
   logged: KnownPolicy | undefined,
   { inForce, next }: KnownPolicies,
 ): string | undefined {

@@ -6,9 +6,9 @@
 
 import type { PolicySet } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
+import { auditedChange } from '../../audit/entry/audited-change.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { recordedChange } from '../../audit/entry/recorded-change.ts';
-import { allEntries, firstEntries, type Questions } from '../../audit/query/questions.ts';
+import { allEntries, firstEntries, type LogQueries } from '../../audit/query/queries.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { Freezes } from '../../state/freezes.ts';
@@ -17,7 +17,7 @@ interface DormantRulesOptions {
   readonly policy: { readonly current: Pick<PolicySet, 'allowRules' | 'maxClockDoubtMs'> };
   readonly freezes: Freezes;
   readonly audit: Pick<AuditLog, 'append'>;
-  readonly reader: { questions(options: { signal: AbortSignal }): Questions };
+  readonly reader: { questions(options: { signal: AbortSignal }): LogQueries };
   readonly clock: { now(): number; doubtMs(): number };
   readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isSteward'> | undefined;
   readonly log: Log;
@@ -113,7 +113,7 @@ export class DormantRules implements AsyncDisposable {
     if (isDormant && this.#isDormantElsewhere(id, dormantAfterMs)) {
       const why = `dormant: not used since ${since}, and dormant-after is ${formatDuration(dormantAfterMs)}`;
       const detail = { what: 'rule', whom: id, why };
-      await recordedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
+      await auditedChange(audit, { ...OWN, kind: 'freeze', operation: 'rule.dormant', detail }, () =>
         freezes.put({
           kind: 'rule',
           subject: id,

@@ -15,7 +15,7 @@ import { AuditError, type EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
-import type { PolicyHolder } from './policy-in-force.ts';
+import type { PolicyHolder } from './policy-holder.ts';
 
 let fixture: GovernanceFixture;
 beforeEach(async () => {

@@ -6,8 +6,8 @@ import type { YamlPath } from '../../../policy/source/source.ts';
 import type { SourceIssue } from '../../../policy/source/source-issue.ts';
 import { composePolicy } from '../../../policy/tenants/compose.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import type { SeveralKeys } from '../../keys/public-keys.ts';
-import { issuerKeyWarnings, issuerWarnings } from './issuer-terms.ts';
+import type { PerTokenKeys } from '../../keys/public-keys.ts';
+import { issuerKeyWarnings, issuerWarnings } from './issuer-validity.ts';
 
 /** Errors and warnings about certificate profiles, with their source positions. */
 interface ProfileFindings {
@@ -33,7 +33,7 @@ export async function profileFindings(
   file: string | undefined,
   { certificateProfiles }: Pick<LoadedPolicy, 'certificateProfiles'>,
   now: number | undefined,
-  several: readonly SeveralKeys[] = [],
+  several: readonly PerTokenKeys[] = [],
 ): Promise<ProfileFindings> {
   if (certificateProfiles.length === 0) return NO_FINDINGS;
   const [{ checkProfile }, { issuersOf }] = await Promise.all([

@@ -1,8 +1,8 @@
 /** Builds the approval request for a policy change. */
 
 import { hash } from 'node:crypto';
-import type { ActContent } from '../../approvals/request/act.ts';
-import type { Petition } from '../../approvals/request/petition.ts';
+import type { ApprovalContent } from '../../approvals/request/approval-request.ts';
+import type { ApprovalRequirement } from '../../approvals/request/approval-requirement.ts';
 
 /** Size limit as JSON. Longer text becomes an attachment to the approval request. */
 const MAX_SHOWN_BYTES = 16 * 1024;
@@ -11,14 +11,14 @@ export const POLICY_ACTIVATE = 'policy.activate';
 const CUT = '\n(cut here: read the whole of the proposed policy)\n';
 
 /** Returns the approval requirement for a policy change under `governance`. */
-export function policyPetition(change: {
+export function policyApprovalRequirement(change: {
   /** SPIFFE ID of the proposer. */
   readonly by: string;
   readonly before: string;
   readonly after: string;
   readonly differences: readonly string[];
-  readonly allowance: Petition['allowance'];
-}): Petition {
+  readonly allowance: ApprovalRequirement['allowance'];
+}): ApprovalRequirement {
   const { by, before, after, differences, allowance } = change;
   return {
     requester: by,
@@ -45,9 +45,9 @@ function showPolicyChange(
   before: string,
   after: string,
   differences: readonly string[],
-): Pick<Petition, 'content' | 'attachment'> {
+): Pick<ApprovalRequirement, 'content' | 'attachment'> {
   const text = `${changeHeading(before, after)}${differences.join('\n')}\n`;
-  const content: ActContent = {
+  const content: ApprovalContent = {
     kind: 'shown',
     type: 'policy',
     text,

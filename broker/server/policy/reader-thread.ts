@@ -3,11 +3,11 @@
 import { serialize } from 'node:v8';
 import { parentPort, workerData } from 'node:worker_threads';
 import { diffPolicyTexts } from '../../../policy/diff/diff.ts';
-import { diffLines } from '../../../policy/diff/diff-words.ts';
-import { possibleGain } from '../../../policy/diff/narrower.ts';
+import { diffLines } from '../../../policy/diff/format-diff.ts';
+import { possibleGain } from '../../../policy/diff/restrictive-change.ts';
 import { type PolicyText, readPolicyText } from '../../../policy/load/policy-text.ts';
 import { profileFindings } from './profile-check.ts';
-import type { PackedReading, PolicyReading, PolicyToRead } from './reader.ts';
+import type { PackedReadResult, PolicyReadResult, PolicyToRead } from './reader.ts';
 
 const port = parentPort;
 if (port === null) throw new Error('reader-thread.ts must run as a worker thread');
@@ -25,7 +25,7 @@ const profiles =
     ? { issues: [], warnings: [] }
     : await profileFindings(bytes, options.file, loaded, options.now, several);
 const issues = [...loaded.issues, ...profiles.issues];
-const reading: PolicyReading = {
+const reading: PolicyReadResult = {
   loaded: { ...loaded, rules: [], issues, warnings: [...loaded.warnings, ...profiles.warnings] },
   ...(issues.length > 0 || before === undefined
     ? { isCompared: false, differences: [] }
@@ -37,9 +37,9 @@ const apart = Array.from({ length: Math.ceil(loaded.rules.length / RULES_IN_PIEC
 // Copy into a dedicated buffer, because a small `Buffer.concat` result is pooled and cannot be transferred.
 const pieces = new Uint8Array(Buffer.concat(apart));
 const lengths = apart.map(({ length }) => length);
-port.postMessage({ reading, pieces, lengths } satisfies PackedReading, [pieces.buffer]);
+port.postMessage({ reading, pieces, lengths } satisfies PackedReadResult, [pieces.buffer]);
 
-function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReading, 'loaded'> {
+function compared(old: Uint8Array, next: PolicyText): Omit<PolicyReadResult, 'loaded'> {
   const inForce = readPolicyText(old, { isInForce: true });
   const result = diffPolicyTexts(inForce, next, MAX_PAIRS);
   if (!result.ok)

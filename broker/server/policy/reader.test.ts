@@ -1,5 +1,5 @@
 import { afterEach, expect, test, vi } from 'vitest';
-import { policyOf, questionsOf } from '../../../bench/decisions.ts';
+import { decisionRequestsOf, policyOf } from '../../../bench/decisions.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
@@ -29,7 +29,7 @@ test('the event loop turns while a policy is compiled, and it decides as one tha
   expect(turns).toBeGreaterThan(loaded.rules.length / 5);
   const atOnce = compileLoadedPolicy(loaded, 'sha256:a');
   // As text: a decision has functions, which are never equal.
-  for (const question of questionsOf(139))
+  for (const question of decisionRequestsOf(139))
     expect(JSON.stringify(policy.explain(question))).toBe(JSON.stringify(atOnce.explain(question)));
 });
 

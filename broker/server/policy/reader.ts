@@ -8,7 +8,7 @@ import type { PolicySet } from '../../../policy/decision.ts';
 import { RuleCompactor } from '../../../policy/load/compact-rules.ts';
 import { type LoadedPolicy, loadPolicy, type PolicyOptions } from '../../../policy/load/load.ts';
 import type { LoadedRule } from '../../../policy/load/load-rule.ts';
-import type { SeveralKeys } from '../../keys/public-keys.ts';
+import type { PerTokenKeys } from '../../keys/public-keys.ts';
 import { policyHash } from './history.ts';
 import { inSlices } from './in-slices.ts';
 
@@ -18,12 +18,12 @@ export interface PolicyToRead {
   /** The policy being replaced, used to compute the differences. */
   readonly before: Uint8Array | undefined;
   /** Keys that have different material on each of their tokens. */
-  readonly several?: readonly SeveralKeys[] | undefined;
+  readonly several?: readonly PerTokenKeys[] | undefined;
   /** Whether to compute `possibleGain`. */
   readonly asksForGain?: boolean;
 }
 
-export interface PolicyReading {
+export interface PolicyReadResult {
   readonly loaded: LoadedPolicy;
   /** True if the previous policy could be parsed, so that `differences` is complete. */
   readonly isCompared: boolean;
@@ -40,9 +40,9 @@ export interface PolicyReading {
  * The thread's response. Rules are packed separately because a message is deserialised synchronously, which takes 250
  * ms for 10,000 rules.
  */
-export interface PackedReading {
+export interface PackedReadResult {
   /** The result without its rules. */
-  readonly reading: PolicyReading;
+  readonly reading: PolicyReadResult;
   /**
    * Small batches of rules from `v8.serialize`, concatenated because hundreds of separate buffers are slow to receive.
    */
@@ -69,7 +69,7 @@ const BYTES_IN_COPY = 64 * 1024;
  * The result is plain data, from which the caller compiles the conditions.
  * @throws Error if the thread exits without a result, for example when it runs out of memory
  */
-export async function readPolicy(policy: PolicyToRead): Promise<PolicyReading> {
+export async function readPolicy(policy: PolicyToRead): Promise<PolicyReadResult> {
   const { reading, pieces, lengths } = await runReaderThread(policy);
   const rules: LoadedRule[] = [];
   // Serialisation gave each batch its own copy of shared values, so deduplicate them again.
@@ -118,7 +118,7 @@ async function copyInSlices(bytes: Uint8Array): Promise<Uint8Array<ArrayBuffer>>
   return copy;
 }
 
-async function runReaderThread(policy: PolicyToRead): Promise<PackedReading> {
+async function runReaderThread(policy: PolicyToRead): Promise<PackedReadResult> {
   const bytes = await copyInSlices(policy.bytes);
   const before = policy.before && (await copyInSlices(policy.before));
   const worker = new Worker(ENTRY, {
@@ -129,7 +129,7 @@ async function runReaderThread(policy: PolicyToRead): Promise<PackedReading> {
     transferList: before === undefined ? [bytes.buffer] : [bytes.buffer, before.buffer],
     resourceLimits: { maxOldGenerationSizeMb: MAX_HEAP_MIB, maxYoungGenerationSizeMb: YOUNG_HEAP_MIB },
   });
-  const answer = Promise.withResolvers<PackedReading>();
+  const answer = Promise.withResolvers<PackedReadResult>();
   worker.once('message', answer.resolve);
   worker.once('messageerror', answer.reject);
   worker.once('error', answer.reject);

@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { fileURLToPath } from 'node:url';
 import { describe, expect, it } from 'vitest';
-import { HEAP_ENVIRONMENT, HEAP_FLAGS, keepHeapModest } from './heap-flags.ts';
+import { HEAP_ENVIRONMENT, HEAP_FLAGS, reexecWithHeapFlags } from './heap-flags.ts';
 
 const FOR_SOURCES = ['--liftoff-only', '--expose-gc'];
 
@@ -13,7 +13,7 @@ function replaced(
   env: NodeJS.ProcessEnv = {},
 ): { readonly by: Replacement | undefined; readonly env: NodeJS.ProcessEnv } {
   let by: Replacement | undefined;
-  keepHeapModest({
+  reexecWithHeapFlags({
     execPath: '/bin/node',
     execArgv,
     argv: ['/bin/node', 'main.js', 'serve'],
@@ -78,7 +78,7 @@ describe('a program that serves', () => {
   it('goes on as it is when it cannot be replaced, and says why', () => {
     const warnings: string[] = [];
     const env: NodeJS.ProcessEnv = {};
-    keepHeapModest({
+    reexecWithHeapFlags({
       execPath: '/bin/node',
       execArgv: [],
       argv: [],
@@ -95,7 +95,7 @@ describe('a program that serves', () => {
   it('goes on as it is with the flags, and where a program cannot be replaced', () => {
     expect(replaced([...HEAP_FLAGS, ...FOR_SOURCES], { ...HEAP_ENVIRONMENT }).by).toBeUndefined();
     const program = { execPath: '/bin/node', execArgv: [], argv: [], env: {} };
-    expect(() => keepHeapModest(program)).not.toThrow();
+    expect(() => reexecWithHeapFlags(program)).not.toThrow();
   });
 });
 
@@ -103,10 +103,10 @@ it('keeps its process, its streams and its exit code over it', () => {
   const module = fileURLToPath(new URL('heap-flags.ts', import.meta.url));
   const program = `
     import { readSync } from 'node:fs';
-    const { keepHeapModest } = await import(${JSON.stringify(module)});
+    const { reexecWithHeapFlags } = await import(${JSON.stringify(module)});
     const before = process.env.PID_BEFORE;
     if (before === undefined) process.env.PID_BEFORE = String(process.pid);
-    keepHeapModest(process);
+    reexecWithHeapFlags(process);
     const typed = Buffer.alloc(5);
     readSync(0, typed);
     console.log(JSON.stringify([process.pid === Number(before), process.execArgv, String(typed)]));

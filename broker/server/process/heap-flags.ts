@@ -13,7 +13,7 @@
  * (hsm-adapters/processes/isolation.ts).
  */
 
-import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/modest-memory.ts';
+import { MALLOC_THRESHOLDS } from '../../../hsm-adapters/processes/memory-tuning.ts';
 
 export const HEAP_FLAGS: readonly string[] = [
   '--max-semi-space-size=16',
@@ -57,7 +57,7 @@ interface Startable {
  *
  * Returns only if the settings are already active or cannot be applied.
  */
-export function keepHeapModest(program: Startable): void {
+export function reexecWithHeapFlags(program: Startable): void {
   const { execPath, execArgv, argv, env, execve } = program;
   const isMarked = env[REEXEC_MARKER] !== undefined;
   delete env[REEXEC_MARKER];

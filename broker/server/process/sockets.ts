@@ -4,7 +4,7 @@ import {
   bindSocket,
   GatewayError,
   inheritSocket,
-  isAt,
+  isBoundTo,
   type ListeningSocket,
 } from '../../api/gateway/parent/listening-sockets.ts';
 import { formatAddress } from '../../common/config/values.ts';
@@ -37,9 +37,14 @@ export function openSockets(
     const socket = own(inheritSocket(descriptor));
     const listener =
       LISTENERS.find((one) => one === name) ??
-      LISTENERS.find((one) => addresses[one]?.port === socket.port && isAt(socket, addresses[one]));
+      LISTENERS.find((one) => addresses[one]?.port === socket.port && isBoundTo(socket, addresses[one]));
     const address = listener && addresses[listener];
-    if (listener === undefined || address === undefined || !isAt(socket, address) || sockets.has(listener))
+    if (
+      listener === undefined ||
+      address === undefined ||
+      !isBoundTo(socket, address) ||
+      sockets.has(listener)
+    )
       throw new GatewayError(
         `the broker was given a socket at ${formatAddress(socket)}, which does not match \`listen${listener === undefined ? '' : `.${listener}`}\` in lastmile.yaml: make the two agree; an address changes only with a restart`,
       );

@@ -5,15 +5,15 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { BearerRow, BearerRows } from '../../state/tables/bearer-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition } from './restrictions.ts';
 
 /** Longer than the allowed clock skew, and shorter than the hour after which the state deletes an expired binding. */
 const MARGIN_MS = 30 * 60_000;
 
 export class BearerReplay implements Replayer {
   readonly #rows: BearerRows;
-  #found: (readonly [BearerRow, Place])[] = [];
+  #found: (readonly [BearerRow, EntryPosition])[] = [];
   #sweepAt = 1024;
   /** Time of the last attestation entry. The system clock is not used because it may be wrong at startup. */
   #time = 0;
@@ -26,11 +26,11 @@ export class BearerReplay implements Replayer {
     const bound: unknown = entry.kind === 'attestation' ? entry.detail?.['bound'] : undefined;
     if (!Array.isArray(bound)) return;
     this.#time = Date.parse(entry.time);
-    for (const row of bound as BearerRow[]) this.#found.push([row, placeOf(entry)]);
+    for (const row of bound as BearerRow[]) this.#found.push([row, entryPosition(entry)]);
     if (this.#found.length >= this.#sweepAt) this.#sweep();
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     this.#sweep();
     for (const [row, place] of this.#found)
       if (this.#rows.put(row)) differences.add('bearer', row.digest, place);

@@ -12,8 +12,8 @@ import type {
   Revocation,
 } from '../../state/tables/certificate-rows.ts';
 import type { CrlRows } from '../../state/tables/crl-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { placeOf, stageOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { entryPosition, stageOf } from './restrictions.ts';
 
 const BATCH = 4096;
 
@@ -23,7 +23,7 @@ export class CertificateReplay implements Replayer {
   readonly #crls: CrlRows;
   readonly #issued: IssuedCertificate[] = [];
   #added = 0;
-  readonly #revoked: Parameters<Differences['add']>[] = [];
+  readonly #revoked: Parameters<StateDifferences['add']>[] = [];
   /** The last cRLNumber that was signed, by path. */
   readonly #numbers = new Map<string, number>();
 
@@ -51,13 +51,14 @@ export class CertificateReplay implements Replayer {
       // A revocation cannot be denied once it has begun, so apply it regardless of its outcome.
       this.#flush();
       const count = this.#certificates.revoke(revocation as Revocation);
-      if (count > 0) this.#revoked.push(['revocation', `of entry ${entry.leaf}`, placeOf(entry), count]);
+      if (count > 0)
+        this.#revoked.push(['revocation', `of entry ${entry.leaf}`, entryPosition(entry), count]);
     } else if (operation === 'sign-crl' && entry.output !== undefined) {
       this.#numbers.set(String(path), Number(number));
     }
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     this.#flush();
     if (this.#added > 0) differences.add('certificate', 'of sign-certificate', undefined, this.#added);
     for (const found of this.#revoked) differences.add(...found);

@@ -3,7 +3,7 @@
 import type { EntryValue } from '../../audit/entry/entry.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import type { Place } from './restrictions.ts';
+import type { EntryPosition } from './restrictions.ts';
 
 /** Singular and plural labels for each kind of restored item. */
 const DIFFERENCES = {
@@ -38,8 +38,8 @@ type NotRestoredKind = keyof typeof NOT_RESTORED;
 
 interface Group {
   count: number;
-  first: Place | undefined;
-  last: Place | undefined;
+  first: EntryPosition | undefined;
+  last: EntryPosition | undefined;
   readonly names: string[];
 }
 
@@ -48,12 +48,12 @@ const MAX_LISTED_NAMES = 20;
 const MAX_NAME = 256;
 
 /** The differences found between the state and the audit log at startup, and how they were handled. */
-export class Differences {
+export class StateDifferences {
   readonly #groups = new Map<DifferenceKind | NotRestoredKind, Group>();
   /** True if the state has seen more entries than the log contains. */
   isAheadOfLog = false;
   /** True if the entries that the state has seen differ from this log's. */
-  isOfOtherHistory = false;
+  hasDivergedFromLog = false;
   /** Some entries before this leaf index could not be replayed because the archive lacks them. */
   unreadBefore = 0;
   /** True if limits were recounted without pruned entries that the archive lacks. */
@@ -63,7 +63,7 @@ export class Differences {
   add(
     kind: DifferenceKind | NotRestoredKind,
     name: string,
-    place: Place | undefined,
+    place: EntryPosition | undefined,
     count: number = 1,
   ): void {
     let group = this.#groups.get(kind);
@@ -90,7 +90,7 @@ export class Differences {
       found.push(
         'the state has seen more entries than the log has: an older copy of the log was restored, or the log was accepted as it is',
       );
-    if (this.isOfOtherHistory)
+    if (this.hasDivergedFromLog)
       found.push(
         'the state has seen different entries than the log has: one of them was restored from a copy, and the log was replayed',
       );
@@ -159,5 +159,5 @@ export interface Replayer {
   /** Receives, in order, each entry that the state may not have seen. */
   look(entry: Entry): void;
   /** Writes the missing rows in the caller's transaction and adds them to `differences`. */
-  settle(differences: Differences): void;
+  settle(differences: StateDifferences): void;
 }

@@ -5,7 +5,7 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { FreezeRow, FreezeRows } from '../../state/tables/freeze-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
 import { Restrictions } from './restrictions.ts';
 
 export class FreezeReplay implements Replayer {
@@ -34,7 +34,7 @@ export class FreezeReplay implements Replayer {
     );
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     const there = new Map(this.#rows.all().map((row) => [`${row.kind} ${row.subject}`, row]));
     for (const { about, value, ...place } of this.#frozen.held()) {
       const stored = there.get(about);

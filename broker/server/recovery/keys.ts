@@ -6,8 +6,8 @@ import type { DestructionRows } from '../../state/tables/destruction-rows.ts';
 import type { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import type { KeyRows, KeySettingsRow } from '../../state/tables/key-rows.ts';
 import type { RotationRows } from '../../state/tables/rotation-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf, Restrictions, stageOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition, Restrictions, stageOf } from './restrictions.ts';
 
 /** Ordered from strictest to least strict. */
 const VERIFICATIONS: readonly string[] = ['always', 'sampled', 'never'];
@@ -35,12 +35,12 @@ const REVERSIBLE_STATES: readonly string[] = ['suspended', 'destroy-scheduled'];
  */
 export class KeySettingsReplay implements Replayer {
   readonly #rows: KeyRows;
-  readonly #last = new Map<string, Place & { readonly settings: KeySettingsRow }>();
+  readonly #last = new Map<string, EntryPosition & { readonly settings: KeySettingsRow }>();
   /**
    * Unfinished state changes, keyed by the leaf index of their first entry. An interrupted retirement is treated as
    * complete.
    */
-  readonly #begun = new Map<unknown, Place & Pick<KeySettingsRow, 'name' | 'version' | 'state'>>();
+  readonly #begun = new Map<unknown, EntryPosition & Pick<KeySettingsRow, 'name' | 'version' | 'state'>>();
 
   /** When each version was marked compromised, regardless of its later states. */
   readonly #compromised: (readonly [name: string, version: number, at: string])[] = [];
@@ -56,7 +56,7 @@ export class KeySettingsReplay implements Replayer {
     // A restriction that could not be stored ends without `settings`, so its first entry still counts.
     if ((stage === 'made' && durable !== 'no') || stage === 'not-made') this.#begun.delete(begun);
     else if (stage === 'begun' && typeof version === 'number') {
-      const change = { name: entry.key, version, ...placeOf(entry) };
+      const change = { name: entry.key, version, ...entryPosition(entry) };
       // The entry that begins `destroying` proves nothing, since a freeze or `keys resume` can still precede the
       // change. A per-token entry is written only after the change, so it counts regardless of that step's outcome.
       if (entry.operation === 'Admin.DestroyKeyVersion' && token !== undefined)
@@ -69,10 +69,10 @@ export class KeySettingsReplay implements Replayer {
     if (settings?.state.startsWith('compromised') === true)
       this.#compromised.push([settings.name, settings.version, entry.time]);
     if (settings !== undefined)
-      this.#last.set(`${settings.name}#${settings.version}`, { settings, ...placeOf(entry) });
+      this.#last.set(`${settings.name}#${settings.version}`, { settings, ...entryPosition(entry) });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const { name, version, state, leafIndex, time } of this.#begun.values()) {
       const id = `${name}#${version}`;
       const last = this.#last.get(id);
@@ -145,7 +145,7 @@ export class RotationReplay implements Replayer {
     if (operation === 'Admin.ResumeRotation') this.#stopped.allow(key, entry);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     const rows = new Map(this.#rows.all().map((row) => [row.key, row]));
     for (const { about, value, ...place } of this.#stopped.held()) {
       const row = rows.get(about);
@@ -167,7 +167,7 @@ export class DestructionReplay implements Replayer {
   readonly #keys: KeyRows;
   readonly #plans: DestructionRows;
   /** Keyed by the leaf index of the first entry. The state changed between that entry and `endedAt`. */
-  readonly #scheduled = new Map<unknown, Place & { readonly id: string; endedAt?: string }>();
+  readonly #scheduled = new Map<unknown, EntryPosition & { readonly id: string; endedAt?: string }>();
 
   constructor(keys: KeyRows, plans: DestructionRows) {
     this.#keys = keys;
@@ -180,13 +180,13 @@ export class DestructionReplay implements Replayer {
     if (kind !== 'method' || operation !== 'Admin.DestroyKeyVersion' || subject === 'lastmile') return;
     const stage = stageOf(entry);
     if (stage === 'begun')
-      this.#scheduled.set(leaf, { id: `${key}#${detail?.['version']}`, ...placeOf(entry) });
+      this.#scheduled.set(leaf, { id: `${key}#${detail?.['version']}`, ...entryPosition(entry) });
     const begun = this.#scheduled.get(detail?.['begun']);
     if (begun !== undefined) begun.endedAt = time;
     if (stage === 'not-made') this.#scheduled.delete(detail?.['begun']);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     const newest = new Map([...this.#scheduled.values()].map((scheduled) => [scheduled.id, scheduled]));
     if (newest.size === 0) return;
     const planned = new Set(this.#plans.all().map(({ key, version }) => `${key}#${version}`));
@@ -208,7 +208,7 @@ export class DestructionReplay implements Replayer {
  */
 const UNAUDITED_MARGIN = 65_536;
 
-interface EncryptionTally extends Place {
+interface EncryptionTally extends EntryPosition {
   readonly name: string;
   readonly version: number;
   readonly isSymmetric: boolean;
@@ -240,11 +240,11 @@ export class EncryptionReplay implements Replayer {
       version,
       isSymmetric: isSymmetric || algorithm === 'A256GCM',
       count: count + more,
-      ...placeOf(entry),
+      ...entryPosition(entry),
     });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const [id, { name, version, isSymmetric, count, ...place }] of this.#tallies) {
       if (!(this.#keys.isSymmetric(name, version) ?? isSymmetric)) continue;
       const row = this.#rows.count(name, version);

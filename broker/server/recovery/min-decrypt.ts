@@ -2,8 +2,8 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { MinDecryptRow, MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf, stageOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition, stageOf } from './restrictions.ts';
 
 export class MinDecryptReplay implements Replayer {
   readonly #rows: MinDecryptRows;
@@ -11,7 +11,7 @@ export class MinDecryptReplay implements Replayer {
    * The last completed change per key name, plus raises with an unknown outcome, keyed by the leaf index of their first
    * entry.
    */
-  readonly #held = new Map<unknown, MinDecryptRow & Place & { readonly isRaise: boolean }>();
+  readonly #held = new Map<unknown, MinDecryptRow & EntryPosition & { readonly isRaise: boolean }>();
 
   constructor(rows: MinDecryptRows) {
     this.#rows = rows;
@@ -21,7 +21,12 @@ export class MinDecryptReplay implements Replayer {
     const { kind, key, operation, detail, leaf } = entry;
     const version = detail?.['minDecryptVersion'];
     if (kind !== 'method' || key === undefined || typeof version !== 'number') return;
-    const change = { key, version, isRaise: operation === 'Admin.RaiseMinDecryptVersion', ...placeOf(entry) };
+    const change = {
+      key,
+      version,
+      isRaise: operation === 'Admin.RaiseMinDecryptVersion',
+      ...entryPosition(entry),
+    };
     const stage = stageOf(entry);
     if (stage === 'begun' && change.isRaise) this.#held.set(leaf, change);
     if (stage === 'made' || stage === 'not-made') this.#held.delete(detail?.['begun']);
@@ -31,7 +36,7 @@ export class MinDecryptReplay implements Replayer {
     this.#held.set(key, change);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const { key, version, isRaise, ...place } of this.#held.values()) {
       const stored = this.#rows.of(key);
       if (stored > version && !isRaise) differences.add('lifted', `min_decrypt_version of ${key}`, place);

@@ -2,15 +2,15 @@
  * Restores PIN holds and PIN changes from the audit log, so that a stale state does not send a token an outdated PIN.
  */
 
-import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
+import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import { PIN_STEPS, type PinRow, type PinRows } from '../../state/tables/pin-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition } from './restrictions.ts';
 
 export class PinReplay implements Replayer {
   readonly #rows: PinRows;
-  readonly #last = new Map<string, readonly [PinRow, Place]>();
+  readonly #last = new Map<string, readonly [PinRow, EntryPosition]>();
 
   constructor(rows: PinRows) {
     this.#rows = rows;
@@ -26,14 +26,14 @@ export class PinReplay implements Replayer {
       number,
       isHeld: held === true,
       step,
-      old: withoutArguments(String(old)),
-      next: withoutArguments(String(next)),
+      old: redactPinCommand(String(old)),
+      next: redactPinCommand(String(next)),
       written: String(written),
     } as const;
-    this.#last.set(serial, [row, placeOf(entry)]);
+    this.#last.set(serial, [row, entryPosition(entry)]);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const [row, place] of this.#last.values()) {
       const wasHeld = this.#rows.all().some(({ serial, isHeld }) => serial === row.serial && isHeld);
       if (!this.#rows.put({ ...row, isHeld: row.isHeld || wasHeld })) continue;

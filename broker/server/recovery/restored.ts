@@ -12,9 +12,9 @@ import type { LastmileConfig } from '../config/config.ts';
  * Marker file in the state directory while a restore runs. If the restore creates a log, the file contains its origin,
  * a newline and its path.
  */
-export const RESTORING = 'restoring';
+export const RESTORE_MARKER = 'restoring';
 /** Marker file in a backup's log directory. */
-export const OF_BACKUP = 'backup';
+export const BACKUP_LOG_MARKER = 'backup';
 /** A log created by a restore has this entry near its start. */
 export const RESTORE_ENTRY = { kind: 'log', operation: 'log.restore' } as const;
 const NAMED_KEYS = 5;
@@ -24,7 +24,7 @@ const NAMED_KEYS = 5;
  * @throws StateError if appending would fork the history of this origin
  */
 export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state'>, store: StateStore): void {
-  if (existsSync(join(config.state, RESTORING)))
+  if (existsSync(join(config.state, RESTORE_MARKER)))
     throw new StateError(
       `a restore into ${config.state} did not finish: run the same ${commandName('restore')} again`,
     );
@@ -38,7 +38,7 @@ export function requireWritableLog(config: Pick<LastmileConfig, 'audit' | 'state
 
 /** @throws StateError */
 export function requireOwnLog(directory: string): void {
-  if (existsSync(join(directory, OF_BACKUP)))
+  if (existsSync(join(directory, BACKUP_LOG_MARKER)))
     throw new StateError(
       `the log in ${directory} is from a backup, and continuing it would sign a second history: remove the copy, and see ${commandName('restore')}`,
     );
@@ -48,7 +48,7 @@ export function requireOwnLog(directory: string): void {
  * Makes the log inherit the totals of its predecessors.
  * @throws StateError if the state predates the restore that created this log
  */
-export async function goOnFromRestore(store: StateStore, audit: Sequencer): Promise<void> {
+export async function resumeAfterRestore(store: StateStore, audit: Sequencer): Promise<void> {
   const last = new RestoreRows(store).last();
   if (last !== undefined) audit.reader.inherit(JSON.parse(last.sums));
   if (last?.origin === audit.origin || audit.failure !== undefined) return;

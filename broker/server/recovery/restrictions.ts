@@ -19,23 +19,23 @@ export function stageOf({ decision, performed, detail }: Entry): ChangeStage | u
   return performed === 'yes' ? 'made' : 'unknown';
 }
 
-export interface Place {
+export interface EntryPosition {
   readonly leafIndex: number;
   /** RFC 3339. */
   readonly time: string;
 }
 
-export function placeOf({ leaf, time }: Entry): Place {
+export function entryPosition({ leaf, time }: Entry): EntryPosition {
   return { leafIndex: leaf, time };
 }
 
-interface ActiveRestriction<T> extends Place {
+interface ActiveRestriction<T> extends EntryPosition {
   readonly value: T;
 }
 
 interface Subject<T> {
   held: ActiveRestriction<T> | undefined;
-  lifted?: Place | undefined;
+  lifted?: EntryPosition | undefined;
   /** An unfinished change, with the restriction that applied before it. */
   tentative?: { readonly leafIndex: number; readonly before: ActiveRestriction<T> | undefined } | undefined;
 }
@@ -50,7 +50,7 @@ export class Restrictions<T> {
   /** Applies an entry that imposes a restriction. */
   forbid(about: string, value: T, entry: Entry): void {
     const subject = this.#of(about);
-    const place = placeOf(entry);
+    const place = entryPosition(entry);
     const stage = stageOf(entry);
     if (stage === undefined) return;
     if (stage === 'not-made') {
@@ -67,7 +67,7 @@ export class Restrictions<T> {
   /** Applies an entry that lifts a restriction. */
   allow(about: string, entry: Entry): void {
     if (stageOf(entry) !== 'made') return;
-    this.#subjects.set(about, { held: undefined, lifted: placeOf(entry) });
+    this.#subjects.set(about, { held: undefined, lifted: entryPosition(entry) });
   }
 
   /** Yields the active restrictions. */
@@ -76,7 +76,7 @@ export class Restrictions<T> {
   }
 
   /** Yields the subjects whose latest change lifted a restriction. */
-  *lifted(): Generator<Place & { readonly about: string }> {
+  *lifted(): Generator<EntryPosition & { readonly about: string }> {
     for (const [about, { held, lifted }] of this.#subjects)
       if (held === undefined && lifted !== undefined) yield { about, ...lifted };
   }

@@ -2,7 +2,7 @@
 
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { PlanRows } from '../../state/tables/plan-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
 import { Restrictions } from './restrictions.ts';
 
 export class PlanReplay implements Replayer {
@@ -25,7 +25,7 @@ export class PlanReplay implements Replayer {
     if (operation === 'Admin.CancelRotationPlan') this.#cancelled.forbid(plan, undefined, entry);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     const running = new Set(this.#rows.all().flatMap(({ id, isPaused }) => (isPaused ? [] : [id])));
     for (const { about, ...place } of this.#paused.held()) {
       if (!running.has(about)) continue;

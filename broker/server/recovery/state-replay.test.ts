@@ -12,7 +12,7 @@ import { runsOf } from '../../../test/fakes/property-runs.ts';
 import { encryptionsIn, freezesIn, ledgerIn } from '../../../test/fakes/stores.ts';
 import type { EntryDraft } from '../../audit/entry/entry.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
-import { TokenJournal } from '../../keys/tokens/token-journal.ts';
+import { TokenAuditor } from '../../keys/tokens/token-audit.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
 import { DestructionRows } from '../../state/tables/destruction-rows.ts';
@@ -24,8 +24,8 @@ import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
 import { PlanRows } from '../../state/tables/plan-rows.ts';
 import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
-import { Differences } from './differences.ts';
-import { replayEntry, replayState, StateMark } from './state-replay.ts';
+import { StateDifferences } from './differences.ts';
+import { replayEntry, replayState, StateProgressMark } from './state-replay.ts';
 
 const OPERATOR = 'spiffe://example.org/human/operator';
 const TENANT = 'spiffe://example.org/human/tess';
@@ -56,8 +56,8 @@ afterEach(async () => {
 function newMark(
   logSize = () => log.settledSize,
   alongside: () => () => void = () => () => undefined,
-): StateMark {
-  return new StateMark({ store, writes, logSize, logRoot: () => '', alongside });
+): StateProgressMark {
+  return new StateProgressMark({ store, writes, logSize, logRoot: () => '', alongside });
 }
 
 const markAt = (size: number): Promise<void> => newMark(() => size).mark();
@@ -70,7 +70,7 @@ async function copyState(): Promise<void> {
   store = new StateStore(file('state.db'));
 }
 
-async function putBackTheCopy(): Promise<Differences> {
+async function putBackTheCopy(): Promise<StateDifferences> {
   store.close();
   for (const suffix of ['', '-wal', '-shm']) rmSync(file(`state.db${suffix}`), { force: true });
   copyFileSync(file('copy.db'), file('state.db'));
@@ -78,8 +78,8 @@ async function putBackTheCopy(): Promise<Differences> {
   return await replay();
 }
 
-async function replay(): Promise<Differences> {
-  const differences = new Differences();
+async function replay(): Promise<StateDifferences> {
+  const differences = new StateDifferences();
   await replayState({ store, audit: log, differences, labels: new Map([['hsm-a', 'prod']]) });
   return differences;
 }
@@ -252,11 +252,11 @@ describe('A2: a state that is older than the log', () => {
 
   describe('of logins', () => {
     let clock: FakeClock;
-    let journal: TokenJournal;
+    let journal: TokenAuditor;
     const ledgerOf = (name = 'hsm-a') => journal.ledger(ledgerIn(store, writes), name);
     beforeEach(() => {
       clock = new FakeClock();
-      journal = new TokenJournal({
+      journal = new TokenAuditor({
         audit: log,
         clock,
         onFailure: (error) => {
@@ -750,7 +750,7 @@ describe('A2: a state that is older than the log', () => {
     const failure = { reason: 'AUDIT_INCONSISTENT' };
     const audit = { reader: log.reader, failure } as unknown as Sequencer;
     await expect(
-      replayState({ store, audit, differences: new Differences(), labels: new Map() }),
+      replayState({ store, audit, differences: new StateDifferences(), labels: new Map() }),
     ).rejects.toBe(failure);
   });
 

@@ -25,7 +25,7 @@ import { RotationRows } from '../../state/tables/rotation-rows.ts';
 import { KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
 import { BearerReplay } from './bearer-tokens.ts';
 import { CertificateReplay } from './certificates.ts';
-import type { Differences, Replayer } from './differences.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 import { DestructionReplay, EncryptionReplay, KeySettingsReplay, RotationReplay } from './keys.ts';
 import { MinDecryptReplay } from './min-decrypt.ts';
@@ -63,7 +63,7 @@ interface ReplayOptions {
   readonly store: StateStore;
   readonly audit: ReplayedLog;
   /** Collects the findings. Other modules add theirs too. */
-  readonly differences: Differences;
+  readonly differences: StateDifferences;
   /** The labels of the tokens in lastmile.yaml, keyed by token name. */
   readonly labels: ReadonlyMap<string, string>;
   /**
@@ -95,7 +95,7 @@ export async function replayState(options: ReplayOptions): Promise<void> {
   const seen = rows.progressRoot(PROGRESS);
   // If the histories differ, the fork point is unknown. Replay from the start so that no restriction is missed.
   const isOther = seen !== '' && seen !== (await reader.rootAt(progress));
-  differences.isOfOtherHistory = isOther;
+  differences.hasDivergedFromLog = isOther;
   const onGap = (end: number): void => {
     requireSeen(progress, end);
     differences.unreadBefore = end;
@@ -147,7 +147,7 @@ function ownReplayersOf(store: StateStore, labels: ReadonlyMap<string, string>):
 }
 
 /** Returns the audit entry that reports the differences, or undefined if there were none. */
-export function replayEntry(differences: Differences): EntryDraft | undefined {
+export function replayEntry(differences: StateDifferences): EntryDraft | undefined {
   if (differences.isEmpty) return undefined;
   return {
     kind: 'log',
@@ -176,7 +176,7 @@ interface StateMarkOptions {
 }
 
 /** Records in the state how much of the audit log it reflects, while the broker runs. */
-export class StateMark {
+export class StateProgressMark {
   readonly #options: StateMarkOptions;
   readonly #rows: LogRows;
   #marked: number | undefined;

@@ -1,11 +1,11 @@
 /** Restores token data from the audit log: drains, quarantines, logins, serials and replicas. */
 
-import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
+import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
 import type { Entry } from '../../audit/entry/entry-format.ts';
 import type { KeyRows } from '../../state/tables/key-rows.ts';
 import type { DeviceRow, KnownTokenRows, TokenRows } from '../../state/tables/token-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf, Restrictions, stageOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition, Restrictions, stageOf } from './restrictions.ts';
 
 /** Restores operator drains, and quarantines of tokens that returned wrong results. */
 export class TokenReplay implements Replayer {
@@ -44,7 +44,7 @@ export class TokenReplay implements Replayer {
     }
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     const drained = this.#rows.drains();
     for (const { about, ...place } of this.#drained.held()) {
       if (drained.has(about)) continue;
@@ -64,7 +64,7 @@ export class TokenReplay implements Replayer {
   }
 }
 
-interface Attempt extends Place {
+interface Attempt extends EntryPosition {
   readonly serial: string;
   readonly pin: string;
   readonly outcome: 'unfinished' | 'rejected' | 'clear';
@@ -93,17 +93,18 @@ export class LoginReplay implements Replayer {
     if (typeof token !== 'string') return;
     if (entry.operation === 'login-cleared') {
       for (const [about, last] of this.#last)
-        if (last.serial === token) this.#last.set(about, { ...last, outcome: 'clear', ...placeOf(entry) });
+        if (last.serial === token)
+          this.#last.set(about, { ...last, outcome: 'clear', ...entryPosition(entry) });
       return;
     }
     const outcome = OUTCOMES[entry.operation];
     if (outcome === undefined || typeof said !== 'string') return;
-    const pin = withoutArguments(said);
+    const pin = redactPinCommand(said);
     const number = typeof attempt === 'number' ? attempt : 0;
-    this.#last.set(`${token} ${pin}`, { serial: token, pin, outcome, number, ...placeOf(entry) });
+    this.#last.set(`${token} ${pin}`, { serial: token, pin, outcome, number, ...entryPosition(entry) });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const { serial, pin, outcome, number, ...place } of this.#last.values()) {
       if (outcome === 'clear') continue;
       const row = this.#rows.lastLogin(serial, pin);
@@ -122,7 +123,7 @@ export class KnownTokenReplay implements Replayer {
   readonly #rows: KnownTokenRows;
   /** Keyed by the token's name in lastmile.yaml. */
   readonly #labels: ReadonlyMap<string, string>;
-  readonly #last = new Map<string, Place & { readonly serial: string; readonly isKnown: boolean }>();
+  readonly #last = new Map<string, EntryPosition & { readonly serial: string; readonly isKnown: boolean }>();
 
   constructor(rows: KnownTokenRows, labels: ReadonlyMap<string, string>) {
     this.#rows = rows;
@@ -136,10 +137,10 @@ export class KnownTokenReplay implements Replayer {
     // Fall back to login entries for logs that have no `known` entries.
     const isKnown = operation === 'known';
     if (isKnown || this.#last.get(name)?.isKnown !== true)
-      this.#last.set(name, { serial: token, isKnown, ...placeOf(entry) });
+      this.#last.set(name, { serial: token, isKnown, ...entryPosition(entry) });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const [name, { serial, leafIndex, time }] of this.#last) {
       const label = this.#labels.get(name);
       if (label === undefined || this.#rows.knownSerial(name, label) === serial) continue;
@@ -155,7 +156,7 @@ export class KnownTokenReplay implements Replayer {
  */
 export class DeviceReplay implements Replayer {
   readonly #rows: KnownTokenRows;
-  readonly #last = new Map<string, Place & { readonly name: string; readonly device: DeviceRow }>();
+  readonly #last = new Map<string, EntryPosition & { readonly name: string; readonly device: DeviceRow }>();
 
   constructor(rows: KnownTokenRows) {
     this.#rows = rows;
@@ -166,10 +167,14 @@ export class DeviceReplay implements Replayer {
     const { name, token: serial, firmware, mode } = entry.detail ?? {};
     if (typeof name !== 'string' || typeof serial !== 'string') return;
     if (typeof firmware !== 'string' || typeof mode !== 'string') return;
-    this.#last.set(`${name}: ${serial}`, { name, device: { serial, firmware, mode }, ...placeOf(entry) });
+    this.#last.set(`${name}: ${serial}`, {
+      name,
+      device: { serial, firmware, mode },
+      ...entryPosition(entry),
+    });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const [about, { name, device, ...place }] of this.#last)
       if (this.#rows.putDevice(name, device)) differences.add('device', about, place);
   }
@@ -191,12 +196,12 @@ export class RestoredReplicaReplay implements Replayer {
     if (entry.operation === 'Admin.BindKeyVersion' && stageOf(entry) === 'made') this.#bound.push(entry);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const entry of this.#bound) {
       const { key = '', detail: { version, copyOf, serial } = {} } = entry;
       if (typeof version !== 'number' || typeof copyOf !== 'string' || typeof serial !== 'string') continue;
       if (this.#rows.addReplica(key, version, copyOf, serial))
-        differences.add('restored-replica', `${key}#${version} on ${serial}`, placeOf(entry));
+        differences.add('restored-replica', `${key}#${version} on ${serial}`, entryPosition(entry));
     }
   }
 }
@@ -205,7 +210,7 @@ export class RestoredReplicaReplay implements Replayer {
 export class ReplicaReplay implements Replayer {
   readonly #rows: KeyRows;
   /** The removed key versions, or `all`, keyed by serial number. */
-  readonly #gone = new Map<string, Place & { readonly keys: ReadonlySet<string> | 'all' }>();
+  readonly #gone = new Map<string, EntryPosition & { readonly keys: ReadonlySet<string> | 'all' }>();
 
   constructor(rows: KeyRows) {
     this.#rows = rows;
@@ -219,10 +224,10 @@ export class ReplicaReplay implements Replayer {
     // A truncated list means that most of the token's replicas were removed, so remove them all.
     const isCut = typeof count === 'number' && count > takenOff.length;
     const keys = isCut || before === 'all' ? 'all' : new Set([...(before ?? []), ...takenOff.map(String)]);
-    this.#gone.set(token, { keys, ...placeOf(entry) });
+    this.#gone.set(token, { keys, ...entryPosition(entry) });
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const [serial, { keys, leafIndex, time }] of this.#gone) {
       const taken = this.#rows.replicasOn(serial).filter((id) => keys === 'all' || keys.has(id));
       if (taken.length === 0) continue;

@@ -3,7 +3,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import { decodeCall } from '../../state/cluster/call.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
-import { Differences } from './differences.ts';
+import { StateDifferences } from './differences.ts';
 import { FREEZES_SENT, UnsentFreezeReplay } from './unsent-freezes.ts';
 
 const common = {
@@ -35,7 +35,7 @@ test('a lost state gets back the freezes that the journal never had, once, and n
     freeze('unsent', { sent: 'no' }),
     freeze('on no disk', { durable: 'no' }),
   ];
-  const found = [new Differences(), new Differences()];
+  const found = [new StateDifferences(), new StateDifferences()];
   for (const differences of found) {
     const replay = new UnsentFreezeReplay(store);
     for (const entry of entries) replay.look(entry);

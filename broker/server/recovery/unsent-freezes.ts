@@ -6,7 +6,7 @@ import { nameOfPort } from '../../state/cluster/ports.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { FreezeRows } from '../../state/tables/freeze-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
 import { FreezeReplay } from './freezes.ts';
 
 /**
@@ -42,7 +42,7 @@ export class UnsentFreezeReplay implements Replayer {
       this.#unsent.look(entry);
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     this.#unsent.settle(differences);
   }
 }

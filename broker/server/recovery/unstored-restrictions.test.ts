@@ -3,7 +3,7 @@ import type { Entry } from '../../audit/entry/entry-format.ts';
 import { decodeCall } from '../../state/cluster/call.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { StateStore } from '../../state/sqlite/database.ts';
-import { Differences } from './differences.ts';
+import { StateDifferences } from './differences.ts';
 import { UnstoredRestrictionReplay } from './unstored-restrictions.ts';
 
 test('the outbox gets the restrictions that were never stored, and none that was stored or resumed', () => {
@@ -19,7 +19,7 @@ test('the outbox gets the restrictions that were never stored, and none that was
     ['RevokeCertificates', { revocation, durable: 'no' }],
   ])
     replay.look({ ...common, operation: `Admin.${method}`, detail } as Entry);
-  replay.settle(new Differences());
+  replay.settle(new StateDifferences());
   expect(new Replica(store).unsent().map(decodeCall)).toMatchObject([
     { method: 'restrict', parameters: ['k', 1, 'compromised', 'then'] },
     { method: 'revoke', parameters: [revocation] },

@@ -6,13 +6,13 @@ import { Replica } from '../../state/cluster/replica.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { CertificateRows, type Revocation } from '../../state/tables/certificate-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
-import type { Differences, Replayer } from './differences.ts';
-import { type Place, placeOf, stageOf } from './restrictions.ts';
+import type { Replayer, StateDifferences } from './differences.ts';
+import { type EntryPosition, entryPosition, stageOf } from './restrictions.ts';
 
 /** Both calls are idempotent and only restrict, so resending one that the journal already has is safe. */
 export class UnstoredRestrictionReplay implements Replayer {
   readonly #store: StateStore;
-  #found: { kind: 'key-settings' | 'revocation'; about: string; call: Call; place: Place }[] = [];
+  #found: { kind: 'key-settings' | 'revocation'; about: string; call: Call; place: EntryPosition }[] = [];
 
   constructor(store: StateStore) {
     this.#store = store;
@@ -21,7 +21,7 @@ export class UnstoredRestrictionReplay implements Replayer {
   look(entry: Entry): void {
     if (entry.kind !== 'method' || stageOf(entry) !== 'made') return;
     const { key = '', operation, time, leaf, detail: { durable, version, state, revocation } = {} } = entry;
-    const [about, place] = [`${key}#${version}`, placeOf(entry)];
+    const [about, place] = [`${key}#${version}`, entryPosition(entry)];
     // A resumption succeeds only once the earlier restrictions are stored.
     if (operation === 'Admin.ResumeKeyVersion')
       this.#found = this.#found.filter((one) => one.about !== about);
@@ -35,7 +35,7 @@ export class UnstoredRestrictionReplay implements Replayer {
     }
   }
 
-  settle(differences: Differences): void {
+  settle(differences: StateDifferences): void {
     for (const { kind, about, call, place } of this.#found) {
       new Replica(this.#store).keepUnsent(encodeCall(call));
       differences.add(kind, about, place);

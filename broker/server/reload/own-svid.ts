@@ -1,22 +1,22 @@
 /** Tracks the broker's X.509-SVID from the Workload API, and validates each update like a replaced certificate file. */
 
-import type { AgentAnswers } from '../../identity/bundles/workload-api/parent/agent-answers.ts';
+import type { AgentCache } from '../../identity/bundles/workload-api/parent/agent-cache.ts';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
-import { successor } from './successors.ts';
-import { NotTaken } from './taken-files.ts';
+import { NotTaken } from './reloadable-file-set.ts';
+import { readReplacementCertificate } from './replacement-certificate.ts';
 
 export class OwnSvid {
   value: ServerCertificate;
   /** The reason why the agent's latest SVID was rejected, or empty if it is `value`. */
   refusal = '';
-  readonly #answers: Pick<AgentAnswers, 'svid'>;
+  readonly #answers: Pick<AgentCache, 'svid'>;
 
   /**
    * @param before the certificate that the broker currently presents
    * @throws NotTaken
    */
   constructor(
-    answers: Pick<AgentAnswers, 'svid'>,
+    answers: Pick<AgentCache, 'svid'>,
     trustDomain: string,
     before: ServerCertificate | undefined,
     now: number,
@@ -48,7 +48,7 @@ export class OwnSvid {
   #read(before: ServerCertificate | undefined, now: number): ServerCertificate {
     const { certificate = '', key = '' } = this.#answers.svid ?? {};
     try {
-      return successor(certificate, key, before, now);
+      return readReplacementCertificate(certificate, key, before, now);
     } catch (cause) {
       if (!(cause instanceof NotTaken)) throw cause;
       throw new NotTaken(`workload_api: ${cause.message}`, { cause });

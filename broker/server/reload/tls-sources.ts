@@ -4,8 +4,8 @@ import { isDeepStrictEqual } from 'node:util';
 import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { OwnSvid } from './own-svid.ts';
-import { successor } from './successors.ts';
-import { readFiles, TakenFiles } from './taken-files.ts';
+import { ReloadableFileSet, readFiles } from './reloadable-file-set.ts';
+import { readReplacementCertificate } from './replacement-certificate.ts';
 import { type TrustContext, TrustSources } from './trust-sources.ts';
 
 export interface TlsSources {
@@ -13,10 +13,10 @@ export interface TlsSources {
   readonly isOffline: boolean;
   readonly trust: TrustSources;
   /** The broker's certificate files. Undefined if the Workload API supplies `svid` instead. */
-  readonly broker: TakenFiles<ServerCertificate> | undefined;
+  readonly broker: ReloadableFileSet<ServerCertificate> | undefined;
   readonly svid: OwnSvid | undefined;
-  readonly pages: TakenFiles<ServerCertificate> | undefined;
-  readonly publication: TakenFiles<ServerCertificate> | undefined;
+  readonly pages: ReloadableFileSet<ServerCertificate> | undefined;
+  readonly publication: ReloadableFileSet<ServerCertificate> | undefined;
 }
 
 /**
@@ -38,8 +38,16 @@ export async function openTlsSources(
     if (isDeepStrictEqual(places, known?.places)) return known;
     // Only the broker's own certificate must keep its SPIFFE ID. Browsers and verifiers check a DNS name.
     const read = ([chain = '', pkcs8 = '']: readonly string[], old = first) =>
-      successor(chain, pkcs8, group === 'broker' ? old : old && { ...old, uri: undefined }, context.now());
-    return new TakenFiles<ServerCertificate>({ places, judging: config, read }, await readFiles(places));
+      readReplacementCertificate(
+        chain,
+        pkcs8,
+        group === 'broker' ? old : old && { ...old, uri: undefined },
+        context.now(),
+      );
+    return new ReloadableFileSet<ServerCertificate>(
+      { places, judging: config, read },
+      await readFiles(places),
+    );
   };
   const files = {
     broker: await pair('broker', before?.broker, presented),

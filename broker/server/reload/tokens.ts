@@ -7,10 +7,10 @@ import { missingFilesOf } from '../../common/config/file-checks.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn, type TokenKeys } from '../../keys/token-keys.ts';
 import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
-import { type LossSources, strandedWithout } from '../../keys/tokens/loss-of-token.ts';
+import { type LossSources, strandedWithout } from '../../keys/tokens/token-loss-impact.ts';
 import type { TokenPool } from '../../keys/tokens/token-pool.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import type { ConfigPart } from '../config/config-part.ts';
+import type { ReloadableComponent } from '../config/reloadable.ts';
 
 export interface TokenSources extends Pick<LossSources, 'catalog' | 'freezes'> {
   readonly tokens: ConfiguredTokens;
@@ -20,7 +20,7 @@ export interface TokenSources extends Pick<LossSources, 'catalog' | 'freezes'> {
 
 const MAX_LISTED = 8;
 
-export function tokenChanges(sources: TokenSources): ConfigPart {
+export function tokenChanges(sources: TokenSources): ReloadableComponent {
   const { tokens, keys, pool } = sources;
   const leaving = (next: LastmileConfig) =>
     tokens.all.filter(({ name }) => !next.tokens.some((one) => one.name === name));
@@ -42,7 +42,7 @@ export function tokenChanges(sources: TokenSources): ConfigPart {
 
   return {
     objections: async (next) => objections(next),
-    lapses: (current) =>
+    revertedSettings: (current) =>
       current.tokens
         .filter(differs)
         .map(({ name }) => `token ${name} runs with settings that differ from the file`),
@@ -102,7 +102,7 @@ async function reconfigureServing(
       await tokens
         .reconfigure(config.name, tokens.workers.withAcceptedPin(config))
         .catch((error: unknown) => {
-          // The token has already audited the failure, and `lapses` reports it.
+          // The token has already audited the failure, and `revertedSettings` reports it.
           if (!(error instanceof Failure)) throw error;
         });
   };

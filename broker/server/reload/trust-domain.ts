@@ -7,6 +7,7 @@ import type { Judging } from '../../common/config/file-checks.ts';
 import type { FileContent } from '../../common/fs/file-content.ts';
 import type { PemPurpose } from '../../common/text/pem.ts';
 import { BundleEndpoint } from '../../identity/bundles/bundle-endpoint.ts';
+import { checkSequence, summaryOf } from '../../identity/bundles/bundle-rollback.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
 import {
   checkSize,
@@ -14,11 +15,10 @@ import {
   readBundleFile,
   type SpiffeBundle,
 } from '../../identity/bundles/spiffe-bundle.ts';
-import { checkSequence, summaryOf } from '../../identity/bundles/succession.ts';
 import { trustBundleFromPem } from '../../identity/x509/trust-bundle.ts';
 import type { TrustDomainConfig } from '../config/trust-domains.ts';
-import { asNotTaken } from './successors.ts';
-import { NotTaken, TakenFiles } from './taken-files.ts';
+import { NotTaken, ReloadableFileSet } from './reloadable-file-set.ts';
+import { asNotTaken } from './replacement-certificate.ts';
 
 interface Context {
   readonly judging: Judging;
@@ -31,8 +31,8 @@ interface Context {
 
 export class TrustDomain {
   readonly config: TrustDomainConfig;
-  readonly file: TakenFiles<SpiffeBundle> | undefined;
-  readonly ca: TakenFiles<SpiffeBundle> | undefined;
+  readonly file: ReloadableFileSet<SpiffeBundle> | undefined;
+  readonly ca: ReloadableFileSet<SpiffeBundle> | undefined;
   endpoint: BundleEndpoint | undefined;
   /**
    * Looks up any trust domain's current bundle, because an `https_spiffe` server may belong to another one.
@@ -55,7 +55,7 @@ export class TrustDomain {
     this.#context = context;
     const taken = (place: TrustDomainConfig['file'], purpose: PemPurpose, first?: SpiffeBundle) =>
       place &&
-      new TakenFiles<SpiffeBundle>(
+      new ReloadableFileSet<SpiffeBundle>(
         {
           places: [{ ...place, kind: 'trust-bundle', yaml: [] }],
           judging: context.judging,

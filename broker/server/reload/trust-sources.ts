@@ -6,13 +6,13 @@ import { readdir, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Log } from '../../common/telemetry/log.ts';
+import { authoritiesOf } from '../../identity/bundles/bundle-rollback.ts';
 import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
 import { emptyBundle, type SpiffeBundle } from '../../identity/bundles/spiffe-bundle.ts';
-import { authoritiesOf } from '../../identity/bundles/succession.ts';
-import { Agent } from '../../identity/bundles/workload-api/parent/agent.ts';
+import { WorkloadApiWatcher } from '../../identity/bundles/workload-api/parent/agent.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
-import { NotTaken, readFiles } from './taken-files.ts';
+import { NotTaken, readFiles } from './reloadable-file-set.ts';
 import { TrustDomain } from './trust-domain.ts';
 
 export interface TrustContext {
@@ -29,10 +29,14 @@ const AGENT_MS = { start: 30_000, reload: 8_000 };
 export class TrustSources {
   /** The broker's own trust domain comes first. */
   readonly domains: readonly TrustDomain[];
-  readonly agent: Agent | undefined;
+  readonly agent: WorkloadApiWatcher | undefined;
   readonly #directory: string;
 
-  private constructor(domains: readonly TrustDomain[], agent: Agent | undefined, directory: string) {
+  private constructor(
+    domains: readonly TrustDomain[],
+    agent: WorkloadApiWatcher | undefined,
+    directory: string,
+  ) {
     [this.domains, this.agent, this.#directory] = [domains, agent, directory];
   }
 
@@ -66,7 +70,7 @@ export class TrustSources {
     };
     const agent = isDeepStrictEqual(subscription, before?.agent?.subscription)
       ? before?.agent
-      : new Agent(subscription, {
+      : new WorkloadApiWatcher(subscription, {
           ...context,
           user: configuredUsers(isolation).workloadApi,
           before: before?.agent,

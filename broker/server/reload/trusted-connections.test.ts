@@ -23,18 +23,18 @@ describe('F4: connections when the trust bundle changes', () => {
       connections.opened(2, { chain: (await intermediate.issue({ spiffeId: ID })).chain, peer: '2' }),
     ];
     const stays = await seen(two, 3);
-    expect(connections.judgeAgain()).toEqual([]);
+    expect(connections.revalidateAll()).toEqual([]);
     const authority = gone[0]!.identity.credential.authority!;
-    expect(connections.restingOn(authority)).toBe(2);
+    expect(connections.countDependingOn(authority)).toBe(2);
 
     bundle = trustBundleFromPem('example.org', two.rootPem);
-    expect(connections.judgeAgain()).toEqual([1, 2]);
+    expect(connections.revalidateAll()).toEqual([1, 2]);
     expect(gone.map(({ isDistrusted }) => isDistrusted)).toEqual([true, true]);
     expect(stays.isDistrusted).toBeUndefined();
-    expect(connections.restingOn(authority)).toBe(0);
+    expect(connections.countDependingOn(authority)).toBe(0);
     connections.closed(1);
     // What a gateway does not close stays distrusted.
-    expect(connections.judgeAgain()).toEqual([2]);
+    expect(connections.revalidateAll()).toEqual([2]);
     await expect(seen(one, 4)).rejects.toMatchObject({ reason: 'SVID_UNTRUSTED' });
   });
 
@@ -45,7 +45,7 @@ describe('F4: connections when the trust bundle changes', () => {
     const caller = connections.opened(1, { chain, peer: '' });
     const another = await createTestPki({ trustDomain: 'example.org', subject: 'CN=one' });
     bundle = trustBundleFromPem('example.org', another.rootPem);
-    expect(connections.judgeAgain()).toEqual([1]);
+    expect(connections.revalidateAll()).toEqual([1]);
     expect(caller.isDistrusted).toBe(true);
   });
 
@@ -57,8 +57,8 @@ describe('F4: connections when the trust bundle changes', () => {
     const caller = connections.opened(1, { chain, peer: '' });
     const { authority = '' } = caller.identity.credential;
     bundle = trustBundleFromPem('example.org', intermediate.certificatePem);
-    expect(connections.judgeAgain()).toEqual([]);
-    expect(connections.restingOn(authority)).toBe(0);
+    expect(connections.revalidateAll()).toEqual([]);
+    expect(connections.countDependingOn(authority)).toBe(0);
     expect(caller.isDistrusted).toBeUndefined();
   });
 });

@@ -44,7 +44,7 @@ export class TrustedConnections {
    *
    * @returns the connections to close
    */
-  judgeAgain(): readonly number[] {
+  revalidateAll(): readonly number[] {
     const bundle = this.#bundle();
     const now = this.#now();
     const distrusted: number[] = [];
@@ -67,7 +67,7 @@ export class TrustedConnections {
   }
 
   /** Counts the connections that depend on an authority, given the hex SHA-256 of its DER. */
-  restingOn(authority: string): number {
+  countDependingOn(authority: string): number {
     let count = 0;
     for (const { caller } of this.#open.values())
       if (caller.identity.credential.authority === authority && caller.isDistrusted !== true) count += 1;

@@ -87,7 +87,7 @@ export class ClusterStatus implements Disposable {
       found.push(
         `replicated state cannot be changed, and limits, guards and approvals cannot be used: ${obstacle}`,
       );
-    if (ageMs > graceMs) found.push(beyondGrace(freshness));
+    if (ageMs > graceMs) found.push(graceExceededMessage(freshness));
     else if (ageMs >= STALE_REPLICA_MS)
       found.push(
         `the local replica is ${roughly(ageMs)} old: restrictions added at other brokers since then are not enforced here; rules with a shorter \`freshness\` allow nothing, and rules without limits, guards or approvals keep working for ${roughly(graceMs - ageMs)}`,
@@ -127,7 +127,7 @@ export class ClusterStatus implements Disposable {
  * Returns the reason why a stale replica stops key use. The text must not vary during an outage, because callers
  * forward it whenever it changes.
  */
-export function beyondGrace(freshness: Pick<Freshness, 'graceMs'>): string {
+export function graceExceededMessage(freshness: Pick<Freshness, 'graceMs'>): string {
   return `the local replica of the cluster's state is older than cluster.grace (${formatDuration(freshness.graceMs())})`;
 }
 

@@ -1,17 +1,17 @@
 /** Builds status warnings for key rotations that are blocked or waiting for clients. */
 
 import { lastmile } from '../../common/command-hint.ts';
-import type { Rotations } from '../../keys/rotation/rotations.ts';
+import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 
 const MAX_LISTED = 3;
 
 export function rotationWarnings(
-  rotations: Pick<Rotations, 'list' | 'consumersAwaitedBy'>,
+  rotations: Pick<Rotations, 'list' | 'blockingConsumers'>,
 ): readonly string[] {
   // Blocked rotations first.
   const all = rotations.list().toSorted((a, b) => Number(b.problem !== '') - Number(a.problem !== ''));
   const waiting = all.flatMap((rotation) => {
-    const why = rotation.problem || rotations.consumersAwaitedBy(rotation);
+    const why = rotation.problem || rotations.blockingConsumers(rotation);
     return why === '' ? [] : [`the rotation of ${rotation.key} waits: ${why}`];
   });
   const more = waiting.length - MAX_LISTED;

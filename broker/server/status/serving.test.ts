@@ -1,12 +1,12 @@
 import { describe, expect, test } from 'vitest';
 import { TOKEN_STATES, type TokenState } from '../../../hsm-adapters/adapter.ts';
-import { obstaclesToServing } from './serving.ts';
+import { notServingReasons } from './serving.ts';
 
 const judge = (
   states: readonly TokenState[],
   more: { frozen?: string; audit?: string; isClosing?: true } = {},
 ) =>
-  obstaclesToServing({
+  notServingReasons({
     isClosing: more.isClosing ?? false,
     auditFailure: more.audit,
     tokens: states.map((state, at) => ({ name: 'ab'[at] ?? '', state })),

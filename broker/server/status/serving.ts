@@ -5,7 +5,7 @@
 
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 
-export const ENDING = 'the broker is shutting down';
+export const SHUTTING_DOWN = 'the broker is shutting down';
 
 interface ServingSources {
   readonly isClosing: boolean;
@@ -20,10 +20,10 @@ interface ServingSources {
 }
 
 /** Returns the reasons why keys cannot be used, as messages for operators. Empty while the broker serves. */
-export function obstaclesToServing(sources: ServingSources): readonly string[] {
+export function notServingReasons(sources: ServingSources): readonly string[] {
   const { isClosing, auditFailure, tokens, isTokenFrozen } = sources;
   const found: string[] = [];
-  if (isClosing) found.push(ENDING);
+  if (isClosing) found.push(SHUTTING_DOWN);
   if (auditFailure !== undefined) found.push(`the log cannot be written: ${auditFailure}`);
   found.push(...(sources.overdueSinks ?? []));
   if (sources.staleView !== undefined) found.push(sources.staleView);

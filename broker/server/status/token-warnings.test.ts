@@ -1,7 +1,7 @@
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
 import { replicasOf } from '../../keys/replicas.ts';
-import { shortages, tokenWarnings } from './token-warnings.ts';
+import { countReplicaShortages, tokenWarnings } from './token-warnings.ts';
 
 let fixture: KeyUseFixture;
 beforeEach(() => {
@@ -20,7 +20,7 @@ describe('L2: absence does not look like health', () => {
     await fixture.create('app/k', 'ES256');
     expect(warnings()).toBe('');
     expect(states('app/k')).toEqual(['one live', 'two live']);
-    expect(shortages(fixture)).toEqual({ unusable: 0, short: 0 });
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 0 });
   });
 
   it('L2: of a token that is another now, and of the keys that have lost a replica, by name', async () => {
@@ -33,7 +33,7 @@ describe('L2: absence does not look like health', () => {
     expect(warnings()).toMatch(
       /token two is blocked: .*serial-new; keys that are missing a replica: app\/both#1, app\/there#1/,
     );
-    expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: 1, short: 2 });
 
     await two!.accept('serial-new');
     await fixture.keys.settled();
@@ -51,7 +51,7 @@ describe('L2: absence does not look like health', () => {
     expect(warnings()).toContain(
       'no configured token has serial serial-two, which held replicas of: app/there#1;',
     );
-    expect(shortages(fixture)).toEqual({ unusable: 1, short: 2 });
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: 1, short: 2 });
   });
 
   it('L2: of all tokens replaced at once', async () => {
@@ -84,7 +84,7 @@ describe('L2: absence does not look like health', () => {
     await fixture.keys.settled();
     expect(states('app/k')).toEqual(['one live', 'two unusable']);
     expect(warnings()).toContain('token two cannot use: app/k#1; `lastmile tokens status two` says why');
-    expect(shortages(fixture)).toEqual({ unusable: 0, short: 1 });
+    expect(countReplicaShortages(fixture)).toEqual({ unusable: 0, short: 1 });
   });
 
   it('L2: what has no room is counted', async () => {

@@ -6,7 +6,7 @@
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import type { KeyCatalog, KeyVersion } from '../../keys/key-catalog.ts';
-import { isGivenUp } from '../../keys/key-state.ts';
+import { isDestroyedOrDestroying } from '../../keys/key-state.ts';
 import { type Replica, replicasOf } from '../../keys/replicas.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 
@@ -25,7 +25,7 @@ interface VersionReplicas {
 export function tokenWarnings({ tokens, catalog, keys }: Sources): readonly string[] {
   const holdings = catalog
     .all()
-    .filter(({ state }) => !isGivenUp(state))
+    .filter(({ state }) => !isDestroyedOrDestroying(state))
     .map((version): VersionReplicas => ({ version, replicas: replicasOf(version, keys) }));
   return [
     ...unusableKeyWarnings(holdings),
@@ -45,7 +45,9 @@ export function residencyWarnings(
 ): readonly string[] {
   const pinned = catalog
     .all()
-    .filter(({ name, state }) => keys.regions.residencyOf(name) !== undefined && !isGivenUp(state));
+    .filter(
+      ({ name, state }) => keys.regions.residencyOf(name) !== undefined && !isDestroyedOrDestroying(state),
+    );
   return keys.tokens.flatMap((token) => {
     const [first, ...more] = pinned.filter(
       ({ name, objects }) =>
@@ -58,14 +60,14 @@ export function residencyWarnings(
 }
 
 /** Counts the key versions with no usable replica, and those with fewer usable replicas than they were created with. */
-export function shortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
+export function countReplicaShortages({ catalog, keys }: Omit<Sources, 'tokens'>): {
   readonly unusable: number;
   readonly short: number;
 } {
   let unusable = 0;
   let short = 0;
   for (const version of catalog.all()) {
-    if (isGivenUp(version.state)) continue;
+    if (isDestroyedOrDestroying(version.state)) continue;
     const live = replicasOf(version, keys).filter(({ state }) => state === 'live').length;
     if (live === 0) unusable += 1;
     if (live < version.madeWith) short += 1;

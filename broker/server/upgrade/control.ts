@@ -23,7 +23,7 @@ interface ControlOptions {
   readonly log: Log;
 }
 
-export class Control implements BrokerControl {
+export class UpgradeControl implements BrokerControl {
   readonly #options: ControlOptions;
   #requested = Promise.withResolvers<Upgrade>();
   #last:
@@ -81,7 +81,7 @@ export class Control implements BrokerControl {
    * Marks this broker as the new broker of `upgrade`.
    * @param noWayBack the reason why a rollback is impossible, or empty if it is possible
    */
-  cameBy(upgrade: Upgrade, noWayBack: string): void {
+  markAsNewBroker(upgrade: Upgrade, noWayBack: string): void {
     this.#last = { upgrade, state: 'running', problem: '' };
     this.#previous = noWayBack === '' ? upgrade.previous : '';
     this.#noWayBack = noWayBack;

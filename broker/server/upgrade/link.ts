@@ -1,8 +1,8 @@
 /** Connects a broker to the supervisor, and through it to the other broker in an upgrade. */
 
-import type { FromKeeper, PeerMessages, ToKeeper } from './messages.ts';
+import type { FromSupervisor, PeerMessages, ToSupervisor } from './messages.ts';
 
-type Post = (message: ToKeeper) => void;
+type Post = (message: ToSupervisor) => void;
 
 /** The other broker in an upgrade. */
 export class Peer {
@@ -51,7 +51,7 @@ export class Peer {
     return this.gone;
   }
 
-  receive(message: FromKeeper): void {
+  receive(message: FromSupervisor): void {
     if (message.type === 'peer') {
       this.#listeners.get(message.name)?.(message.body as never);
       this.#slot(message.name).resolve(message.body);
@@ -69,7 +69,7 @@ export class Peer {
   }
 }
 
-export class Link {
+export class SupervisorLink {
   readonly post: Post;
   /** Initially the previous broker, if there is one. */
   peer: Peer;
@@ -93,7 +93,7 @@ export class Link {
     return this.peer;
   }
 
-  receive(message: FromKeeper): void {
+  receive(message: FromSupervisor): void {
     if (message.type === 'stop') {
       this.isStopped = true;
       this.#stopped.resolve(undefined);

@@ -19,11 +19,11 @@
 
 import { channel } from 'node:diagnostics_channel';
 import type { Log } from '../../common/telemetry/log.ts';
-import type { HandedCredentials } from '../../identity/credential/credentials.ts';
-import type { HandedLooks } from '../../keys/consumers/looks.ts';
+import type { CredentialHandover } from '../../identity/credential/credentials.ts';
+import type { HandedOverFetches } from '../../keys/consumers/key-fetches.ts';
 import type { AuthenticationSettings } from '../config/governed-settings.ts';
 import type { NamedDescriptor } from '../process/sockets.ts';
-import type { IssuersInForce } from '../reload/issuers-in-force.ts';
+import type { IssuerReloader } from '../reload/issuer-reloader.ts';
 
 export interface Upgrade {
   readonly id: string;
@@ -45,7 +45,7 @@ export interface Offer extends Upgrade {
   /** Not sent by earlier versions, which allow a reload to change these settings anyway. */
   readonly authentication?: AuthenticationSettings;
   /** Not sent by earlier versions. */
-  readonly issuerKeys?: IssuersInForce['held'];
+  readonly issuerKeys?: IssuerReloader['held'];
   /**
    * The format of the audit log's index. Not sent by earlier versions, which also wrote no snapshots of chain heads.
    */
@@ -67,11 +67,11 @@ export interface PeerMessages {
   readonly accept: object;
   readonly holding: object;
   /** Earlier versions omit `credentials`, in which case workloads attest again. */
-  readonly released: { readonly logSize: number; readonly credentials?: HandedCredentials };
+  readonly released: { readonly logSize: number; readonly credentials?: CredentialHandover };
   readonly serving: object;
   readonly unpublished: object;
   /** Records which key versions each client has fetched. Sent after `serving` because it can be large. */
-  readonly consumers: { readonly looks: readonly HandedLooks[] };
+  readonly consumers: { readonly looks: readonly HandedOverFetches[] };
   readonly failed: { readonly why: string };
   readonly call: { readonly id: number; readonly method: string; readonly parameters: readonly unknown[] };
   readonly answer: { readonly id: number; readonly value?: unknown; readonly error?: string };
@@ -83,7 +83,7 @@ interface ForPeer {
   readonly body: object;
 }
 
-export type ToKeeper =
+export type ToSupervisor =
   | ForPeer
   | { readonly type: 'start-peer'; readonly program: string }
   /** Asks the peer to stop, and kills it after `graceMs`. */
@@ -97,7 +97,7 @@ export type ToKeeper =
   | { readonly type: 'stop-limit'; readonly stopLimitMs: number }
   | { readonly type: 'stop' };
 
-export type FromKeeper =
+export type FromSupervisor =
   | ForPeer
   | { readonly type: 'peer-gone'; readonly how: string }
   | { readonly type: 'stop' }
@@ -131,7 +131,7 @@ export const STEPS = {
 
 const steps = channel('lastmile:upgrade');
 
-export function reached(step: keyof typeof STEPS, log: Log): void {
+export function reportUpgradeStep(step: keyof typeof STEPS, log: Log): void {
   log('info', `upgrade: ${step}`, { broker: STEPS[step] });
   steps.publish(step);
 }

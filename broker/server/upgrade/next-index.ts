@@ -8,7 +8,7 @@ import { join } from 'node:path';
 import { HeadsHistory } from '../../audit/heads/heads-history.ts';
 import { INDEX_FORMAT } from '../../audit/query/index/block-store.ts';
 import { LogIndex } from '../../audit/reader/log-index.ts';
-import { catchUp, type Recovered } from '../../audit/recovery.ts';
+import { catchUpIndex, type Recovered } from '../../audit/recovery.ts';
 import { SNAPSHOTS } from '../../audit/tlog/heads/snapshot.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import type { Offer } from './messages.ts';
@@ -47,7 +47,7 @@ export class NextIndex implements AsyncDisposable {
     this.#isBegun = true;
     const index = new LogIndex(this.#path, fail);
     try {
-      await catchUp(index, recovered, this.#storage);
+      await catchUpIndex(index, recovered, this.#storage);
     } finally {
       index.close();
     }

@@ -3,7 +3,7 @@
  * holds the lock, so the old broker writes for it until the handover.
  */
 
-import type { LoginLedger } from '../../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
@@ -33,7 +33,7 @@ async function perform(writer: Writer, { method, parameters }: Call): Promise<un
  * Performs the new broker's calls in the old broker.
  * @returns a function that waits until all calls received so far are answered
  */
-export function writeFor(peer: Peer, writer: Writer, onCall: () => void): () => Promise<void> {
+export function serveRelayedCalls(peer: Peer, writer: Writer, onCall: () => void): () => Promise<void> {
   let answered: Promise<void> = Promise.resolve();
   peer.on('call', (call) => {
     onCall();
@@ -98,7 +98,7 @@ export class Relay {
       recordNoOutcome: relayed('recordNoOutcome'),
       lookup: async (serial, pin) => {
         const last = await relayed<Awaited<ReturnType<LoginLedger['lookup']>>>('lookup')(serial, pin);
-        // Earlier versions identify a PIN command differently (`withoutArguments`). The local copy has the migrated
+        // Earlier versions identify a PIN command differently (`redactPinCommand`). The local copy has the migrated
         // rows, so check it too.
         return last === 'clear' && pin.startsWith('command:') ? await own.lookup(serial, pin) : last;
       },

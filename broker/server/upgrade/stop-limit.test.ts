@@ -3,7 +3,7 @@ import { expect, it, onTestFinished, vi } from 'vitest';
 import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
 import { parseConfig } from '../config/config.ts';
 import { stopLimitOf } from '../serving.ts';
-import { Keeper } from './keeper.ts';
+import { BrokerSupervisor } from './supervisor.ts';
 
 it('systemd waits longer than the broker does with the largest hang_limit', () => {
   const configWith = (limit: string) => {
@@ -21,7 +21,7 @@ it('the keeper waits for a raised hang_limit, and for calls that began before it
   const exit = vi.spyOn(process, 'exit').mockReturnValue(undefined as never);
   onTestFinished(() => void vi.useRealTimers().restoreAllMocks());
   const paths = { configPath: '', installed: '', program: '' };
-  const keeper = new Keeper({ ...paths, sockets: new Map(), notify: vi.fn(), log: vi.fn() });
+  const keeper = new BrokerSupervisor({ ...paths, sockets: new Map(), notify: vi.fn(), log: vi.fn() });
   keeper.link.post({ type: 'settled', stopLimitMs: 40_000 });
   for (const stopLimitMs of [90_000, 50_000]) keeper.link.post({ type: 'stop-limit', stopLimitMs });
   keeper.stop();

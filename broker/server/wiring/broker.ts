@@ -16,10 +16,10 @@ import { KeyConsumers } from '../../keys/consumers/key-consumers.ts';
 import { Destructions } from '../../keys/destruction/destructions.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
-import { PROVE_AGAIN_MS } from '../../keys/token-keys.ts';
+import { SELF_TEST_RETRY_MS } from '../../keys/token-keys.ts';
 import { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
 import { TokenProbe } from '../../keys/tokens/token-health.ts';
-import { openConsumption } from '../../keyuse/enforcement/open-consumption.ts';
+import { openEnforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import { freshnessOf } from '../../state/cluster/freshness.ts';
 import { openState } from '../../state/open-state.ts';
 import { RestrictionWrites } from '../../state/restriction-writes.ts';
@@ -30,40 +30,40 @@ import { EncryptionRows } from '../../state/tables/encryption-rows.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
 import { MinDecryptRows } from '../../state/tables/min-decrypt-rows.ts';
 import { shareKeys } from '../cluster/keys.ts';
-import { SameSoftware } from '../cluster/version-skew.ts';
-import { noteViewInEntries, openClusterStatus, openFreezes } from '../cluster/view.ts';
+import { openClusterStatus, openFreezes, recordReplicaVersionInEntries } from '../cluster/replica-wiring.ts';
+import { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { processUsers } from '../config/process-users.ts';
 import { DormantRules } from '../policy/dormant-rules.ts';
-import { FilesInForce } from '../reload/files-in-force.ts';
-import { IssuersInForce } from '../reload/issuers-in-force.ts';
-import { TlsInForce } from '../reload/tls-in-force.ts';
-import { beyondGrace } from '../status/cluster-status.ts';
-import { RefusalNotes } from '../status/refusal-notes.ts';
+import { IssuerReloader } from '../reload/issuer-reloader.ts';
+import { StaleFileDetector } from '../reload/stale-files.ts';
+import { TlsReloader } from '../reload/tls-reloader.ts';
+import { graceExceededMessage } from '../status/cluster-status.ts';
+import { RefusedHandshakeLogger } from '../status/handshake-logger.ts';
 import { RefusedHandshakes } from '../status/refused-handshakes.ts';
-import { obstaclesToServing } from '../status/serving.ts';
+import { notServingReasons } from '../status/serving.ts';
 import { claimLogFormat } from '../upgrade/log-format.ts';
-import { approvalService } from './approving.ts';
-import { openAttesting } from './attesting.ts';
-import { type Core, coreOf } from './core.ts';
-import { openPolicy } from './deciding.ts';
-import { Exporting } from './exporting.ts';
-import { keysOnTokens, provenKeys } from './keys-on-tokens.ts';
-import { metricsOf } from './metrics-of.ts';
+import { approvalService } from './approvals.ts';
+import { openAttestation } from './attestation.ts';
+import { type Core, createCore } from './core.ts';
+import { createSelfTestedKeys, keysOnTokens } from './keys-on-tokens.ts';
+import { openMetrics } from './metrics.ts';
 import { requireState } from './missing-data.ts';
-import { openPagesAndCourier } from './pages-and-courier.ts';
-import type { Parts, Prepared } from './parts.ts';
+import { openPagesAndEgress } from './pages-and-egress.ts';
+import type { BrokerComponents, PreopenedComponents } from './parts.ts';
+import { openPolicy } from './policy.ts';
 import { openPublishing } from './publication.ts';
-import { openReconciling } from './reconciling.ts';
-import { followConfiguration } from './reloading.ts';
-import { startRetention } from './retaining.ts';
-import { openRotating } from './rotating.ts';
+import { openReconciliation } from './reconciliation.ts';
+import { followConfiguration } from './reload.ts';
+import { startRetention } from './retention.ts';
+import { openRotationComponents } from './rotation.ts';
+import { describeProgram, openRuntimeManifest } from './runtime-manifest.ts';
 import { openSignedLog } from './signed-log.ts';
 import { openSinks, SINKS_LIMIT_MS } from './sinks.ts';
-import { describeProgram, followGenerations } from './software-generation.ts';
-import { StateInStep } from './state-in-step.ts';
+import { StateRecovery } from './state-recovery.ts';
 import { StatusReport } from './status-report.ts';
-import { LogWitnesses } from './witnessing.ts';
+import { TelemetryExporter } from './telemetry.ts';
+import { LogWitnesses } from './witnesses.ts';
 
 /**
  * Opens the state and the audit log and starts the token workers. Resolves once each token is ready or known to be
@@ -73,16 +73,19 @@ import { LogWitnesses } from './witnessing.ts';
 export async function openCore(
   config: LastmileConfig,
   log: Log,
-  { control, prepared }: { readonly control?: Parts['control']; readonly prepared?: Prepared } = {},
+  {
+    control,
+    prepared,
+  }: { readonly control?: BrokerComponents['control']; readonly prepared?: PreopenedComponents } = {},
 ): Promise<Core> {
   // Load TLS first, so that a certificate without its key fails immediately.
-  const tls = prepared?.tls ?? (await TlsInForce.open({ config, log }));
+  const tls = prepared?.tls ?? (await TlsReloader.open({ config, log }));
   requireState(config);
   // Tokens open after the log but also close after it, because one of them signs the last checkpoint.
   await using workers = new AsyncDisposableStack();
   await using opened = new AsyncDisposableStack();
   opened.defer(() => tls.close());
-  const issuers = prepared?.issuers ?? (await IssuersInForce.open({ config, tls, log }));
+  const issuers = prepared?.issuers ?? (await IssuerReloader.open({ config, tls, log }));
   workers.defer(() => issuers.close());
   // Make all files created by this process and its children owner-only.
   process.umask(0o077);
@@ -104,11 +107,11 @@ export async function openCore(
   const { audit } = signedLog;
   // The state may be older than the log, so recover it before relying on it or logging in to a token.
   const writes = prepared?.writes ?? new RestrictionWrites();
-  const state = opened.adopt(await StateInStep.open({ config, store, audit, log, writes }), (open) =>
+  const state = opened.adopt(await StateRecovery.open({ config, store, audit, log, writes }), (open) =>
     open.close(),
   );
   const { cluster } = state;
-  noteViewInEntries(audit, cluster);
+  recordReplicaVersionInEntries(audit, cluster);
   catalog.retryWith(writes);
   await catalog.share(cluster);
   // Policy and key use depend on approvals, which depend on key use's clock. Late binding breaks the cycle.
@@ -135,9 +138,9 @@ export async function openCore(
     adopted?.tokens ?? (await ConfiguredTokens.open({ config, users, store, cluster, writes, audit, log }));
   workers.defer(() => tokens.close());
   // Close this before the audit log, because every login must be audited.
-  opened.defer(() => tokens.closeJournal());
+  opened.defer(() => tokens.flushAudit());
   const counts = portOf(EncryptionRows, store);
-  const proven = adopted ?? provenKeys({ config, tokens, catalog, audit, counts, log });
+  const proven = adopted ?? createSelfTestedKeys({ config, tokens, catalog, audit, counts, log });
   const onTokens = keysOnTokens({
     config,
     proven,
@@ -151,7 +154,7 @@ export async function openCore(
     certificateProfiles: () => policy.current.certificateProfiles,
   });
   const { encryptions, keys, pool, sharedKeys } = onTokens;
-  const refusalNotes = opened.adopt(new RefusalNotes(log, systemClock), (open) => open.close());
+  const refusalNotes = opened.adopt(new RefusedHandshakeLogger(log, systemClock), (open) => open.close());
   const refusedHandshakes = new RefusedHandshakes({
     audit,
     clock: systemClock,
@@ -159,18 +162,18 @@ export async function openCore(
     onFailure: (error) => log('warn', 'cannot audit refused handshakes yet', { error: String(error) }),
   });
   opened.defer(() => refusedHandshakes.close());
-  const pagesAndCourier = opened.adopt(openPagesAndCourier(config, users.roles, log), (open) => open.close());
+  const pagesAndCourier = opened.adopt(openPagesAndEgress(config, users.roles, log), (open) => open.close());
   const sinks = opened.adopt(openSinks(config, audit.reader, pagesAndCourier.inForce, log), (open) =>
     open.close(),
   );
-  const consumption = await openConsumption({
+  const consumption = await openEnforcement({
     audit,
     store,
     cluster,
     stateDirectory: config.state,
     approvals: {
       take: async (petition) => requireApprovals().take(petition),
-      takenBefore: async (petition, used) => requireApprovals().takenBefore(petition, used),
+      revalidateUse: async (petition, used) => requireApprovals().revalidateUse(petition, used),
       isApproved: async (petition) => requireApprovals().isApproved(petition),
       approved: async (id, signal) => requireApprovals().approved(id, signal),
     },
@@ -186,9 +189,9 @@ export async function openCore(
   if (unfounded > 0) state.differences.add('approval', 'against which the log speaks', undefined, unfounded);
   await state.settle(encryptions);
   await tls.record.open(audit);
-  const { configuration, generation } = followGenerations({ config, audit, policy, tls, tokens, log });
+  const { configuration, generation } = openRuntimeManifest({ config, audit, policy, tls, tokens, log });
   const counting = { ...onTokens, configuration, audit, catalog, pagesAndCourier, firstLeaf, log };
-  const reconciling = opened.use(openReconciling({ ...counting, isSuccessor: adopted !== undefined }));
+  const reconciling = opened.use(openReconciliation({ ...counting, isSuccessor: adopted !== undefined }));
   const consumers = opened.adopt(
     await KeyConsumers.open({
       store: portOf(ConsumerRows, store),
@@ -251,7 +254,7 @@ export async function openCore(
   await onTokens.administration.removeLeftovers();
   void reconciling.reconciler.schedule();
   const { rotations, plans } = opened.use(
-    await openRotating({
+    await openRotationComponents({
       ...onTokens,
       ...deciding,
       signers: signedLog.signers,
@@ -273,10 +276,10 @@ export async function openCore(
   opened.defer(() => destructions.close());
   opened.use(new DormantRules(deciding));
   const retryOnTokens = (): void => {
-    keys.proveAgain();
+    keys.retrySelfTests();
     void onTokens.administration.removeLeftovers();
   };
-  opened.adopt(setInterval(retryOnTokens, PROVE_AGAIN_MS).unref(), clearInterval);
+  opened.adopt(setInterval(retryOnTokens, SELF_TEST_RETRY_MS).unref(), clearInterval);
   const publishing = openPublishing(opened, {
     ...deciding,
     config,
@@ -287,7 +290,7 @@ export async function openCore(
   });
   const { certificates, publication } = publishing;
   const attesting = opened.use(
-    openAttesting({
+    openAttestation({
       ...deciding,
       settings: () => configuration.current.attestation,
       appraiser: issuers.appraiser,
@@ -298,7 +301,7 @@ export async function openCore(
     }),
   );
 
-  const parts: Parts = {
+  const parts: BrokerComponents = {
     ...onTokens,
     config,
     users,
@@ -306,7 +309,7 @@ export async function openCore(
     tls,
     issuers,
     configuration,
-    files: new FilesInForce({ config: () => configuration.current, tokens: tokens.all }),
+    files: new StaleFileDetector({ config: () => configuration.current, tokens: tokens.all }),
     signedLog,
     witnessing,
     state,
@@ -329,22 +332,23 @@ export async function openCore(
     consumers,
     pagesAndCourier,
     sinks,
-    exporting: opened.use(new Exporting(configuration, pagesAndCourier.inForce, log)),
+    exporting: opened.use(new TelemetryExporter(configuration, pagesAndCourier.inForce, log)),
     publication,
     certificates,
     generation,
-    sameSoftware: opened.use(
-      cluster && new SameSoftware(cluster, { program: await describeProgram(), configuration, tls, tokens }),
+    versionSkew: opened.use(
+      cluster &&
+        new VersionSkewMonitor(cluster, { program: await describeProgram(), configuration, tls, tokens }),
     ),
     refusedHandshakes,
     requests: new RequestCounter(),
     control,
     notServing: () =>
-      obstaclesToServing({
+      notServingReasons({
         isClosing: isClosing || control?.isDraining === true,
         auditFailure: audit.failure?.message,
         overdueSinks: sinks.obstacles(),
-        staleView: freshness?.isBeyondGrace() === true ? beyondGrace(freshness) : undefined,
+        staleView: freshness?.isBeyondGrace() === true ? graceExceededMessage(freshness) : undefined,
         tokens: tokens.all,
         isTokenFrozen: (name) => freezes.isFrozen('token', name),
       }),
@@ -352,7 +356,7 @@ export async function openCore(
   await sinks.settled(SINKS_LIMIT_MS.start);
   const report = new StatusReport(parts, opened.use(openClusterStatus(parts)));
   // The metrics file closes while its sources are still open, so that its last write shows the broker as not serving.
-  const metrics = await metricsOf(parts, report, opened);
+  const metrics = await openMetrics(parts, report, opened);
   opened.defer(issuers.recordTo(audit));
   followConfiguration(parts);
   startRetention(parts, store);
@@ -364,7 +368,7 @@ export async function openCore(
   const writing = closing.use(opened.move());
   closing.defer(() => witnessing.flush());
 
-  return coreOf(parts, {
+  return createCore(parts, {
     report,
     metrics,
     store,

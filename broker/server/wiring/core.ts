@@ -4,17 +4,17 @@ import type { Sequencer } from '../../audit/sequencer.ts';
 import type { Metrics } from '../../common/telemetry/metrics.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import type { Writer } from '../upgrade/relay.ts';
-import type { Listenable } from './listening.ts';
-import type { Parts } from './parts.ts';
-import { reloadAll } from './reloading.ts';
-import { routerOf } from './router-of.ts';
+import type { GatewayBackend } from './gateways.ts';
+import type { BrokerComponents } from './parts.ts';
+import { reloadAll } from './reload.ts';
+import { createRouter } from './router.ts';
 import { SINKS_LIMIT_MS } from './sinks.ts';
 import type { StatusReport } from './status-report.ts';
 
 /** The broker without its listeners. `init` uses it to create keys, and `serve` puts gateways in front of it. */
-export interface Core extends Parts, Omit<Listenable, keyof Parts> {
-  /** Unlike `Parts.config`, this follows reloads. */
-  readonly config: Parts['config'];
+export interface Core extends BrokerComponents, Omit<GatewayBackend, keyof BrokerComponents> {
+  /** Unlike `BrokerComponents.config`, this follows reloads. */
+  readonly config: BrokerComponents['config'];
   readonly audit: Sequencer;
   readonly metrics: Pick<Metrics, 'text'>;
   readonly warnings: () => readonly string[];
@@ -45,7 +45,10 @@ interface CoreExtras extends Pick<Core, 'store' | 'refusedPeer'> {
   readonly closing: AsyncDisposableStack;
 }
 
-export function coreOf(parts: Parts, { report, counts, writing, closing, ...extras }: CoreExtras): Core {
+export function createCore(
+  parts: BrokerComponents,
+  { report, counts, writing, closing, ...extras }: CoreExtras,
+): Core {
   const { configuration, pagesAndCourier, policy, tokens } = parts;
   const { audit } = parts.signedLog;
   return {
@@ -64,11 +67,11 @@ export function coreOf(parts: Parts, { report, counts, writing, closing, ...extr
         policy: () => policy.current,
         isFrozen: (approver) => parts.freezes.isApproverFrozen(approver),
         now: () => parts.consumption.clock.now(),
-        isOneOfSeveral: parts.cluster !== undefined,
+        isClustered: parts.cluster !== undefined,
       }),
     refused: (reason, count) => parts.refusedHandshakes.count(reason, count),
-    router: (connections) => routerOf(parts, { report, metrics: extras.metrics, connections }),
-    listensThrough: (gateways) => report.gatewaysAre(gateways),
+    router: (connections) => createRouter(parts, { report, metrics: extras.metrics, connections }),
+    registerGateways: (gateways) => report.setGateways(gateways),
     closePool: () => parts.pool.close(),
     writer: { audit, encryptions: counts, ledgerOf: (name) => tokens.workers.ledgerForSuccessor(name) },
     release: () => writing.disposeAsync(),

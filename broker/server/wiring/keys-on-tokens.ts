@@ -4,7 +4,7 @@ import type { CertificateProfile } from '../../../policy/decision.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { SharedKeys } from '../../keys/cluster/shared-keys.ts';
-import { EncryptionCounter } from '../../keys/gcm-uses.ts';
+import { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import { KeyAdministration } from '../../keys/key-administration.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import { KeyLifecycle } from '../../keys/lifecycle/key-lifecycle.ts';
@@ -18,7 +18,7 @@ import { UnfinishedObjects } from '../../keys/unfinished-objects.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { EncryptionStore } from '../../state/tables/encryption-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import { issuerObjection } from '../policy/issuer-terms.ts';
+import { checkNextIssuerKey } from '../policy/issuer-validity.ts';
 import type { SignedLog } from './signed-log.ts';
 
 export interface KeysOnTokens {
@@ -33,19 +33,19 @@ export interface KeysOnTokens {
 }
 
 /** Tokens and their self-tested keys, which a broker can prepare before it owns the audit log. */
-export interface ProvenKeys extends Pick<KeysOnTokens, 'tokens' | 'encryptions' | 'keys'> {
+export interface SelfTestedKeys extends Pick<KeysOnTokens, 'tokens' | 'encryptions' | 'keys'> {
   /** Called whenever the set of usable keys changes. */
   onChange: () => void;
 }
 
-export function provenKeys(options: {
+export function createSelfTestedKeys(options: {
   readonly config: LastmileConfig;
   readonly tokens: ConfiguredTokens;
   readonly catalog: KeyCatalog;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly counts: EncryptionStore;
   readonly log: Log;
-}): ProvenKeys {
+}): SelfTestedKeys {
   const { config, tokens, catalog, audit, counts, log } = options;
   const encryptions = new EncryptionCounter(counts, (key, reserved) =>
     log('warn', 'an AES-GCM key has reached half of its encryption limit: create a new version', {
@@ -68,7 +68,7 @@ export function provenKeys(options: {
 
 export function keysOnTokens(options: {
   readonly config: LastmileConfig;
-  readonly proven: ProvenKeys;
+  readonly proven: SelfTestedKeys;
   readonly sharedKeys: SharedKeys | undefined;
   readonly catalog: KeyCatalog;
   readonly signedLog: SignedLog;
@@ -82,7 +82,7 @@ export function keysOnTokens(options: {
   const { config, proven, catalog, signedLog, freezes, weight, certificateProfiles } = options;
   const { sharedKeys } = options;
   const { tokens, encryptions, keys } = proven;
-  tokens.proveWith(keys);
+  tokens.setTokenKeys(keys);
   keys.regions = new Regions(config.region, options.residencyOf);
   freezes.serialsOf = (name) => {
     const token = tokens.all.find((one) => one.name === name);
@@ -109,7 +109,7 @@ export function keysOnTokens(options: {
     catalog,
     keys,
     (next, earlier) =>
-      issuerObjection(
+      checkNextIssuerKey(
         certificateProfiles(),
         { id: next.id, publicKeys: distinctPublicKeys(next) },
         earlier.flatMap(distinctPublicKeys),

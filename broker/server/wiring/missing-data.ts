@@ -5,7 +5,7 @@ import { join } from 'node:path';
 import { CHECKPOINT, TREE_HEAD } from '../../audit/publish/publisher.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { StateError } from '../../state/sqlite/database.ts';
-import { RESTORING, requireOwnLog } from '../recovery/restored.ts';
+import { RESTORE_MARKER, requireOwnLog } from '../recovery/restored.ts';
 
 interface Directories {
   readonly state: string;
@@ -21,7 +21,7 @@ const RESTORE_STATE = `${lastmile`restore BACKUP --keep-log --reason '…'`}. Wi
  */
 export function requireState({ state, audit: { directory } }: Directories): void {
   const file = join(state, 'state.db');
-  if (!existsSync(join(directory, CHECKPOINT)) || existsSync(join(state, RESTORING))) return;
+  if (!existsSync(join(directory, CHECKPOINT)) || existsSync(join(state, RESTORE_MARKER))) return;
   if (existsSync(file) && statSync(file).size > 0) return;
   requireOwnLog(directory);
   throw new StateError(

@@ -14,37 +14,37 @@ import type { Destructions } from '../../keys/destruction/destructions.ts';
 import type { KeyCatalog } from '../../keys/key-catalog.ts';
 import type { MinDecryptVersions } from '../../keys/lifecycle/min-decrypt-versions.ts';
 import type { RotationPlans } from '../../keys/rotation/bulk/rotation-plans.ts';
-import type { Rotations } from '../../keys/rotation/rotations.ts';
+import type { Rotations } from '../../keys/rotation/key-rotation.ts';
 import type { ProcessUsers } from '../../keys/tokens/process-users.ts';
 import type { Certificates } from '../../keyuse/certificates/certificates.ts';
-import type { OpenConsumption } from '../../keyuse/enforcement/open-consumption.ts';
+import type { Enforcement } from '../../keyuse/enforcement/open-enforcement.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
 import type { Freshness } from '../../state/cluster/freshness.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import type { SameSoftware } from '../cluster/version-skew.ts';
+import type { VersionSkewMonitor } from '../cluster/version-skew.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import type { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
-import type { CompiledPolicy, PolicyHolder } from '../policy/policy-in-force.ts';
-import type { ConfigInForce } from '../reload/config-in-force.ts';
-import type { FilesInForce } from '../reload/files-in-force.ts';
-import type { IssuersInForce } from '../reload/issuers-in-force.ts';
-import type { TlsInForce } from '../reload/tls-in-force.ts';
+import type { CompiledPolicy, PolicyHolder } from '../policy/policy-holder.ts';
+import type { ConfigReloader } from '../reload/config-reloader.ts';
+import type { IssuerReloader } from '../reload/issuer-reloader.ts';
+import type { StaleFileDetector } from '../reload/stale-files.ts';
+import type { TlsReloader } from '../reload/tls-reloader.ts';
 import type { RefusedHandshakes } from '../status/refused-handshakes.ts';
-import type { Attesting } from './attesting.ts';
-import type { Exporting } from './exporting.ts';
-import type { KeysOnTokens, ProvenKeys } from './keys-on-tokens.ts';
-import type { PagesAndCourier } from './pages-and-courier.ts';
+import type { AttestationComponents } from './attestation.ts';
+import type { KeysOnTokens, SelfTestedKeys } from './keys-on-tokens.ts';
+import type { PagesAndEgress } from './pages-and-egress.ts';
 import type { PublicationService } from './publication.ts';
-import type { Reconciling } from './reconciling.ts';
+import type { ReconciliationService } from './reconciliation.ts';
+import type { RuntimeManifest } from './runtime-manifest.ts';
 import type { SignedLog } from './signed-log.ts';
-import type { SoftwareGeneration } from './software-generation.ts';
-import type { StateInStep } from './state-in-step.ts';
-import type { LogWitnesses } from './witnessing.ts';
+import type { StateRecovery } from './state-recovery.ts';
+import type { TelemetryExporter } from './telemetry.ts';
+import type { LogWitnesses } from './witnesses.ts';
 
 /** The components that the new process opens in advance during an upgrade. `store` holds the lock. */
-export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
+export interface PreopenedComponents extends Pick<BrokerComponents, 'tls' | 'issuers' | 'catalog'> {
   readonly store: StateStore;
   readonly writes: RestrictionWrites;
   readonly verifier: SignatureVerifier;
@@ -55,23 +55,23 @@ export interface Prepared extends Pick<Parts, 'tls' | 'issuers' | 'catalog'> {
    * Call this once the state is consistent with the log. Returns undefined, and stops the workers, if the state has
    * changed since they started.
    */
-  adoptTokens(audit: Sequencer, cluster: Cluster | undefined): Promise<ProvenKeys | undefined>;
+  adoptTokens(audit: Sequencer, cluster: Cluster | undefined): Promise<SelfTestedKeys | undefined>;
 }
 
-export interface Parts extends KeysOnTokens {
+export interface BrokerComponents extends KeysOnTokens {
   /**
    * The configuration at startup, for settings that require a restart. Read all others from `configuration.current`.
    */
   readonly config: LastmileConfig;
-  readonly configuration: ConfigInForce;
+  readonly configuration: ConfigReloader;
   readonly users: ProcessUsers;
   readonly log: Log;
-  readonly tls: TlsInForce;
-  readonly issuers: IssuersInForce;
-  readonly files: FilesInForce;
+  readonly tls: TlsReloader;
+  readonly issuers: IssuerReloader;
+  readonly files: StaleFileDetector;
   readonly signedLog: SignedLog;
   readonly witnessing: LogWitnesses;
-  readonly state: StateInStep;
+  readonly state: StateRecovery;
   /** Undefined on a standalone broker. */
   readonly cluster: (Cluster & ClusterRepair) | undefined;
   readonly catalog: KeyCatalog;
@@ -81,25 +81,25 @@ export interface Parts extends KeysOnTokens {
   readonly policy: PolicyHolder;
   /** Undefined on a standalone broker. In a cluster, only this object changes `policy`. */
   readonly clusterPolicy: ClusterPolicy | undefined;
-  readonly consumption: OpenConsumption;
+  readonly consumption: Enforcement;
   readonly approvals: ApprovalService;
   readonly keyUse: KeyUse;
-  readonly attesting: Attesting;
+  readonly attesting: AttestationComponents;
   readonly rotations: Rotations;
   readonly plans: RotationPlans;
-  readonly reconciling: Reconciling;
+  readonly reconciling: ReconciliationService;
   readonly destructions: Destructions;
   readonly sharedUses: SharedUses | undefined;
   readonly minDecrypt: MinDecryptVersions;
   readonly consumers: KeyConsumers;
   readonly sinks: Sinks;
-  readonly exporting: Exporting;
-  readonly pagesAndCourier: PagesAndCourier;
+  readonly exporting: TelemetryExporter;
+  readonly pagesAndCourier: PagesAndEgress;
   readonly publication: PublicationService;
   readonly certificates: Certificates;
-  readonly generation: SoftwareGeneration;
+  readonly generation: RuntimeManifest;
   /** Undefined on a standalone broker. */
-  readonly sameSoftware: SameSoftware | undefined;
+  readonly versionSkew: VersionSkewMonitor | undefined;
   readonly refusedHandshakes: RefusedHandshakes;
   readonly requests: RequestCounter;
   readonly control: BrokerControl | undefined;

@@ -7,7 +7,7 @@ import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { DrainOptions } from '../../api/gateway/parent/listener-process.ts';
 import type { ListeningSocket } from '../../api/gateway/parent/listening-sockets.ts';
 import { PublicationGateway } from '../../api/gateway/parent/publication-gateway.ts';
-import { type Answer, httpsOrigin, type Refusal } from '../../api/gateway/protocol.ts';
+import { httpsOrigin, type PublicationHttpStatus, type Refusal } from '../../api/gateway/protocol.ts';
 import type { KeyUse } from '../../api/workload/key-use.ts';
 import { WITNESSED } from '../../audit/tlog/witness/cosignature.ts';
 import { systemClock } from '../../audit/write/clock.ts';
@@ -26,9 +26,9 @@ import { RestoreRows } from '../../state/tables/restore-rows.ts';
 import { UnsentCertificateRows } from '../../state/tables/unsent-certificate-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { configuredUsers } from '../config/process-users.ts';
-import type { PolicyHolder } from '../policy/policy-in-force.ts';
-import { within } from '../process/within.ts';
-import type { TlsInForce } from '../reload/tls-in-force.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
+import { waitAtMost } from '../process/timeout.ts';
+import type { TlsReloader } from '../reload/tls-reloader.ts';
 import type { SignedLog } from './signed-log.ts';
 
 /** Limits the wait for CRLs, so that a hung token does not block publishing the other documents. */
@@ -88,7 +88,7 @@ export function openPublishing(
 export class PublicationService {
   readonly #options: PublicationServiceOptions;
   readonly #publication: Publication;
-  readonly #answers = new Map<Answer, number>();
+  readonly #answers = new Map<PublicationHttpStatus, number>();
   #gateway: PublicationGateway | undefined;
 
   constructor(options: PublicationServiceOptions) {
@@ -111,7 +111,7 @@ export class PublicationService {
   }
 
   /** The number of responses per HTTP status since startup. */
-  get answers(): ReadonlyMap<Answer, number> {
+  get answers(): ReadonlyMap<PublicationHttpStatus, number> {
     return this.#answers;
   }
 
@@ -129,7 +129,7 @@ export class PublicationService {
    * @throws GatewayError if it cannot listen
    */
   async listen(
-    tls: Pick<TlsInForce, 'material' | 'follow'>,
+    tls: Pick<TlsReloader, 'material' | 'follow'>,
     refused: (reason: Refusal, count: number) => void,
     on: { readonly socket: ListeningSocket | undefined; readonly isWaiting: boolean },
   ): Promise<ServingPublication | undefined> {
@@ -161,7 +161,7 @@ export class PublicationService {
       await this.#publication.open(origin, gateway);
       await this.#options.certificates.publishTo({ origin, outlet: () => gateway.outlet() });
       // During an upgrade, let the old gateway keep serving until the CRLs are ready.
-      if (on.isWaiting) await within(CRLS_MS, this.#options.certificates.refresh(false));
+      if (on.isWaiting) await waitAtMost(CRLS_MS, this.#options.certificates.refresh(false));
       gateway.accept();
       this.#gateway = gateway;
       return {

@@ -18,7 +18,7 @@ import { SignedTreeMemory } from '../../state/tables/log-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { requireStateAndLog } from './missing-data.ts';
-import { configureRetention } from './retaining.ts';
+import { configureRetention } from './retention.ts';
 
 export interface SignedLog {
   readonly audit: Sequencer;

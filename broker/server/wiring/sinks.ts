@@ -4,15 +4,15 @@ import type { SinkLog } from '../../api/egress/parent/sinks/sink-log.ts';
 import { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { LastmileConfig } from '../config/config.ts';
-import type { ConfigPart } from '../config/config-part.ts';
-import type { CourierInForce } from '../reload/courier-in-force.ts';
+import type { ReloadableComponent } from '../config/reloadable.ts';
+import type { EgressReloader } from '../reload/egress-reloader.ts';
 
 /** The egress process responds once a batch is on its disk, without waiting for the receiver. */
 const CALL_LIMIT_MS = 20_000;
 /** How long startup waits for mandatory sinks, and how long shutdown waits for all sinks. */
 export const SINKS_LIMIT_MS = { start: 5_000, end: 1_000 } as const;
 
-export function openSinks(config: LastmileConfig, reader: SinkLog, inForce: CourierInForce, log: Log): Sinks {
+export function openSinks(config: LastmileConfig, reader: SinkLog, inForce: EgressReloader, log: Log): Sinks {
   return new Sinks(config.audit.sinks, {
     reader,
     put: async (request, body) =>
@@ -22,7 +22,7 @@ export function openSinks(config: LastmileConfig, reader: SinkLog, inForce: Cour
   });
 }
 
-export function sinkChanges(sinks: Sinks): ConfigPart {
+export function sinkChanges(sinks: Sinks): ReloadableComponent {
   return {
     objections: async ({ audit }) => sinks.objections(audit.sinks),
     prepare: async ({ audit }) => ({ commit: () => sinks.configure(audit.sinks) }),

@@ -8,9 +8,9 @@ import { REFUSALS } from '../../api/gateway/protocol.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { messageOf } from '../../common/unknown.ts';
-import { severalKeysIn } from '../../keys/public-keys.ts';
+import { perTokenKeysIn } from '../../keys/public-keys.ts';
 import type { KeyUseMethod } from '../../proto/methods.ts';
-import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-terms.ts';
+import { issuerKeyWarnings, issuerWarnings } from '../policy/issuer-validity.ts';
 import type { ClusterStatus } from '../status/cluster-status.ts';
 import { diskWarnings } from '../status/disks.ts';
 import { logKeyWarnings } from '../status/log-key.ts';
@@ -18,8 +18,8 @@ import { quorumWarnings } from '../status/quorums.ts';
 import { rotationWarnings } from '../status/rotations.ts';
 import { residencyWarnings, tokenWarnings } from '../status/token-warnings.ts';
 import { wrongHolderWarnings } from '../status/wrong-holders.ts';
-import { courierWarnings } from './pages-and-courier.ts';
-import type { Parts } from './parts.ts';
+import { egressWarnings } from './pages-and-egress.ts';
+import type { BrokerComponents } from './parts.ts';
 
 /** Methods that use no private key and are counted instead of audited when they succeed. */
 const READS: readonly KeyUseMethod[] = ['Verify', 'GetPublicKey', 'ListKeys', 'WatchKeys', 'GetReceipt'];
@@ -30,16 +30,16 @@ const SHOWN_RULES = 8;
 export class StatusReport {
   /** Undefined on a standalone broker. */
   readonly cluster: ClusterStatus | undefined;
-  readonly #parts: Parts;
+  readonly #parts: BrokerComponents;
   #gateways: readonly Pick<Gateway, 'processes'>[] = [];
 
-  constructor(parts: Parts, cluster?: ClusterStatus) {
+  constructor(parts: BrokerComponents, cluster?: ClusterStatus) {
     this.cluster = cluster;
     this.#parts = parts;
   }
 
   /** Registers the gateways whose processes the report shows. */
-  gatewaysAre(gateways: readonly Pick<Gateway, 'processes'>[]): void {
+  setGateways(gateways: readonly Pick<Gateway, 'processes'>[]): void {
     this.#gateways = gateways;
   }
 
@@ -58,7 +58,7 @@ export class StatusReport {
     found.push(...(this.cluster?.warnings() ?? []), ...this.#parts.sinks.warnings());
     const { obstacle } = audit.retention;
     if (obstacle !== undefined) found.push(`audit log: old entries are not archived: ${obstacle}`);
-    const { clusterPolicy, sameSoftware } = this.#parts;
+    const { clusterPolicy, versionSkew: sameSoftware } = this.#parts;
     if (policy.refusal !== '')
       found.push(
         `the policy file was not applied: the ${clusterPolicy === undefined ? 'previous' : "cluster's"} policy is active (see policyRefusal)`,
@@ -92,9 +92,9 @@ export class StatusReport {
     found.push(...rotationWarnings(this.#parts.rotations), ...this.#parts.plans.warnings());
     for (const { key, version, problem } of this.#parts.destructions.list())
       if (problem !== '') found.push(`${key}#${version} is not destroyed yet: ${problem}`);
-    found.push(...courierWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());
+    found.push(...egressWarnings(pagesAndCourier.courier?.status()), ...this.#parts.publication.warnings());
     found.push(...this.#parts.issuers.warnings(), ...this.#parts.exporting.warnings());
-    const several = severalKeysIn(catalog);
+    const several = perTokenKeysIn(catalog);
     for (const issue of policy.tolerated)
       found.push(`in the active policy, which an older version accepted: ${formatSourceIssue(issue)}`);
     for (const profile of policy.current.certificateProfiles) {
@@ -206,7 +206,7 @@ function processStatus(
   return { role, pid: pid ?? 0, uid, state, restarts, residentBytes: residentBytes(pid) };
 }
 
-function optionalProcess(role: string, status: Parts['issuers']['verifier']['status']): object[] {
+function optionalProcess(role: string, status: BrokerComponents['issuers']['verifier']['status']): object[] {
   if (status === undefined) return [];
   const { pid, uid, restarts, isReady } = status;
   return [processStatus(role, pid, uid, isReady ? 'ready' : 'starting', restarts)];

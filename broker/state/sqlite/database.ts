@@ -8,7 +8,7 @@
 
 import { rm, writeFile } from 'node:fs/promises';
 import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
-import { withoutArguments } from '../../../hsm-adapters/pin-command-name.ts';
+import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
 import { commandName } from '../../common/command-hint.ts';
 import { ForeignDatabaseError, headerOf, type OwnDatabase } from '../../common/fs/own-database.ts';
 import { openPrivateDatabase, whyNotOpened } from '../../common/fs/private-database.ts';
@@ -103,7 +103,7 @@ export class StateStore {
         this.#db.exec(`PRAGMA user_version = ${MIGRATIONS.length}`);
         this.#db.prepare('REPLACE INTO written_by VALUES (1, ?)').run(VERSION);
       });
-    this.#db.function('without_arguments', (name) => withoutArguments(String(name)));
+    this.#db.function('without_arguments', (name) => redactPinCommand(String(name)));
     // Also takes the exclusive lock now rather than at the first write.
     this.transaction(() => this.#db.exec(RENAME_PIN_COMMANDS));
   }

@@ -144,7 +144,7 @@ for (const algorithm of ALGORITHMS) {
 }
 
 /** Returns the algorithm's hash-and-sign mechanism, or undefined if its default mechanism already takes the message. */
-export function wholeMessageMechanism(algorithm: Algorithm): SigningMechanism | undefined {
+export function hashAndSignMechanism(algorithm: Algorithm): SigningMechanism | undefined {
   return HASH_AND_SIGN.get(algorithm);
 }
 

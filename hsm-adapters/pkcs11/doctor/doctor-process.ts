@@ -9,13 +9,13 @@ import {
 } from '../../processes/child-side.ts';
 import { FrameError } from '../../processes/frame-channel.ts';
 import { findProfile } from '../../profiles/profiles.ts';
-import { type DoctorFinding, DoctorFrame, type DoctorOrder } from '../../protocol/doctor-frames.ts';
+import { type DoctorCommand, type DoctorFinding, DoctorFrame } from '../../protocol/doctor-frames.ts';
 import { Administration } from '../objects/administration.ts';
 import { login, Pin } from '../sessions/login.ts';
-import { openForUse, reachToken } from '../sessions/token-access.ts';
-import { examine } from './examination.ts';
+import { loadToken, openForUse } from '../sessions/token-access.ts';
 import { readInventory } from './inventory.ts';
-import { removeTrialKeys } from './trial-keys.ts';
+import { removeProbeKeys } from './probe-keys.ts';
+import { runTokenChecks } from './token-checks.ts';
 
 /**
  * The module is untrusted, so this process is isolated like a token worker. It executes one command and exits. If the
@@ -29,7 +29,7 @@ const channel = connectToParent({
   frame: (type, _id, payload) => {
     if (type !== DoctorFrame.Order || isBusy) throw new FrameError(`frame of type ${type}`);
     isBusy = true;
-    void execute(JSON.parse(payload.toString('utf8')) as DoctorOrder);
+    void execute(JSON.parse(payload.toString('utf8')) as DoctorCommand);
   },
   closed: () => {
     // exit() would block on, or crash in, a call that is still inside the module.
@@ -42,7 +42,7 @@ function tell(finding: DoctorFinding): void {
   channel.flush();
 }
 
-async function execute(order: DoctorOrder): Promise<void> {
+async function execute(order: DoctorCommand): Promise<void> {
   try {
     if (order.part === 'inventory') takeInventory(order);
     else if (order.part === 'examination') await examineToken(order);
@@ -59,32 +59,32 @@ async function execute(order: DoctorOrder): Promise<void> {
   leave();
 }
 
-function takeInventory(order: Extract<DoctorOrder, { part: 'inventory' }>): void {
+function takeInventory(order: Extract<DoctorCommand, { part: 'inventory' }>): void {
   isolate();
   tell({ kind: 'step', step: 'loading the module and reading its metadata' });
   tell({ kind: 'inventory', inventory: readInventory(order.module, order.libraryParameters) });
 }
 
-async function examineToken(order: Extract<DoctorOrder, { part: 'examination' }>): Promise<void> {
+async function examineToken(order: Extract<DoctorCommand, { part: 'examination' }>): Promise<void> {
   const reached = openToken(order);
-  await examine({ ...reached, order, tell });
+  await runTokenChecks({ ...reached, order, tell });
 }
 
-function removeKeys(order: Extract<DoctorOrder, { part: 'removal' }>): void {
+function removeKeys(order: Extract<DoctorCommand, { part: 'removal' }>): void {
   const { cryptoki, token, profile, pin } = openToken(order);
   tell({ kind: 'step', step: 'removing the test keys' });
   const { outcome, why } = login(cryptoki, openForUse(cryptoki, token.slot, profile), pin);
   if (outcome !== 'accepted') throw new Error(`login failed: ${why ?? outcome}`);
-  removeTrialKeys(new Administration(cryptoki, token.slot, profile), order.keys, tell);
+  removeProbeKeys(new Administration(cryptoki, token.slot, profile), order.keys, tell);
 }
 
-function openToken(order: Exclude<DoctorOrder, { part: 'inventory' }>) {
+function openToken(order: Exclude<DoctorCommand, { part: 'inventory' }>) {
   const profile = findProfile(order.profile);
   if (profile === undefined) throw new Error(`no profile \`${order.profile}\``);
   // Read the PIN before dropping privileges. The module runs as another user.
   const pin = Pin.read(order.pin);
   isolate();
-  return { ...reachToken(order.module, profile, order), profile, pin };
+  return { ...loadToken(order.module, profile, order), profile, pin };
 }
 
 function isolate(): void {

@@ -17,12 +17,12 @@ import {
   type SessionHandle,
   type SlotHandle,
 } from '../cryptoki/cryptoki.ts';
+import { holdsPublicKey, publicObjects } from './find-public-key.ts';
 import { readNumber } from './key-types.ts';
 import { type Listing, listKeys } from './listing.ts';
 import { narrow } from './narrowing.ts';
-import { ownObjects, refusal } from './new-objects.ts';
+import { refusal, tokenObjectTemplate } from './new-objects.ts';
 import { findObjects, findOne } from './objects.ts';
-import { isPublicHalf, publicObjects } from './public-half.ts';
 import { Replicas } from './replicas.ts';
 import {
   generationMechanism,
@@ -161,7 +161,7 @@ export class Administration {
           ? []
           : publicObjects(this.#cryptoki, session, ckaId, readNumber(keyType));
       for (const half of beside) {
-        if (isPublicHalf(this.#cryptoki, session, spec.type, half, publicKey))
+        if (holdsPublicKey(this.#cryptoki, session, spec.type, half, publicKey))
           this.#cryptoki.destroyObject(session, half);
       }
       this.#cryptoki.destroyObject(session, handle);
@@ -169,7 +169,7 @@ export class Administration {
   }
 
   #destroyPublic(session: SessionHandle, ckaId: string): void {
-    const template = [{ type: CKA.CLASS, value: CKO.PUBLIC_KEY }, ...ownObjects(ckaId)];
+    const template = [{ type: CKA.CLASS, value: CKO.PUBLIC_KEY }, ...tokenObjectTemplate(ckaId)];
     for (const handle of this.#cryptoki.findObjects(session, template, 8))
       this.#cryptoki.destroyObject(session, handle);
   }

@@ -7,7 +7,7 @@ import { usagesOf } from './templates.ts';
 
 /** Returns the search template for all token objects with this CKA_ID. */
 
-export function ownObjects(ckaId: string): { type: number; value: Buffer | boolean }[] {
+export function tokenObjectTemplate(ckaId: string): { type: number; value: Buffer | boolean }[] {
   return [
     { type: CKA.TOKEN, value: true },
     { type: CKA.ID, value: Buffer.from(ckaId, 'hex') },
@@ -68,7 +68,7 @@ export function readMaterial(spki: Uint8Array): ReturnType<typeof publicMaterial
 }
 
 /** Describes how the attributes read back differ from the requested ones. Returns undefined if they match. */
-export function differs(
+export function attributeMismatch(
   object: NewObject,
   origin: 'generated' | 'unwrapped',
   read: ObjectAttributes,

@@ -5,9 +5,15 @@ import type { KeySpec } from '../../algorithms.ts';
 import type { Profile } from '../../profiles/profile.ts';
 import { CKA, CKK, CKO } from '../cryptoki/constants.ts';
 import type { Attribute, Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import { readPermitted } from './allowed-mechanisms.ts';
+import {
+  type FoundPublicKey,
+  findPublicKey,
+  isEncodingError,
+  publicObjects,
+  unusable,
+} from './find-public-key.ts';
 import { keyTypeName, readNumber, type TypedHmac, typedHmac } from './key-types.ts';
-import { readPermitted } from './permitted.ts';
-import { isEncodingError, type PublicHalf, publicHalfOf, publicObjects, unusable } from './public-half.ts';
 import { curveOf, isEd25519Params, mlDsaSet, rsaSpki, withoutLeadingZeros } from './public-key.ts';
 import { isOmitted } from './templates.ts';
 
@@ -187,10 +193,10 @@ function readSpec(
   session: SessionHandle,
   { handle, keyType, ckaId, publicHandles }: KeyObjects,
   { hiddenLength, givenPublicKey }: ReadOptions,
-): PublicHalf & { readonly spec: KeySpec } {
+): FoundPublicKey & { readonly spec: KeySpec } {
   const read = (type: number, name: string): Buffer => readExisting(cryptoki, session, handle, type, name);
-  const half = (type: 'ec' | 'ed25519' | 'ml-dsa'): PublicHalf =>
-    publicHalfOf(cryptoki, session, ckaId, type, publicHandles, givenPublicKey);
+  const half = (type: 'ec' | 'ed25519' | 'ml-dsa'): FoundPublicKey =>
+    findPublicKey(cryptoki, session, ckaId, type, publicHandles, givenPublicKey);
   try {
     switch (keyType) {
       case CKK.RSA: {
@@ -243,7 +249,7 @@ function readSpec(
   }
 }
 
-const NO_PUBLIC_KEY: PublicHalf = { spki: new Uint8Array(0), from: 'none' };
+const NO_PUBLIC_KEY: FoundPublicKey = { spki: new Uint8Array(0), from: 'none' };
 
 /** Reads CKA_PUBLIC_EXPONENT, which some tokens expose only on the public key object. */
 function exponentOf(

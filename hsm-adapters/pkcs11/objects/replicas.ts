@@ -11,12 +11,12 @@ import {
 } from '../cryptoki/cryptoki.ts';
 import { RSA_OAEP_SHA1 } from '../cryptoki/mechanisms.ts';
 import { openForObjects } from '../sessions/token-access.ts';
+import { readPublicKey } from './find-public-key.ts';
 import { checkWrappedLength, packReplica, readMaterial, refusal, unpackReplica } from './new-objects.ts';
-import { readPublicKey } from './public-half.ts';
 import {
-  carrierTemplate,
   generationMechanism,
   isSecret,
+  kekTemplate,
   privateTemplate,
   publicObjectTemplate,
   publicTemplate,
@@ -127,7 +127,7 @@ export class Replicas {
           TRANSPORT_MECHANISM,
           open.privateKey,
           Buffer.from(replica.wrappedKek),
-          carrierTemplate('unwrapping'),
+          kekTemplate('unwrapping'),
         );
         const attributes = this.#unwrapToToken(open.session, object, kwp, carrier, wrapped, publicKey);
         this.#cryptoki.destroyObject(open.session, carrier);
@@ -177,7 +177,7 @@ export class Replicas {
 
   #generateKek(session: SessionHandle, role: 'wrapping' | 'local'): ObjectHandle {
     const how = generationMechanism({ type: 'aes', bytes: 32 });
-    return this.#cryptoki.generateKey(session, how, carrierTemplate(role));
+    return this.#cryptoki.generateKey(session, how, kekTemplate(role));
   }
 
   #importTransport(session: SessionHandle, spki: Uint8Array): ObjectHandle {

@@ -261,7 +261,7 @@ export function generationMechanism(spec: KeySpec): Mechanism {
  * Returns the template for a one-time AES-256 key encryption key (KEK), which protects one key for one destination. The
  * `wrapping` KEK is extractable because it must itself be wrapped.
  */
-export function carrierTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attribute[] {
+export function kekTemplate(role: 'wrapping' | 'unwrapping' | 'local'): Attribute[] {
   return [
     { type: CKA.CLASS, value: CKO.SECRET_KEY },
     { type: CKA.KEY_TYPE, value: CKK.AES },

@@ -13,7 +13,7 @@ import {
 import { algorithmsOf, signingMechanism } from '../cryptoki/mechanisms.ts';
 import { openForObjects, openForUse } from '../sessions/token-access.ts';
 import type { TypedHmac } from './key-types.ts';
-import { differs, ownObjects, refusal, text } from './new-objects.ts';
+import { attributeMismatch, refusal, text, tokenObjectTemplate } from './new-objects.ts';
 import { type HiddenLength, readAttributes } from './objects.ts';
 import { fitsPurpose, generationMechanism, isSecret } from './templates.ts';
 
@@ -97,12 +97,12 @@ export class TokenObjects {
     origin: 'generated' | 'unwrapped',
     make: () => ObjectHandle,
   ): ObjectAttributes {
-    const taken = this.cryptoki.findObjects(session, ownObjects(object.ckaId), 1);
+    const taken = this.cryptoki.findObjects(session, tokenObjectTemplate(object.ckaId), 1);
     if (taken.length > 0) throw refusal('KEY_UNUSABLE', `CKA_ID ${object.ckaId} is taken`);
     try {
       const handle = make();
       const attributes = this.read(session, handle, isSecret(object.spec) ? 'secret' : 'private');
-      const difference = differs(object, origin, attributes);
+      const difference = attributeMismatch(object, origin, attributes);
       if (difference !== undefined) {
         throw new AdapterError('KEY_UNUSABLE', `the created key differs from the template: ${difference}`, {
           performed: 'unknown',
@@ -117,7 +117,7 @@ export class TokenObjects {
 
   #cleanUp(session: SessionHandle, ckaId: string, reason: unknown): void {
     try {
-      for (const handle of this.cryptoki.findObjects(session, ownObjects(ckaId), 8)) {
+      for (const handle of this.cryptoki.findObjects(session, tokenObjectTemplate(ckaId), 8)) {
         this.cryptoki.destroyObject(session, handle);
       }
     } catch (cause) {

@@ -12,9 +12,9 @@ import {
   type SessionHandle,
 } from '../cryptoki/cryptoki.ts';
 import { RSA_OAEP_256, RSA_OAEP_SHA1 } from '../cryptoki/mechanisms.ts';
+import { readPublicKey } from './find-public-key.ts';
 import { checkPublicKey, checkWrappedLength, readMaterial, refusal } from './new-objects.ts';
 import { findOne } from './objects.ts';
-import { readPublicKey } from './public-half.ts';
 import { publicMaterial } from './public-key.ts';
 import { isSecret, privateTemplate, publicObjectTemplate, secretTemplate } from './templates.ts';
 import type { TokenObjects } from './token-objects.ts';

@@ -138,7 +138,7 @@ const USER_ALREADY_LOGGED_IN = ckr('CKR_USER_ALREADY_LOGGED_IN');
 
 /**
  * Calls C_Login once and never retries a PIN. Tokens lock after a few wrong PINs, and all workers of a token use the
- * same PIN, so one retry here would be many at the token. `supervisor/login-gate.ts` prevents PIN retries across
+ * same PIN, so one retry here would be many at the token. `supervisor/pin-retry-gate.ts` prevents PIN retries across
  * workers and restarts. Tested in test/integration/pkcs11/worker.test.ts.
  */
 export function login(cryptoki: Cryptoki, session: SessionHandle, pin: Pin): LoginResult {

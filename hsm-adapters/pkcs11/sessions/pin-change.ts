@@ -2,7 +2,7 @@
 
 import fs from 'node:fs';
 import { AdapterError } from '../../adapter.ts';
-import { outlivingParent } from '../../processes/child-side.ts';
+import { runUninterrupted } from '../../processes/child-side.ts';
 import { type PinReceipt, RECEIPT_BYTES, type WorkerStart } from '../../protocol/worker-frames.ts';
 import { ckr } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.ts';
@@ -43,7 +43,7 @@ export function preparePinChange(current: Pin, order: NonNullable<WorkerStart['c
     void fs.writeSync(receipt, `${what} ${process.pid}`.padEnd(RECEIPT_BYTES), 0);
   return (cryptoki, slot) => {
     const session = openForObjects(cryptoki, slot);
-    outlivingParent(() => {
+    runUninterrupted(() => {
       note('begun');
       try {
         old.use((from) => next.use((to) => cryptoki.setPin(session, from, to)));

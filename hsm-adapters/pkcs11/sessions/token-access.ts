@@ -12,7 +12,7 @@ import { WorkerSession } from './worker-session.ts';
  * Loads and initialises the module and finds the token. Workers and `doctor` share this path, so that `doctor` sees the
  * same behaviour as a worker.
  */
-export function reachToken(
+export function loadToken(
   module: string,
   profile: Profile,
   choice: TokenChoice,

@@ -8,7 +8,7 @@ import type { WorkerFailure } from '../../protocol/worker-frames.ts';
 import type { SlotHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
 import { openPool } from '../sessions/token-access.ts';
-import { Admission } from './admission.ts';
+import { RequestDispatcher } from './request-dispatcher.ts';
 import { TokenRandom } from './token-random.ts';
 
 const SLOT = Buffer.alloc(8) as unknown as SlotHandle;
@@ -17,7 +17,7 @@ const MESSAGE = Buffer.from('what is signed');
 function worker() {
   const { cryptoki } = new MlDsaCryptoki();
   const answers: (Buffer | WorkerFailure)[] = [];
-  const admission = new Admission({
+  const admission = new RequestDispatcher({
     cryptoki,
     profile: generic,
     pool: openPool(cryptoki, SLOT, generic, {

@@ -3,7 +3,7 @@
 import { FrameError } from '../../processes/frame-channel.ts';
 import type { AdministrationRequest, CounterQuery, WorkerStart } from '../../protocol/worker-frames.ts';
 import type { Administration } from '../objects/administration.ts';
-import type { Admission } from './admission.ts';
+import type { RequestDispatcher } from './request-dispatcher.ts';
 
 /**
  * Throws if a frame is too short for its type, which terminates the worker. The worker trusts the broker's requests but
@@ -14,13 +14,13 @@ function requireLength(payload: Buffer, bytes: number): void {
   if (payload.length < bytes) throw new FrameError(`truncated frame of ${payload.length} bytes`);
 }
 
-export function decodeSign(admission: Admission, id: number, payload: Buffer, now: number): void {
+export function decodeSign(admission: RequestDispatcher, id: number, payload: Buffer, now: number): void {
   requireLength(payload, 9);
   const deadline = now + payload.readUInt32BE(5);
   admission.sign(id, payload.readUInt32BE(0), payload[4]!, deadline, payload.subarray(9));
 }
 
-export function decodeEncrypt(admission: Admission, id: number, payload: Buffer, now: number): void {
+export function decodeEncrypt(admission: RequestDispatcher, id: number, payload: Buffer, now: number): void {
   requireLength(payload, 12);
   const dataAt = 12 + payload.readUInt32BE(8);
   requireLength(payload, dataAt);
@@ -36,7 +36,7 @@ export function decodeEncrypt(admission: Admission, id: number, payload: Buffer,
 
 const ANY_SESSION = 0xffff;
 
-export function decodeDecrypt(admission: Admission, id: number, payload: Buffer, now: number): void {
+export function decodeDecrypt(admission: RequestDispatcher, id: number, payload: Buffer, now: number): void {
   requireLength(payload, 12);
   const notSession = payload.readUInt16BE(9);
   const ivEnd = 12 + payload[11]!;
@@ -57,7 +57,7 @@ export function decodeDecrypt(admission: Admission, id: number, payload: Buffer,
   );
 }
 
-export function decodeRandom(admission: Admission, id: number, payload: Buffer, now: number): void {
+export function decodeRandom(admission: RequestDispatcher, id: number, payload: Buffer, now: number): void {
   requireLength(payload, 8);
   admission.generateRandom(id, now + payload.readUInt32BE(0), payload.readUInt32BE(4));
 }
@@ -119,7 +119,7 @@ export function administer(
   payload: Buffer,
   parts: {
     readonly administration: Administration;
-    readonly admission: Admission;
+    readonly admission: RequestDispatcher;
     readonly inspect: () => unknown;
     readonly changePin?: (() => void) | undefined;
   },

@@ -5,7 +5,7 @@ import { CkrError, CryptokiError, gcmMechanism, type Mechanism, type Settled } f
 import { GCM_IV_BYTES, GCM_TAG_BYTES, RSA_OAEP_256, type SigningMechanism } from '../cryptoki/mechanisms.ts';
 import type { Borrower, PooledSession, Refusal } from '../sessions/session-pool.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
-import type { Admission, BoundObject, Sealed } from './admission.ts';
+import type { BoundObject, RequestDispatcher, Sealed } from './request-dispatcher.ts';
 
 const MAX_KNOWN_GOOD_BYTES = 1024;
 
@@ -16,14 +16,14 @@ type Session = PooledSession<WorkerSession>;
  * the call has settled.
  */
 export abstract class RunningRequest implements Borrower<WorkerSession> {
-  readonly admission: Admission;
+  readonly admission: RequestDispatcher;
   readonly id: number;
   readonly deadline: number;
   readonly notSession: number = -1;
   /** True once the request has been granted a session or refused. */
   settled = false;
 
-  constructor(admission: Admission, id: number, deadline: number) {
+  constructor(admission: RequestDispatcher, id: number, deadline: number) {
     this.admission = admission;
     this.id = id;
     this.deadline = deadline;
@@ -76,7 +76,7 @@ export class SignRequest extends RunningRequest {
   readonly #data: Uint8Array;
 
   constructor(
-    admission: Admission,
+    admission: RequestDispatcher,
     id: number,
     deadline: number,
     object: BoundObject,
@@ -125,7 +125,7 @@ export class EncryptRequest extends RunningRequest {
   readonly #data: Uint8Array;
 
   constructor(
-    admission: Admission,
+    admission: RequestDispatcher,
     id: number,
     deadline: number,
     object: BoundObject,
@@ -170,7 +170,7 @@ export class DecryptRequest extends RunningRequest {
   override readonly notSession: number;
 
   constructor(
-    admission: Admission,
+    admission: RequestDispatcher,
     id: number,
     deadline: number,
     object: BoundObject,
@@ -291,7 +291,7 @@ const BAD_DATA: readonly string[] = ['CKR_DATA_INVALID', 'CKR_DATA_LEN_RANGE'];
 export class RandomRequest extends RunningRequest {
   readonly #bytes: number;
 
-  constructor(admission: Admission, id: number, deadline: number, bytes: number) {
+  constructor(admission: RequestDispatcher, id: number, deadline: number, bytes: number) {
     super(admission, id, deadline);
     this.#bytes = bytes;
   }

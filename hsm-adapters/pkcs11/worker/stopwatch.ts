@@ -1,11 +1,11 @@
 /** Times traced requests from the grant of a session to the result. */
 
-import { MOMENT_BYTES, writeMoment } from '../../processes/shared-clock.ts';
+import { TIMESTAMP_BYTES, writeTimestamp } from '../../processes/shared-clock.ts';
 
 /** Tracks a request id from the arrival of its frame until its reply. */
 export class Stopwatch {
   readonly #began = new Map<number, number>();
-  readonly #moments = Buffer.alloc(2 * MOMENT_BYTES);
+  readonly #moments = Buffer.alloc(2 * TIMESTAMP_BYTES);
 
   expect(id: number): void {
     this.#began.set(id, 0);
@@ -23,7 +23,7 @@ export class Stopwatch {
     const began = this.#began.get(id);
     if (began === undefined) return undefined;
     this.#began.delete(id);
-    writeMoment(this.#moments, performance.now(), writeMoment(this.#moments, began, 0));
+    writeTimestamp(this.#moments, performance.now(), writeTimestamp(this.#moments, began, 0));
     return this.#moments;
   }
 }

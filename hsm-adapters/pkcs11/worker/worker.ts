@@ -17,14 +17,14 @@ import { type WorkerFailure, WorkerFrame, type WorkerStart } from '../../protoco
 import { ckrName, ckrReason } from '../cryptoki/ckr.ts';
 import { CkrError, type Cryptoki, type SessionHandle } from '../cryptoki/cryptoki.ts';
 import { Administration } from '../objects/administration.ts';
-import { modeOf } from '../objects/mode.ts';
+import { modeOf } from '../objects/fips-mode.ts';
 import { login, Pin } from '../sessions/login.ts';
 import { type PinChange, preparePinChange } from '../sessions/pin-change.ts';
 import type { SessionPool } from '../sessions/session-pool.ts';
 import { describeToken, type FoundToken } from '../sessions/token.ts';
-import { openForUse, openPool, reachToken } from '../sessions/token-access.ts';
+import { loadToken, openForUse, openPool } from '../sessions/token-access.ts';
 import type { WorkerSession } from '../sessions/worker-session.ts';
-import { Admission } from './admission.ts';
+import { RequestDispatcher } from './request-dispatcher.ts';
 import {
   administer,
   decodeCount,
@@ -69,7 +69,7 @@ interface Loaded {
 interface Serving {
   readonly kind: 'serving' | 'stopping';
   readonly cryptoki: Cryptoki;
-  readonly admission: Admission;
+  readonly admission: RequestDispatcher;
   readonly administration: Administration;
   readonly pool: SessionPool<WorkerSession>;
   /** Stays open, because closing a token's last session logs out. */
@@ -158,7 +158,7 @@ function begin(start: WorkerStart): void {
     const moduleSha256 = crypto.createHash('sha256').update(fs.readFileSync(start.module)).digest('hex');
     dropPrivileges(child.user);
     dropPermissions(['fs', 'child', 'worker', 'net', 'addon', 'wasi']);
-    const { cryptoki, token } = reachToken(start.module, profile, start);
+    const { cryptoki, token } = loadToken(start.module, profile, start);
     const mode = modeOf(cryptoki, token.slot, profile);
     const info = describeToken(cryptoki, token, profile, { sessions: start.sessions, moduleSha256, mode });
     state = { kind: 'found', cryptoki, profile, token, info, pin, change };
@@ -183,7 +183,7 @@ function logIn({ cryptoki, profile, token, info, pin, change }: Loaded): void {
       now: () => performance.now(),
       closeFailed: (error) => process.stderr.write(`a session was not closed: ${messageOf(error)}\n`),
     });
-    const admission = new Admission({
+    const admission = new RequestDispatcher({
       cryptoki,
       pool,
       profile,

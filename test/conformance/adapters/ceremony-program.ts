@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { CKA, CKK, CKM, CKO, CKU } from '../../../hsm-adapters/pkcs11/cryptoki/constants.ts';
 import { type Attribute, Cryptoki, mechanism } from '../../../hsm-adapters/pkcs11/cryptoki/cryptoki.ts';
-import { readPublicKey } from '../../../hsm-adapters/pkcs11/objects/public-half.ts';
+import { readPublicKey } from '../../../hsm-adapters/pkcs11/objects/find-public-key.ts';
 import { findToken } from '../../../hsm-adapters/pkcs11/sessions/token.ts';
 import { type ChildUser, dropPrivileges } from '../../../hsm-adapters/processes/child-side.ts';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';

@@ -3,11 +3,11 @@
 import { readFileSync } from 'node:fs';
 import { status } from '@grpc/grpc-js';
 import { wireStatus } from '../../../broker/api/wire/status.ts';
-import { ADVICE } from '../../../broker/cli/shared/failure.ts';
+import { REASON_HINTS } from '../../../broker/cli/shared/failure.ts';
 import { CLIENT_REASONS } from '../../../broker/client/transport/errors.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { REASONS } from '../../../broker/proto/reasons.ts';
-import { isTransient } from '../../../broker/proto/retry-advice.ts';
+import { isTransient } from '../../../broker/proto/retry-delay.ts';
 import { code, table } from './markdown.ts';
 
 const SOURCE = ['proto/reasons.ts', 'client/transport/errors.ts']
@@ -42,14 +42,14 @@ ${table(
     code(reason),
     status[wireStatus(new Failure(reason, '')).code],
     meaningOf(reason),
-    ADVICE[reason],
+    REASON_HINTS[reason],
   ]),
 )}
 ## Reasons from the SDK and the CLI
 
 ${table(
   ['Reason', 'Meaning', 'Next step'],
-  CLIENT_REASONS.map((reason) => [code(reason), meaningOf(reason), ADVICE[reason]]),
+  CLIENT_REASONS.map((reason) => [code(reason), meaningOf(reason), REASON_HINTS[reason]]),
 )}
 ## Retries
 

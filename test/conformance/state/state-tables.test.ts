@@ -21,10 +21,10 @@ const HOLDERS: Readonly<Record<HeldBy, { readonly file: string; readonly says: s
   destructions: { file: 'server/recovery/state-replay.ts', says: 'new DestructionReplay(' },
   encryptions: { file: 'server/recovery/state-replay.ts', says: 'new EncryptionReplay(' },
   certificates: { file: 'server/recovery/state-replay.ts', says: 'new CertificateReplay(' },
-  guards: { file: 'keyuse/enforcement/open-consumption.ts', says: 'checkGuards(' },
-  budgets: { file: 'keyuse/enforcement/open-consumption.ts', says: '.raise(index.budgetTotals(' },
+  guards: { file: 'keyuse/enforcement/open-enforcement.ts', says: 'recoverGuards(' },
+  budgets: { file: 'keyuse/enforcement/open-enforcement.ts', says: '.raise(index.budgetTotals(' },
   approvals: { file: 'approvals/approval-service.ts', says: 'checkState(' },
-  policy: { file: 'server/policy/policy-in-force.ts', says: 'policyInForce(' },
+  policy: { file: 'server/policy/policy-holder.ts', says: 'lastActivatedPolicy(' },
 };
 
 test('A2: every column of the state is held against the log, or it is said why it grants nothing', () => {

@@ -1,6 +1,6 @@
 import { afterAll, beforeAll, expect, it } from 'vitest';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import type { Step } from '../../../broker/keys/rotation/step.ts';
+import type { Step } from '../../../broker/keys/rotation/rotation-state.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import { operator } from '../../fakes/instance-clients.ts';
 import { keepPorts, until, verifyAudit } from './harness.ts';

@@ -2,10 +2,10 @@ import { chmodSync, mkdirSync, mkdtempSync, rmSync, utimesSync, writeFileSync } 
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
-import { patientOf } from '../../../broker/cli/doctor/patient.ts';
+import { resolveDoctorTarget } from '../../../broker/cli/doctor/target.ts';
 import type { DoctorOptions } from '../../../broker/cli/shared/doctor-report.ts';
 import { ConfiguredTokens } from '../../../broker/keys/tokens/configured-tokens.ts';
-import { lookAgain } from '../../../broker/keys/tokens/readmission.ts';
+import { recheckToken } from '../../../broker/keys/tokens/readmission.ts';
 import type { LastmileConfig } from '../../../broker/server/config/config.ts';
 import { tokenChanges } from '../../../broker/server/reload/tokens.ts';
 import { RestrictionWrites } from '../../../broker/state/restriction-writes.ts';
@@ -50,7 +50,7 @@ const file = (name: string) => ({ kind: 'file', path: at(name) }) as const;
 const keys = {
   settled: async () => undefined,
   proofs: 0,
-  proveIn: async () => void keys.proofs++,
+  selfTestInWorker: async () => void keys.proofs++,
   report: () => ({ proven: [], unusable: new Map() }),
   addToken: () => undefined,
   removeToken: () => undefined,
@@ -66,7 +66,7 @@ beforeEach(() => {
 });
 afterEach(async () => {
   await tokens.workers.close();
-  await tokens.closeJournal();
+  await tokens.flushAudit();
   await tokens.close();
   store.close();
   rmSync(directory, { recursive: true });
@@ -95,7 +95,7 @@ async function open(token: object = {}) {
     audit: Object.assign(log, { reader: { query } }) as never,
     log: () => undefined,
   });
-  tokens.proveWith(keys as never);
+  tokens.setTokenKeys(keys as never);
   if (device.isReal !== true) await tokens.settled();
   return tokens.all[0]!;
 }
@@ -191,7 +191,7 @@ it('doctor tries no PIN that is held or replaced, though the broker has the lock
   const doctor = (pin: string) => {
     const line = `{ name: a, module: ${at('m.so')}, profile: generic, serial: cafe, pin: { file: ${pin} } }`;
     writeFileSync(at('lastmile.yaml'), `${SMALLEST_CONFIG}tokens: [${line}]\n`);
-    return patientOf({ config: { path: at('lastmile.yaml'), token: 'a' } } as DoctorOptions);
+    return resolveDoctorTarget({ config: { path: at('lastmile.yaml'), token: 'a' } } as DoctorOptions);
   };
   await doctor('pin');
   await pins.hold(token);
@@ -240,7 +240,7 @@ it('a drained token is not read again during a hold: it would lose its session',
   const token = await open();
   await tokens.drain('a', () => undefined);
   await tokens.workers.pins.hold(token);
-  await expect(lookAgain(keys as never, token)).rejects.toThrow(/logins are held.*tokens release/);
+  await expect(recheckToken(keys as never, token)).rejects.toThrow(/logins are held.*tokens release/);
   expect(token.state).toBe('draining');
 });
 

@@ -6,9 +6,9 @@ import { Failure } from '../../../broker/common/errors/failure.ts';
 import type { Caller } from '../../../broker/identity/caller.ts';
 import { KeyAdministration } from '../../../broker/keys/key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../../broker/keys/key-catalog.ts';
-import { PROVE_AGAIN_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
+import { SELF_TEST_RETRY_MS, TokenKeys } from '../../../broker/keys/token-keys.ts';
 import { PIPELINING, TokenPool } from '../../../broker/keys/tokens/token-pool.ts';
-import { Consumption } from '../../../broker/keyuse/enforcement/consumption.ts';
+import { Enforcer } from '../../../broker/keyuse/enforcement/enforcer.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import type { TokenAdapter, TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import { SupervisedChild } from '../../../hsm-adapters/processes/child-process.ts';
@@ -103,7 +103,7 @@ export class KeyUseUnderLoad {
       onChange: () => whenChanged?.(),
     });
     this.pool = new TokenPool(this.keys, freezes);
-    this.#proving = setInterval(() => this.keys.proveAgain(), PROVE_AGAIN_MS);
+    this.#proving = setInterval(() => this.keys.retrySelfTests(), SELF_TEST_RETRY_MS);
     whenChanged = () => this.pool.pump();
     this.administration = new KeyAdministration(this.#catalog, this.keys, encryptions, 'lastmile/log');
     const policy = policyOf(policyText);
@@ -117,7 +117,7 @@ export class KeyUseUnderLoad {
       audit: this.log,
       verifier: this.#verifier,
       encryptions,
-      consumption: new Consumption(withoutLimits(store)),
+      consumption: new Enforcer(withoutLimits(store)),
       requests: requestsIn(store),
       clock: { now: () => Date.now(), doubtMs: () => 0 },
       generation: () => 0,

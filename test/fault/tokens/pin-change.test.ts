@@ -10,10 +10,10 @@ import {
 import { afterAll, afterEach, beforeAll, beforeEach, expect, it, vi } from 'vitest';
 import { AuditError } from '../../../broker/audit/entry/entry.ts';
 import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
-import { PinsInForce } from '../../../broker/keys/tokens/workers/pins-in-force.ts';
+import { ActivePins } from '../../../broker/keys/tokens/workers/active-pins.ts';
 import type { SwappingToken } from '../../../broker/keys/tokens/workers/swapping-token.ts';
 import { TokenWorkers } from '../../../broker/keys/tokens/workers/token-workers.ts';
-import { Differences } from '../../../broker/server/recovery/differences.ts';
+import { StateDifferences } from '../../../broker/server/recovery/differences.ts';
 import { PinReplay } from '../../../broker/server/recovery/pins.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { asPort } from '../../../broker/state/sqlite/port.ts';
@@ -37,12 +37,7 @@ const config = {
   isolation: { uidBase: 64_000 },
   state: soft.directory,
 };
-let [pins, workers, token, all] = [] as unknown as [
-  PinsInForce,
-  TokenWorkers,
-  SwappingToken,
-  KeyUseUnderLoad,
-];
+let [pins, workers, token, all] = [] as unknown as [ActivePins, TokenWorkers, SwappingToken, KeyUseUnderLoad];
 let onLine: (line: string) => unknown = () => undefined;
 /** The step that the state has no room for. */
 let fullAt = '';
@@ -50,7 +45,7 @@ let [next, round, wrongPins] = ['', 0, 0];
 
 beforeAll(async () => {
   const store = asPort(rows);
-  pins = await PinsInForce.open({
+  pins = await ActivePins.open({
     store: {
       all: () => store.all(),
       put: (row) => (row.step === fullAt ? Promise.reject(new Error('disk full')) : store.put(row)),
@@ -256,7 +251,7 @@ it('a hold keeps the sessions and lets no worker log in, also over an older stat
   const older = new PinRows(new StateStore(':memory:'));
   const replay = new PinReplay(older);
   for (const draft of audit.entries) replay.look(draft as Entry);
-  replay.settle(new Differences());
+  replay.settle(new StateDifferences());
   expect(older.all()).toEqual(rows.all());
   expect(await ended(workers.pins.release(token, 'pin'))).toMatchObject(DONE);
 });

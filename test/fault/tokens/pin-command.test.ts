@@ -5,8 +5,8 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
 import type { Entry } from '../../../broker/audit/entry/entry-format.ts';
-import { pinNoticeFile, readPinNotice } from '../../../broker/keys/tokens/workers/pin-notice.ts';
-import { Differences } from '../../../broker/server/recovery/differences.ts';
+import { pinStatusFile, readPinStatus } from '../../../broker/keys/tokens/workers/pin-status-file.ts';
+import { StateDifferences } from '../../../broker/server/recovery/differences.ts';
 import { PinReplay } from '../../../broker/server/recovery/pins.ts';
 import { LoginReplay } from '../../../broker/server/recovery/tokens.ts';
 import { Relay } from '../../../broker/server/upgrade/relay.ts';
@@ -51,8 +51,8 @@ it('a PIN that an earlier state has as refused or replaced stays so', async () =
     expect(logins.lastLogin(serial, NAME)).toEqual({ outcome: 'rejected', number: 3 });
     expect(logins.lastLogin(serial, EARLIER)).toBeUndefined();
   }
-  writeFileSync(pinNoticeFile(directory.path, 'cafe'), JSON.stringify(ROW));
-  expect([...new PinRows(store).all(), await readPinNotice(directory.path, 'cafe')]).toEqual([
+  writeFileSync(pinStatusFile(directory.path, 'cafe'), JSON.stringify(ROW));
+  expect([...new PinRows(store).all(), await readPinStatus(directory.path, 'cafe')]).toEqual([
     RENAMED,
     RENAMED,
   ]);
@@ -60,7 +60,7 @@ it('a PIN that an earlier state has as refused or replaced stays so', async () =
 });
 
 it('so does one that only an earlier log has', async () => {
-  const [store, differences] = [new StateStore(':memory:'), new Differences()];
+  const [store, differences] = [new StateStore(':memory:'), new StateDifferences()];
   const detail = { ...ROW, token: 'cafe', pin: EARLIER, attempt: 1 };
   for (const replay of [new LoginReplay(new TokenRows(store)), new PinReplay(new PinRows(store))]) {
     for (const operation of ['login-rejected', 'pin'])

@@ -54,7 +54,7 @@ it.each(['ES256', 'RS256', 'Ed25519', 'HS256', 'A256GCM'])(
     await restart(token);
     const { loginGeneration } = token.adapter;
     // What ended in a token's trouble is tried again; a finding stands.
-    all.keys.proveAgain();
+    all.keys.retrySelfTests();
     await all.keys.settled();
     for (const { id } of replaced) {
       expect(all.keys.isRefuted(token.adapter, id)).toBe(true);
@@ -79,7 +79,7 @@ it('are found out in a round over all keys too, which searches SoftHSM once for 
   await replaceMaterial(token, version);
   expect((await adapter.administration.bind(2 ** 30, query)).publicKey).not.toEqual(listed.publicKey);
   const before = module.calls('C_FindObjectsInit');
-  await all.keys.proveAll(adapter);
+  await all.keys.selfTestAll(adapter);
   // And once for a certificate of the key whose public half is another.
   expect(module.calls('C_FindObjectsInit') - before).toBe(4);
   expect([...all.keys.report(adapter).unusable.keys()]).toEqual([version.id]);

@@ -35,7 +35,7 @@ beforeAll(async () => {
   token = new SwappingToken(good, false, {
     start: (config, isDrained, objection) =>
       createTokenAdapter({ config, isDrained, objection, ledger, log, timers, pipelining: PIPELINING + 2 }),
-    objectionToWorker: () => undefined,
+    workerLoginBlocker: () => undefined,
     keys: () => all.keys,
     audit: { append: (draft) => all.log.append(draft) },
     log,
@@ -103,7 +103,7 @@ it('swaps module and sessions without a second attempt at anything, with the key
     const swapping = token.replaceWorker({ ...good, sessions: 3 }, 0);
     while (token.swaps === 0 && token.failure === undefined)
       made.push((await create(`app/${made.length}`)).name);
-    expect(await (await swapping).wentBack).toBeUndefined();
+    expect(await (await swapping).rollbackReason).toBeUndefined();
   });
   expect(all.uses.filter(({ attempts }) => attempts?.length !== 1)).toEqual([]);
   for (const key of made) expect(await use(key)).toHaveLength(64);
@@ -163,7 +163,7 @@ it.each<[string, () => void]>([
   const { pid } = token.worker!;
   install(module.module);
   await underLoad(async () => {
-    const { wentBack } = await token.replaceWorker(undefined, LONG_MS);
+    const { rollbackReason: wentBack } = await token.replaceWorker(undefined, LONG_MS);
     expect(token.worker!.pid).not.toBe(pid);
     await create(`app/${how}`);
     harm();
@@ -177,7 +177,7 @@ it.each<[string, () => void]>([
 
 it('lifts neither a drain nor a finding', async () => {
   token.drain();
-  const { wentBack } = await token.replaceWorker(faulty, LONG_MS);
+  const { rollbackReason: wentBack } = await token.replaceWorker(faulty, LONG_MS);
   expect(token.state).toBe('draining');
   token.quarantine('wrong bytes');
   expect(await wentBack).toBe('wrong bytes');

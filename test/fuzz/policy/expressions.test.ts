@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { Activation, compileExpression } from '../../../policy/condition/expression.ts';
 import { FactsError } from '../../../policy/condition/facts.ts';
-import type { FactValue, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { FactValue, KeyUseQuery } from '../../../policy/decision.ts';
 import { matchesText } from '../../../policy/names/text-pattern.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 
@@ -26,7 +26,7 @@ const fact: fc.Arbitrary<FactValue> = fc.letrec<{ value: FactValue }>((tie) => (
   ),
 })).value;
 
-const question = (facts: Readonly<Record<string, FactValue>>): KeyUseQuestion => ({
+const question = (facts: Readonly<Record<string, FactValue>>): KeyUseQuery => ({
   spiffeId: 'spiffe://example.org/a/b',
   operation: 'sign-jwt',
   key: 'a/b',

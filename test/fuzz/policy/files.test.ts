@@ -2,7 +2,7 @@ import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { ConfigError, parseConfig } from '../../../broker/server/config/config.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import type { KeyUseQuestion } from '../../../policy/decision.ts';
+import type { KeyUseQuery } from '../../../policy/decision.ts';
 import { checkPolicy } from '../../../policy/load/check.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
@@ -72,7 +72,7 @@ tokens:
 
 const NOW = Date.parse('2026-11-23T23:00:00Z');
 const OPEN = Date.parse('2026-12-01T22:00:00Z');
-const QUESTIONS: readonly KeyUseQuestion[] = (['sign', 'sign-jwt', 'sign-certificate'] as const).map(
+const QUESTIONS: readonly KeyUseQuery[] = (['sign', 'sign-jwt', 'sign-certificate'] as const).map(
   (operation) => ({
     spiffeId: 'spiffe://example.org/w',
     operation,

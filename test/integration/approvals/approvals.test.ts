@@ -3,11 +3,11 @@ import { copyFileSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import {
-  type Act,
-  actDigest,
-  actDocument,
+  type ApprovalRequest,
+  approvalDigest,
+  approvalDocument,
   type VoteSignature,
-} from '../../../broker/approvals/request/act.ts';
+} from '../../../broker/approvals/request/approval-request.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
@@ -97,7 +97,7 @@ async function documentOf(name: string, id: string): Promise<string> {
 }
 
 async function byCarol(id: string): Promise<string> {
-  const challenge = actDigest(await documentOf('carol', id));
+  const challenge = approvalDigest(await documentOf('carol', id));
   const webauthn = passkeyAssertion(treasury.passkey, {
     challenge,
     rpId: PAGES.id,
@@ -146,10 +146,10 @@ describe('two of three', () => {
     const people: string[] = [];
     for (const leaf of cited.votes) {
       const { detail } = all.find((entry) => entry.leaf === leaf)! as unknown as {
-        detail: { act: Act; approver: string; key: ApproverKey; signature: VoteSignature };
+        detail: { act: ApprovalRequest; approver: string; key: ApproverKey; signature: VoteSignature };
       };
       expect(
-        await verifyVote(detail.signature, detail.key, actDocument(detail.act), undefined),
+        await verifyVote(detail.signature, detail.key, approvalDocument(detail.act), undefined),
       ).toBeDefined();
       expect(detail.act.content).toMatchObject({ text: 'pay 100 EUR to DE02 1203' });
       people.push(detail.approver);

@@ -3,7 +3,7 @@ import { mkdirSync, readFileSync } from 'node:fs';
 import { appendFile, readFile, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { CompactSign } from 'jose';
-import { JWS_TYPE } from '../../../broker/approvals/request/act.ts';
+import { JWS_TYPE } from '../../../broker/approvals/request/approval-request.ts';
 import { type ControlClient, connectControl } from '../../../broker/client/control-client.ts';
 import { SshPerson } from '../../fakes/approval-fixture.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';

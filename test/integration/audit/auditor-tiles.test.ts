@@ -9,16 +9,16 @@ import { afterAll, afterEach, expect, test } from 'vitest';
 import { serveLogFile } from '../../../broker/api/gateway/child/auditor-tiles.ts';
 import type { Connection } from '../../../broker/api/gateway/child/listener.ts';
 import { BUSY } from '../../../broker/api/gateway/child/local-failures.ts';
-import type { Desk } from '../../../broker/api/gateway/child/open-calls.ts';
-import { HeldBytes, Workload } from '../../../broker/api/gateway/child/workload.ts';
+import type { CallHost } from '../../../broker/api/gateway/child/open-calls.ts';
+import { MemoryQuota, Workload } from '../../../broker/api/gateway/child/workload.ts';
 
 const { root: proto } = protobuf.parse(
   readFileSync(new URL('../../../broker/proto/lastmile/v1/audit.proto', import.meta.url), 'utf8'),
 );
 const BUNDLE = randomBytes(3_500_000);
-const held = HeldBytes.ofAll();
+const held = MemoryQuota.ofAll();
 const workload = new Workload('auditor', held, { maxRequestsPerWorkload: 1, maxStreamsPerConnection: 8 });
-const desk: Desk = {
+const desk: CallHost = {
   configuration: { maxDeadlineMs: 30_000, maxStreamInFlight: 1 },
   isCongested: () => false,
   submit(call, _context, payload) {

@@ -27,7 +27,7 @@ import { leafHash } from '../../../broker/audit/tlog/hash.ts';
 import { FileStorage } from '../../../broker/audit/write/file-storage.ts';
 import { acceptLog } from '../../../broker/server/backup/accept-log.ts';
 import type { RestoreReport } from '../../../broker/server/backup/reports.ts';
-import { goOnFromRestore } from '../../../broker/server/recovery/restored.ts';
+import { resumeAfterRestore } from '../../../broker/server/recovery/restored.ts';
 import { STATE_SCHEMA, StateStore } from '../../../broker/state/sqlite/database.ts';
 import { BudgetRows } from '../../../broker/state/tables/budget-rows.ts';
 import { DestructionRows } from '../../../broker/state/tables/destruction-rows.ts';
@@ -433,7 +433,7 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
       indexPath: at('one/state/audit-index.db'),
     });
     const store = new StateStore(at('survivor/state.db'));
-    await expect(goOnFromRestore(store, log)).rejects.toThrow('this state is from before it');
+    await expect(resumeAfterRestore(store, log)).rejects.toThrow('this state is from before it');
     store.close();
     await log.close();
   });

@@ -3,7 +3,7 @@ import type { Client } from '@grpc/grpc-js';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import type { LastmileClient } from '../../../broker/client/client.ts';
 import type { ControlClient } from '../../../broker/client/control-client.ts';
-import { RESERVED_PREFIX } from '../../../broker/keys/key-proof.ts';
+import { RESERVED_PREFIX } from '../../../broker/keys/key-self-test.ts';
 import { codec, declaredMethods } from '../../../broker/proto/codec.ts';
 import { type RunningInstance, startInstance } from '../../fakes/instance.ts';
 import {

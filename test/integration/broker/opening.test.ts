@@ -12,7 +12,7 @@ import { loadConfig } from '../../../broker/server/config/config.ts';
 import { RefusedHandshakes } from '../../../broker/server/status/refused-handshakes.ts';
 import { openCore } from '../../../broker/server/wiring/broker.ts';
 import type { Core } from '../../../broker/server/wiring/core.ts';
-import { StateInStep } from '../../../broker/server/wiring/state-in-step.ts';
+import { StateRecovery } from '../../../broker/server/wiring/state-recovery.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { runLastmile } from '../../fakes/instance.ts';
 
@@ -22,7 +22,7 @@ const PARTS = [
   ConfiguredTokens,
   StateStore,
   Sequencer,
-  StateInStep,
+  StateRecovery,
   RefusedHandshakes,
   ApprovalService,
   KeyUse,

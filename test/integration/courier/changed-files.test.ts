@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterAll, beforeAll, expect, it, vi } from 'vitest';
 import { parseConfig } from '../../../broker/server/config/config.ts';
 import { createDevelopmentCa, issueX509Svid } from '../../../broker/server/dev/pki.ts';
-import { CourierInForce } from '../../../broker/server/reload/courier-in-force.ts';
+import { EgressReloader } from '../../../broker/server/reload/egress-reloader.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { FakeLog } from '../../fakes/fake-log.ts';
 import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
@@ -14,7 +14,7 @@ const [OLD, NEW] = ['the old secret, of 24 bytes and more', 'the new secret, of 
 const directory = mkdtempSync(join(tmpdir(), 'lastmile-courier-'));
 const audit = new FakeLog();
 let receiver: Receiver;
-let inForce: CourierInForce;
+let inForce: EgressReloader;
 let roots: string;
 let count = 0;
 
@@ -52,7 +52,7 @@ beforeAll(async () => {
   roots = ca.certificatePem;
   put('roots', (await createDevelopmentCa('example.org', Date.now())).certificatePem);
   put('secret', OLD);
-  inForce = new CourierInForce(configOf('secret'), {
+  inForce = new EgressReloader(configOf('secret'), {
     queueDirectory: join(directory, 'queue'),
     user: roleUsers().courier,
     root: treeRoot(),

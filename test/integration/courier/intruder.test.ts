@@ -2,7 +2,7 @@ import { chmodSync, cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, expect, test } from 'vitest';
-import { startCourier } from '../../../broker/api/egress/parent/courier-supervisor.ts';
+import { startEgressProcess } from '../../../broker/api/egress/parent/egress-supervisor.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 
 /** Runs in the courier's place, with its flags, its user, its environment and its directory. */
@@ -61,7 +61,7 @@ async function letIn(hasHooks: boolean): Promise<Record<string, string>> {
     maxQueued: 1,
     targets: { open: join(base, 'open'), beside: join(base, 'beside') },
   };
-  const courier = startCourier({
+  const courier = startEgressProcess({
     configuration,
     queueDirectory: join(base, 'state/courier'),
     user: roleUsers().courier,

@@ -1,19 +1,26 @@
 import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { Notice } from '../../../broker/api/egress/notice.ts';
-import { NOTICE_TYPES } from '../../../broker/api/egress/notice.ts';
-import { type Courier, startCourier } from '../../../broker/api/egress/parent/courier-supervisor.ts';
-import type { CourierConfiguration, Destination, Outcome } from '../../../broker/api/egress/protocol.ts';
+import type { Notification } from '../../../broker/api/egress/notification.ts';
+import { NOTIFICATION_TYPES } from '../../../broker/api/egress/notification.ts';
+import {
+  type EgressProcess,
+  startEgressProcess,
+} from '../../../broker/api/egress/parent/egress-supervisor.ts';
+import type {
+  Destination,
+  EgressProcessConfiguration,
+  Outcome,
+} from '../../../broker/api/egress/protocol.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { type Receiver, startReceiver } from './receiver.ts';
 
 export const SECRET = 'a secret of more than 24 bytes';
 
 export interface RunningCourier {
-  readonly courier: Courier;
+  readonly courier: EgressProcess;
   /** Tells, and notes what was not taken by the time the courier was stopped. */
-  tell(notice: Notice): void;
+  tell(notice: Notification): void;
   readonly refusals: Error[];
   readonly outcomes: Outcome[];
   readonly log: string[];
@@ -26,7 +33,7 @@ export function courierPlace() {
   const directory = mkdtempSync(join(tmpdir(), 'lastmile-courier-'));
   const secretFile = join(directory, 'secret');
   writeFileSync(secretFile, `${SECRET}\n`, { mode: 0o600 });
-  const running: Courier[] = [];
+  const running: EgressProcess[] = [];
   const receivers: Receiver[] = [];
   return {
     directory,
@@ -38,7 +45,7 @@ export function courierPlace() {
     ): Destination => ({
       kind: 'webhook',
       name: 'chat',
-      events: NOTICE_TYPES,
+      events: NOTIFICATION_TYPES,
       url,
       secretFile,
       timeoutMs: 5_000,
@@ -46,7 +53,7 @@ export function courierPlace() {
     }),
     start: (
       destinations: readonly Destination[],
-      changes: Partial<CourierConfiguration> = {},
+      changes: Partial<EgressProcessConfiguration> = {},
     ): RunningCourier => {
       const waiting = new Set<() => void>();
       const outcomes: Outcome[] = [];
@@ -54,7 +61,7 @@ export function courierPlace() {
       const happened = () => {
         for (const check of waiting) check();
       };
-      const courier = startCourier({
+      const courier = startEgressProcess({
         configuration: {
           destinations,
           giveUpAfterMs: 3_600_000,
@@ -117,7 +124,7 @@ export function courierPlace() {
   };
 }
 
-export function notice(id: string, changes: Partial<Notice> = {}): Notice {
+export function notice(id: string, changes: Partial<Notification> = {}): Notification {
   return {
     id,
     type: 'approval.opened',

@@ -6,7 +6,7 @@ import { join } from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, expect, it } from 'vitest';
 import { parseConfig } from '../../../broker/server/config/config.ts';
-import { CourierInForce } from '../../../broker/server/reload/courier-in-force.ts';
+import { EgressReloader } from '../../../broker/server/reload/egress-reloader.ts';
 import { roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { sinkCertificates } from '../../fakes/sinks.ts';
 import { SMALLEST_CONFIG } from '../../fakes/smallest-config.ts';
@@ -31,7 +31,7 @@ function configOf(more = '') {
 }
 const webhook = (ca = '') =>
   `courier: { destinations: [{ name: chat, webhook: { url: "https://${host}/hidden", secret: { file: secret }${ca} } }] }\n`;
-const inForce = new CourierInForce(configOf(), {
+const inForce = new EgressReloader(configOf(), {
   queueDirectory: join(directory, 'queue'),
   user: roleUsers().courier,
   root: treeRoot(),

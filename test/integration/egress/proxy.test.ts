@@ -10,7 +10,7 @@ import { join } from 'node:path';
 import { createServer as createTlsServer } from 'node:tls';
 import { afterAll, beforeEach, expect, onTestFinished, test } from 'vitest';
 import { openExporter } from '../../../broker/api/egress/child/sinks/exporter.ts';
-import { startCourier } from '../../../broker/api/egress/parent/courier-supervisor.ts';
+import { startEgressProcess } from '../../../broker/api/egress/parent/egress-supervisor.ts';
 import { DEFAULT_RETRIES } from '../../../broker/api/egress/protocol.ts';
 import { Fetcher } from '../../../broker/identity/bundles/fetcher/parent/fetcher.ts';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
@@ -109,7 +109,7 @@ test.each(textForms('N\n').map(([form], i) => [form, i]))(
     };
     const secretFile = put('secret', 'a secret of at least 24 bytes');
     const [url, timeoutMs] = [`https://${https}`, 60_000];
-    const courier = startCourier({
+    const courier = startEgressProcess({
       configuration: {
         ...DEFAULT_RETRIES,
         giveUpAfterMs: 600_000,

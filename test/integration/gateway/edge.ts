@@ -14,8 +14,8 @@ import {
   startGateway,
 } from '../../../broker/api/gateway/parent/gateway-supervisor.ts';
 import type {
-  EdgeRequest,
   GatewayConfiguration,
+  GatewayRequest,
   Refusal,
   RefusedPeer,
 } from '../../../broker/api/gateway/protocol.ts';
@@ -29,19 +29,23 @@ export interface FakeBroker {
   readonly pki: TestPki;
   readonly opened: Map<number, Peer>;
   readonly closed: number[];
-  readonly requests: { readonly request: EdgeRequest; readonly payload: Buffer; readonly reply: Responder }[];
+  readonly requests: {
+    readonly request: GatewayRequest;
+    readonly payload: Buffer;
+    readonly reply: Responder;
+  }[];
   readonly cancelled: Responder[];
   readonly refused: Map<Refusal, number>;
   readonly refusedPeers: RefusedPeer[];
   readonly log: string[];
   /** Called for each request; echoes until a test says otherwise. */
-  answer: (request: EdgeRequest, reply: Responder) => void;
+  answer: (request: GatewayRequest, reply: Responder) => void;
   /** Resolves once `condition` holds; looks again whenever anything happens. */
   until(condition: () => boolean): Promise<void>;
   stop(): Promise<void>;
 }
 
-export const echo = (request: EdgeRequest, reply: Responder): void => reply.ok(request.payload);
+export const echo = (request: GatewayRequest, reply: Responder): void => reply.ok(request.payload);
 
 export async function startFakeBroker(
   overrides: Partial<GatewayConfiguration> = {},
@@ -59,7 +63,7 @@ export async function startFakeBroker(
     pki: authority,
     opened: new Map<number, Peer>(),
     closed: [] as number[],
-    requests: [] as { request: EdgeRequest; payload: Buffer; reply: Responder }[],
+    requests: [] as { request: GatewayRequest; payload: Buffer; reply: Responder }[],
     cancelled: [] as Responder[],
     refused: new Map<Refusal, number>(),
     refusedPeers: [] as RefusedPeer[],

@@ -8,7 +8,7 @@ import {
 import type { AddressInfo } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, it, onTestFinished, test } from 'vitest';
-import { Arrivals } from '../../../broker/api/gateway/child/arrivals.ts';
+import { IncomingStreams } from '../../../broker/api/gateway/child/incoming-streams.ts';
 import type { IssuedSvid } from '../../fakes/pki.ts';
 import { call, connect, type FakeBroker, method, startFakeBroker, workloadSvid } from './edge.ts';
 
@@ -155,7 +155,7 @@ describe('A3: a message that comes a few bytes at a time', () => {
   });
 
   it('is copied out of what was read of its neighbours', async () => {
-    new Arrivals(1_000).follow();
+    new IncomingStreams(1_000).follow();
     const server = createServer();
     const sizes: [number, number][] = [];
     server.on('stream', (stream) => {

@@ -4,7 +4,7 @@ import { join } from 'node:path';
 import { afterEach, describe, expect, it } from 'vitest';
 import { type GatewayEvents, startGateway } from '../../../broker/api/gateway/parent/gateway-supervisor.ts';
 import { ListenerProcess } from '../../../broker/api/gateway/parent/listener-process.ts';
-import { EdgeFrame, type GatewayConfiguration } from '../../../broker/api/gateway/protocol.ts';
+import { type GatewayConfiguration, GatewayFrame } from '../../../broker/api/gateway/protocol.ts';
 import { entryUrl } from '../../../hsm-adapters/processes/isolation.ts';
 import { method } from './edge.ts';
 
@@ -241,6 +241,6 @@ it('a gateway that does not read what it is brought is ended before that fills t
   await gateway.start();
   cleanups.push(() => gateway.stop());
   const metrics = Buffer.alloc(2 << 20);
-  await Promise.all(Array.from({ length: 70 }, () => gateway.deliver(EdgeFrame.Metrics, metrics)));
+  await Promise.all(Array.from({ length: 70 }, () => gateway.deliver(GatewayFrame.Metrics, metrics)));
   expect(errors).toEqual(['gateway ended: does not take its answers']);
 });

@@ -3,7 +3,7 @@ import { request as httpsRequest } from 'node:https';
 import { connect as connectTcp } from 'node:net';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, beforeEach, describe, expect, test } from 'vitest';
-import type { PageAnswer, PageCall } from '../../../broker/proto/page-calls.ts';
+import type { PageCall, PageResponse } from '../../../broker/proto/page-calls.ts';
 import { createTestPki, type TestPki } from '../../fakes/pki.ts';
 import { brokerSvid, type FakeBroker, startFakeBroker } from './edge.ts';
 
@@ -13,7 +13,7 @@ let broker: FakeBroker;
 let port: number;
 let origin: string;
 const calls: PageCall[] = [];
-let answer: (call: PageCall) => Promise<PageAnswer>;
+let answer: (call: PageCall) => Promise<PageResponse>;
 let gone = 0;
 
 beforeAll(async () => {

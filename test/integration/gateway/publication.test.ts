@@ -7,7 +7,11 @@ import { join } from 'node:path';
 import { connect as connectTls } from 'node:tls';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import { PublicationGateway } from '../../../broker/api/gateway/parent/publication-gateway.ts';
-import { ANSWERS, type Answer, type Refusal } from '../../../broker/api/gateway/protocol.ts';
+import {
+  PUBLICATION_HTTP_STATUSES,
+  type PublicationHttpStatus,
+  type Refusal,
+} from '../../../broker/api/gateway/protocol.ts';
 import type { StaticDocument } from '../../../broker/proto/static-document.ts';
 import { entryUrl, roleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import { createTestPki, type TestPki } from '../../fakes/pki.ts';
@@ -24,7 +28,7 @@ const KEYS: StaticDocument = {
 let pki: TestPki;
 let gateway: PublicationGateway;
 let port: number;
-const answered = new Map<Answer, number>();
+const answered = new Map<PublicationHttpStatus, number>();
 const refused = new Map<Refusal, number>();
 /** As those who asked saw it. */
 const seen = new Map<string, number>();
@@ -195,7 +199,7 @@ describe('the publication gateway', () => {
     await Promise.all([ask('/a'), ask('/b'), ask('/c')]);
     // Counts come twice a second, and those of the tests before may be on their way.
     await until('all are counted', () =>
-      ANSWERS.every((status) => answered.get(status) === seen.get(status)),
+      PUBLICATION_HTTP_STATUSES.every((status) => answered.get(status) === seen.get(status)),
     );
     expect(answered.get('404')).toBeGreaterThanOrEqual(3);
     connectTcp(port, '127.0.0.1', function (this: { end(text: string): void }) {

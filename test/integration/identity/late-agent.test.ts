@@ -1,5 +1,5 @@
 import { expect, onTestFinished, test } from 'vitest';
-import { Agent } from '../../../broker/identity/bundles/workload-api/parent/agent.ts';
+import { WorkloadApiWatcher } from '../../../broker/identity/bundles/workload-api/parent/agent.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { bundleJson, jwtKey } from '../../fakes/bundles.ts';
 import { createTestPki } from '../../fakes/pki.ts';
@@ -9,7 +9,7 @@ test('an agent that has no identity for the broker yet is waited for, until both
   const { rootPem } = await createTestPki({ trustDomain: 'one' });
   const fake = await FakeWorkloadApi.start();
   const refused = Promise.withResolvers<void>();
-  const agent = new Agent(
+  const agent = new WorkloadApiWatcher(
     { address: fake.address, trustDomains: ['one'], svid: undefined },
     { user: roleUsers().workloadApi, log: () => undefined, before: undefined, changed: refused.resolve },
   );

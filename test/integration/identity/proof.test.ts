@@ -7,7 +7,7 @@ import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vites
 import { type ConnectOptions, LastmileClient } from '../../../broker/client/client.ts';
 import { openTransport } from '../../../broker/client/identity/open.ts';
 import { unaryProof } from '../../../broker/client/proof/make-proof.ts';
-import type { TransportSeams } from '../../../broker/client/transport/transport.ts';
+import type { TransportTestHooks } from '../../../broker/client/transport/transport.ts';
 import { codec } from '../../../broker/proto/codec.ts';
 import { hostileGateway } from '../../fakes/hostile-gateway.ts';
 import { type RunningInstance, runLastmile, startInstance } from '../../fakes/instance.ts';
@@ -52,7 +52,7 @@ beforeAll(async () => {
 });
 afterAll(() => instance.stop());
 
-async function behindGateway(more: Partial<ConnectOptions> = {}, seams: TransportSeams = {}) {
+async function behindGateway(more: Partial<ConnectOptions> = {}, seams: TransportTestHooks = {}) {
   const gateway = await hostileGateway(instance);
   const options = {
     ...connectOptions(instance, 'payments', 'target'),

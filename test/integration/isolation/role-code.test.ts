@@ -4,8 +4,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join, relative } from 'node:path';
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
 import {
-  courierFlags,
   doctorFlags,
+  egressFlags,
   entryUrl,
   fetcherFlags,
   gatewayFlags,
@@ -124,7 +124,7 @@ describe.each([
   {
     role: 'courier',
     program: 'broker/api/egress/child/courier',
-    flags: () => courierFlags(root, { queueDirectory: join(elsewhere, 'queue'), files: [], hasHooks: false }),
+    flags: () => egressFlags(root, { queueDirectory: join(elsewhere, 'queue'), files: [], hasHooks: false }),
     served: [],
   },
   {

@@ -162,7 +162,7 @@ describe('SupervisedChild', () => {
     bench.child.channel?.send(ChildOrder.Block, 1);
     await bench.frames.next();
     const farewell = () => bench.child.channel?.send(ChildOrder.Echo, 2);
-    await bench.child.stop({ farewell, graceMs: 50 });
+    await bench.child.stop({ requestShutdown: farewell, graceMs: 50 });
     expect(await bench.exits.next()).toMatchObject({
       signal: 'SIGKILL',
       error: { message: 'did not stop in time' },

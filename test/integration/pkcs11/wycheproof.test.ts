@@ -17,7 +17,7 @@ import {
 import { SessionPool } from '../../../hsm-adapters/pkcs11/sessions/session-pool.ts';
 import { findToken } from '../../../hsm-adapters/pkcs11/sessions/token.ts';
 import { WorkerSession } from '../../../hsm-adapters/pkcs11/sessions/worker-session.ts';
-import { Admission } from '../../../hsm-adapters/pkcs11/worker/admission.ts';
+import { RequestDispatcher } from '../../../hsm-adapters/pkcs11/worker/request-dispatcher.ts';
 import { TokenRandom } from '../../../hsm-adapters/pkcs11/worker/token-random.ts';
 import { softhsm2 } from '../../../hsm-adapters/profiles/softhsm2.ts';
 import type { WorkerFailure } from '../../../hsm-adapters/protocol/worker-frames.ts';
@@ -52,7 +52,7 @@ describe.runIf(present)(`Wycheproof through a token${suffix}`, () => {
   let cryptoki: Cryptoki;
   let slot: SlotHandle;
   let session: SessionHandle;
-  let admission: Admission;
+  let admission: RequestDispatcher;
   let nextId = 1;
   const answers = new Map<number, (outcome: Outcome) => void>();
   const gone: WorkerFailure[] = [];
@@ -81,7 +81,7 @@ describe.runIf(present)(`Wycheproof through a token${suffix}`, () => {
         closeFailed: (error) => expect(error).toBeUndefined(),
       },
     );
-    admission = new Admission({
+    admission = new RequestDispatcher({
       cryptoki,
       pool,
       profile: softhsm2,

@@ -4,7 +4,7 @@ import { Failure } from '../../../broker/common/errors/failure.ts';
 import { certificateRequest } from '../../../broker/keyuse/certificates/issuance/sign-certificate.ts';
 import type { SigningKey } from '../../../broker/keyuse/typed-request.ts';
 import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
-import type { CertificateProfile, Circumstances, Facts } from '../../../policy/decision.ts';
+import type { CertificateProfile, DecisionInputs, Facts } from '../../../policy/decision.ts';
 import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
 import type { Operation } from '../../../policy/operations.ts';
 import { type Pattern, parseKeyPattern, parseSpiffeIdPattern } from '../../../policy/rule/pattern.ts';
@@ -139,7 +139,7 @@ async function outcome(policy: LoadedPolicy, rule: string, key: string): Promise
         for (const more of VARIATIONS) {
           const facts = FACTS[operation]?.(profile);
           const type = operation === 'sign' ? undefined : TYPES[operation];
-          const circumstances: Circumstances = {
+          const circumstances: DecisionInputs = {
             now: Date.parse(at),
             clockDoubtMs: 0,
             bytes: 100,
@@ -185,7 +185,7 @@ async function outcome(policy: LoadedPolicy, rule: string, key: string): Promise
 
 const VARIATIONS: readonly {
   readonly algorithm?: string;
-  readonly circumstances?: Partial<Circumstances>;
+  readonly circumstances?: Partial<DecisionInputs>;
 }[] = [
   {},
   { algorithm: 'ES384' },

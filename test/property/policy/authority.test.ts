@@ -2,7 +2,7 @@ import { generateKeyPairSync } from 'node:crypto';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import type { Circumstances, PolicySet } from '../../../policy/decision.ts';
+import type { DecisionInputs, PolicySet } from '../../../policy/decision.ts';
 
 const SETTLE = 'spiffe://example.org/ns/treasury/sa/settle';
 const KEY = 'treasury/settlement';
@@ -253,7 +253,7 @@ describe('what an approval is bound to', () => {
 });
 
 describe('decisions with quorums', () => {
-  const circumstances: Circumstances = {
+  const circumstances: DecisionInputs = {
     now: Date.parse('2026-11-23T12:00:00Z'),
     clockDoubtMs: 0,
     bytes: 10,

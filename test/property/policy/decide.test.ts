@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import type { KeyUseQuestion, PolicySet } from '../../../policy/decision.ts';
+import type { KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
 import { OPERATION_ALGORITHMS, OPERATIONS } from '../../../policy/operations.ts';
 import { ROLE_METHODS } from '../../../policy/schema/vocabulary.ts';
 import { PolicyError } from '../../../policy/source/source-issue.ts';
@@ -51,7 +51,7 @@ const rulesOf = (maxLength: number): fc.Arbitrary<NaiveRule[]> =>
 const path = fc
   .array(fc.constantFrom(...names), { minLength: 1, maxLength: 4 })
   .map((parts) => parts.join('/'));
-const question: fc.Arbitrary<KeyUseQuestion> = fc.record({
+const question: fc.Arbitrary<KeyUseQuery> = fc.record({
   spiffeId: fc.oneof(
     {
       weight: 9,
@@ -83,7 +83,7 @@ const questions = fc.array(question, { minLength: 1, maxLength: 20 });
 const bytes = (policy: object): Uint8Array => new TextEncoder().encode(JSON.stringify(policy));
 const compiled = (rules: readonly NaiveRule[]): PolicySet =>
   compilePolicy(bytes({ version: 1, rules }), { hash: 'h' });
-const isAllowed = (set: PolicySet, asked: KeyUseQuestion): boolean => set.decide(asked).effect === 'allow';
+const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';
 
 describe('decisions on key use', () => {
   it('are those of a naive evaluator, from the memo too, and explain says the same', () => {

@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest';
 import { Activation, compileExpression } from '../../../policy/condition/expression.ts';
 import { type Shape, typedShapes } from '../../../policy/condition/fact-shapes.ts';
-import type { Circumstances, FactValue, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { DecisionInputs, FactValue, KeyUseQuery } from '../../../policy/decision.ts';
 import type { FactsType } from '../../../policy/operations.ts';
 
 /**
@@ -80,8 +80,8 @@ function* places(
   if (shape.kind === 'list') yield* places(shape.of, `${path}[0]`, (value) => wrap([value]));
 }
 
-const asked = (type: FactsType, facts: FactValue): KeyUseQuestion => {
-  const circumstances: Circumstances = {
+const asked = (type: FactsType, facts: FactValue): KeyUseQuery => {
+  const circumstances: DecisionInputs = {
     now: 0,
     clockDoubtMs: 0,
     bytes: 5,

@@ -1,7 +1,7 @@
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { compilePolicy } from '../../../policy/decide/compile.ts';
-import type { Circumstances, KeyUseQuestion, PolicySet } from '../../../policy/decision.ts';
+import type { DecisionInputs, KeyUseQuery, PolicySet } from '../../../policy/decision.ts';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { runsOf } from '../../fakes/property-runs.ts';
 import { NAIVE_CALENDARS, NAIVE_CONDITIONS, type NaiveRule, naiveExplanation } from './naive-policy.ts';
@@ -90,7 +90,7 @@ const rulesOf = (maxLength: number): fc.Arbitrary<NaiveRule[]> =>
     )
     .map((rules) => rules.map((rule, i) => ({ id: `r${(i * 7) % 10}-${i}`, ...rule })));
 
-const circumstances: fc.Arbitrary<Circumstances> = fc.record({
+const circumstances: fc.Arbitrary<DecisionInputs> = fc.record({
   now: instant,
   clockDoubtMs: fc.constantFrom(0, 1, 500, 1000, 1001, Number.POSITIVE_INFINITY),
   bytes: fc.constantFrom(0, 20, 100, 200),
@@ -99,7 +99,7 @@ const circumstances: fc.Arbitrary<Circumstances> = fc.record({
   evidence: fc.subarray(['x509-svid']),
   peerAddress: fc.constantFrom('10.0.0.7', '192.0.2.1', ''),
 });
-const question: fc.Arbitrary<KeyUseQuestion> = fc.record({
+const question: fc.Arbitrary<KeyUseQuery> = fc.record({
   spiffeId: fc.constantFrom('spiffe://x.org/a', 'spiffe://x.org/b'),
   operation: fc.constantFrom('sign' as const, 'verify' as const),
   key: fc.constantFrom('k', 'l'),
@@ -111,7 +111,7 @@ const questions = fc.array(question, { minLength: 1, maxLength: 12 });
 const bytes = (rules: readonly NaiveRule[]): Uint8Array =>
   new TextEncoder().encode(JSON.stringify({ version: 1, calendars: NAIVE_CALENDARS, rules }));
 const compiled = (rules: readonly NaiveRule[]): PolicySet => compilePolicy(bytes(rules), { hash: 'h' });
-const isAllowed = (set: PolicySet, asked: KeyUseQuestion): boolean => set.decide(asked).effect === 'allow';
+const isAllowed = (set: PolicySet, asked: KeyUseQuery): boolean => set.decide(asked).effect === 'allow';
 
 describe('decisions about moments and requests', () => {
   it('are those of a naive evaluator, and explain says the same', () => {
@@ -163,7 +163,7 @@ describe('decisions about moments and requests', () => {
     fc.assert(
       fc.property(rulesOf(6), questions, (rules, asked) => {
         const [one, other] = [compiled(rules), compiled(rules.toReversed())];
-        const told = (set: PolicySet, question: KeyUseQuestion) => {
+        const told = (set: PolicySet, question: KeyUseQuery) => {
           const { effect, rule, alternatives } = set.decide(question);
           return [effect, rule, alternatives?.map((alternative) => alternative.rule)];
         };

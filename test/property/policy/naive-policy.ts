@@ -2,7 +2,7 @@
  * A policy evaluator that is too simple to be wrong and too slow to be used: what the real one is compared with.
  * It shares no code with it.
  */
-import type { Circumstances, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 
 export interface NaiveRule {
   readonly id: string;
@@ -32,7 +32,7 @@ export interface NaiveWindow {
 }
 
 /** Expressions, and what they come to. Undefined: an error. */
-export const NAIVE_CONDITIONS: Readonly<Record<string, (asked: Circumstances) => boolean | undefined>> = {
+export const NAIVE_CONDITIONS: Readonly<Record<string, (asked: DecisionInputs) => boolean | undefined>> = {
   true: () => true,
   false: () => false,
   'request.bytes > 100': ({ bytes }) => bytes > 100,
@@ -56,7 +56,7 @@ export function naiveMatches(pattern: readonly string[], name: readonly string[]
 const KNOWN = /^(ES(256|384|512)|Ed25519|[RPH]S(256|384|512)|ML-DSA-(44|65|87)|A256GCM|RSA-OAEP-256)$/;
 const modern = (algorithm: string): string => (algorithm === 'EdDSA' ? 'Ed25519' : algorithm);
 
-function naiveRuleHolds(rule: NaiveRule, { spiffeId, operation, key, algorithm }: KeyUseQuestion): boolean {
+function naiveRuleHolds(rule: NaiveRule, { spiffeId, operation, key, algorithm }: KeyUseQuery): boolean {
   const workload = rule.workloads.some((pattern) => naiveMatches(pattern.split('/'), spiffeId.split('/')));
   const keyHolds =
     operation === 'random'
@@ -124,7 +124,7 @@ function naiveWindowIsOpen(window: NaiveWindow, instant: number): boolean {
 }
 
 /** At every whole second that it may be, and at both ends. Undefined: nobody knows. */
-function naiveTimes(rule: NaiveRule, { now, clockDoubtMs }: Circumstances): readonly boolean[] | undefined {
+function naiveTimes(rule: NaiveRule, { now, clockDoubtMs }: DecisionInputs): readonly boolean[] | undefined {
   if (rule.windows === undefined && rule['not-before'] === undefined && rule['not-after'] === undefined)
     return [true];
   if (!(clockDoubtMs <= MAX_DOUBT_MS)) return undefined;
@@ -139,14 +139,14 @@ function naiveTimes(rule: NaiveRule, { now, clockDoubtMs }: Circumstances): read
   );
 }
 
-function naiveDenies(rule: NaiveRule, asked: Circumstances | undefined): boolean {
+function naiveDenies(rule: NaiveRule, asked: DecisionInputs | undefined): boolean {
   if (asked === undefined) return true;
   const times = naiveTimes(rule, asked);
   if (times !== undefined && !times.includes(true)) return false;
   return rule.when === undefined || NAIVE_CONDITIONS[rule.when]?.(asked) !== false;
 }
 
-function naiveAllows(rule: NaiveRule, asked: Circumstances | undefined): boolean {
+function naiveAllows(rule: NaiveRule, asked: DecisionInputs | undefined): boolean {
   if (asked === undefined) {
     return ['windows', 'not-before', 'not-after', 'when', 'evidence'].every((name) => !(name in rule));
   }
@@ -159,7 +159,7 @@ function naiveAllows(rule: NaiveRule, asked: Circumstances | undefined): boolean
   );
 }
 
-function naiveObserves(rule: NaiveRule, asked: Circumstances | undefined): boolean {
+function naiveObserves(rule: NaiveRule, asked: DecisionInputs | undefined): boolean {
   if (rule.mode !== 'observe' || asked === undefined || !(asked.clockDoubtMs <= MAX_DOUBT_MS)) return false;
   const until = Date.parse(rule.until ?? '');
   return asked.now + asked.clockDoubtMs < until && asked.now - asked.clockDoubtMs >= until - 14 * DAY_MS;
@@ -176,7 +176,7 @@ export interface NaiveDecision {
   readonly rule: string;
 }
 
-export function naiveDecision(rules: readonly NaiveRule[], question: KeyUseQuestion): NaiveDecision {
+export function naiveDecision(rules: readonly NaiveRule[], question: KeyUseQuery): NaiveDecision {
   const { effect, rule } = naiveExplanation(rules, question);
   return { effect, rule };
 }
@@ -184,7 +184,7 @@ export function naiveDecision(rules: readonly NaiveRule[], question: KeyUseQuest
 /** With every allow rule that holds, in the order in which they are tried. */
 export function naiveExplanation(
   rules: readonly NaiveRule[],
-  question: KeyUseQuestion,
+  question: KeyUseQuery,
 ): NaiveDecision & { readonly allowing: readonly string[]; readonly observed: readonly string[] } {
   const deny = { effect: 'deny', rule: '', allowing: [], observed: [] };
   const { spiffeId, key, circumstances } = question;

@@ -1,11 +1,11 @@
 import fc from 'fast-check';
 import { afterAll, beforeAll, expect, test } from 'vitest';
-import type { Approvals } from '../../../broker/approvals/request/petition.ts';
+import type { Approvals } from '../../../broker/approvals/request/approval-requirement.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { MemoryLimits } from '../../../broker/keyuse/enforcement/limits/memory-limits.ts';
 import { RefusalLimiter } from '../../../broker/keyuse/enforcement/limits/refusal-limiter.ts';
 import { SqliteWriter } from '../../../broker/state/tables/writes.ts';
-import type { Circumstances, KeyUseQuestion } from '../../../policy/decision.ts';
+import type { DecisionInputs, KeyUseQuery } from '../../../policy/decision.ts';
 import { loadCases, runCases } from '../../../policy/replay/cases.ts';
 import { Simulation } from '../../../policy/replay/replay.ts';
 import { API, callerOf, callFor, KeyUseFixture, OTHER, policyOf } from '../../fakes/key-use-fixture.ts';
@@ -178,14 +178,14 @@ function people(isApproved: boolean): Approvals {
       if (!isApproved) throw required();
       return { ...use, objection: nothing, giveBack: async () => undefined, keep: nothing };
     },
-    takenBefore: () => Promise.reject(required()),
+    revalidateUse: () => Promise.reject(required()),
     isApproved: async () => isApproved,
     approved: () => Promise.reject(required()),
   };
 }
 
-function questionOf({ workload, key, operation, algorithm, bytes, seq }: Request): KeyUseQuestion & {
-  readonly circumstances: Circumstances;
+function questionOf({ workload, key, operation, algorithm, bytes, seq }: Request): KeyUseQuery & {
+  readonly circumstances: DecisionInputs;
 } {
   const isTyped = operation === 'sign-jwt';
   return {

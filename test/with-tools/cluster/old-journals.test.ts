@@ -3,7 +3,7 @@
 import { cp, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { expect, it } from 'vitest';
-import { memberKey } from '../../../broker/server/cluster/member-key.ts';
+import { ensureMemberKey } from '../../../broker/server/cluster/member-key.ts';
 import { serveInstance } from '../../fakes/instance.ts';
 import { BILLING, refusal, workload } from '../../fakes/instance-clients.ts';
 import { editYaml } from '../../fakes/instance-config.ts';
@@ -46,7 +46,10 @@ it.each(RELEASES)(
       recursive: true,
       filter: (path) => !/\/instance\/(state|audit|tokens|secrets\/cluster\.key)$/.test(path),
     });
-    const member = { origin, public_key: await memberKey(join(joiner.directory, 'secrets/cluster.key')) };
+    const member = {
+      origin,
+      public_key: await ensureMemberKey(join(joiner.directory, 'secrets/cluster.key')),
+    };
     await editYaml(joiner, (yaml) => yaml.setIn(['audit', 'origin'], origin));
     for (const broker of [founder, joiner])
       await editYaml(broker, (yaml) => yaml.addIn(['cluster', 'members'], member));

@@ -2,15 +2,16 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Page } from 'playwright-core';
 import { afterAll, afterEach, beforeAll, beforeEach, expect, test } from 'vitest';
-import { type Act, actDocument, type VoteSignature } from '../../../broker/approvals/request/act.ts';
-import type { Petition } from '../../../broker/approvals/request/petition.ts';
+import {
+  type ApprovalRequest,
+  approvalDocument,
+  type VoteSignature,
+} from '../../../broker/approvals/request/approval-request.ts';
+import type { ApprovalRequirement } from '../../../broker/approvals/request/approval-requirement.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import { Failure } from '../../../broker/common/errors/failure.ts';
 import { parseConfig } from '../../../broker/server/config/config.ts';
-import {
-  openPagesAndCourier,
-  type PagesAndCourier,
-} from '../../../broker/server/wiring/pages-and-courier.ts';
+import { openPagesAndEgress, type PagesAndEgress } from '../../../broker/server/wiring/pages-and-egress.ts';
 import { roleUsers } from '../../../hsm-adapters/processes/isolation.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
 import type { ApproverKey } from '../../../policy/quorum.ts';
@@ -29,7 +30,7 @@ let pki: TestPki;
 let svid: IssuedSvid;
 let browser: Awaited<ReturnType<typeof openBrowser>>;
 let fixture: ApprovalFixture;
-let pagesAndCourier: PagesAndCourier;
+let pagesAndCourier: PagesAndEgress;
 let gateway: FakeBroker;
 let chat: Receiver;
 let origin: string;
@@ -60,7 +61,7 @@ tokens:
   - { name: first, module: /lib/m.so, label: first, pin: { file: pin } }
 `;
   const config = parseConfig(new TextEncoder().encode(yaml), { file: join(directory, 'lastmile.yaml') });
-  pagesAndCourier = openPagesAndCourier(config, roleUsers(), () => undefined);
+  pagesAndCourier = openPagesAndEgress(config, roleUsers(), () => undefined);
   options['relyingParty'] = pagesAndCourier.party;
   options['notify'] = pagesAndCourier.notify;
   await fixture.restart();
@@ -93,7 +94,7 @@ tokens:
     pages,
   );
   const port = gateway.gateway.pagesPort ?? 0;
-  pagesAndCourier.pagesListen(port);
+  pagesAndCourier.setPagesPort(port);
   origin = `https://localhost:${port}`;
 });
 afterEach(async () => {
@@ -122,7 +123,7 @@ async function signIn(page: Page, url = origin): Promise<void> {
   await page.locator('#person-name:visible').waitFor();
 }
 
-async function ask(asked: Petition = petition()): Promise<string> {
+async function ask(asked: ApprovalRequirement = petition()): Promise<string> {
   const failure: unknown = await fixture.service.take(asked).catch((error: unknown) => error);
   if (!(failure instanceof Failure) || failure.reason !== 'APPROVAL_REQUIRED') throw failure;
   return failure.metadata['approval'] ?? '';
@@ -171,10 +172,10 @@ test('three people agree, by SSH, JWS and passkey, and the log proves each of th
     const { detail } = fixture.log.entries[leafIndex] ?? {};
     const signature = detail?.['signature'] as unknown as VoteSignature;
     const key = detail?.['key'] as unknown as ApproverKey;
-    const act = detail?.['act'] as unknown as Act;
+    const act = detail?.['act'] as unknown as ApprovalRequest;
     methods.push(signature.method);
-    expect(await verifyVote(signature, key, actDocument(act), party)).toBeDefined();
-    expect(await verifyVote(signature, key, actDocument({ ...act, uses: 2 }), party)).toBeUndefined();
+    expect(await verifyVote(signature, key, approvalDocument(act), party)).toBeDefined();
+    expect(await verifyVote(signature, key, approvalDocument({ ...act, uses: 2 }), party)).toBeUndefined();
   }
   expect(methods.sort()).toEqual(['jws', 'sshsig', 'webauthn']);
 

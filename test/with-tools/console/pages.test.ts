@@ -5,14 +5,14 @@ import { ApproverPages } from '../../../broker/api/console/server/webauthn-pages
 import { SignIns } from '../../../broker/api/console/server/webauthn-sign-in.ts';
 import { httpsOrigin } from '../../../broker/api/gateway/protocol.ts';
 import {
-  ACT_DOMAIN,
-  type Act,
-  actDigest,
-  actDocument,
+  APPROVAL_DOMAIN,
+  type ApprovalRequest,
+  approvalDigest,
+  approvalDocument,
   approvalId,
   renderContent,
   type VoteSignature,
-} from '../../../broker/approvals/request/act.ts';
+} from '../../../broker/approvals/request/approval-request.ts';
 import { verifyVote } from '../../../broker/approvals/signatures/vote-signature.ts';
 import type { ApprovalDetail } from '../../../broker/proto/page-calls.ts';
 import { readApproverKey } from '../../../policy/load/approver-key.ts';
@@ -81,7 +81,7 @@ beforeAll(async () => {
     },
     1,
     pki,
-    { onPage: (call) => pages.call(call), onPagesGone: () => pages.gatewayGone() },
+    { onPage: (call) => pages.call(call), onPagesGone: () => pages.onGatewayExit() },
   );
   origin = httpsOrigin('localhost', broker.gateway.pagesPort ?? 0);
   browser = await openBrowser(certificate);
@@ -101,8 +101,8 @@ afterEach(async () => {
   await visitor.close();
 });
 
-function ask(changes: Partial<Act> = {}, detail: Partial<ApprovalDetail> = {}): ApprovalDetail {
-  const act: Act = {
+function ask(changes: Partial<ApprovalRequest> = {}, detail: Partial<ApprovalDetail> = {}): ApprovalDetail {
+  const act: ApprovalRequest = {
     v: 1,
     origin: 'example.org/lastmile/1',
     requester: 'spiffe://example.org/ns/treasury/sa/settle',
@@ -124,7 +124,7 @@ function ask(changes: Partial<Act> = {}, detail: Partial<ApprovalDetail> = {}): 
     nonce: 'AAAAAAAAAAAAAAAAAAAAAA',
     ...changes,
   };
-  const document = actDocument(act);
+  const document = approvalDocument(act);
   const made: ApprovalDetail = {
     id: approvalId(document),
     operation: act.operation,
@@ -217,7 +217,7 @@ describe.each<Screen>(['phone', 'desktop'])('on a %s', (screen) => {
     expect(await verifyVote(vote.signature, key, detail.document, party)).toMatchObject({
       presence: { userPresent: true, userVerified: true },
     });
-    const other = actDocument({ ...(JSON.parse(detail.document) as Act), uses: 2 });
+    const other = approvalDocument({ ...(JSON.parse(detail.document) as ApprovalRequest), uses: 2 });
     expect(await verifyVote(vote.signature, key, other, party)).toBeUndefined();
   });
 });
@@ -265,18 +265,18 @@ describe('the page', () => {
     await visitor.page.getByText('The document that your passkey signs').click();
     expect(await visitor.page.textContent('#approval-document')).toBe(detail.document);
     expect(await visitor.page.textContent('#approval-digest')).toBe(
-      actDigest(detail.document).toString('hex'),
+      approvalDigest(detail.document).toString('hex'),
     );
-    expect(actDigest(detail.document)).toEqual(
+    expect(approvalDigest(detail.document)).toEqual(
       createHash('sha256')
-        .update(ACT_DOMAIN + detail.document)
+        .update(APPROVAL_DOMAIN + detail.document)
         .digest(),
     );
   });
 
   test('fetches content beside the act, and compares it with the digest in the act', async () => {
     await visitAsApprover();
-    const content = (bytes: Buffer): Act['content'] => ({
+    const content = (bytes: Buffer): ApprovalRequest['content'] => ({
       kind: 'attached',
       sha256: createHash('sha256').update(bytes).digest('base64url'),
       bytes: bytes.length,

@@ -1,5 +1,5 @@
 import { afterAll, beforeAll, describe, expect, test } from 'vitest';
-import { examineAndRemove } from '../../../broker/cli/doctor/doctor-part.ts';
+import { examineAndCleanUp } from '../../../broker/cli/doctor/phases.ts';
 import { ALGORITHMS } from '../../../hsm-adapters/algorithms.ts';
 import { tpm2 } from '../../../hsm-adapters/profiles/tpm2.ts';
 import { holdCeremony } from '../../conformance/adapters/module-under-test.ts';
@@ -14,7 +14,7 @@ describe('C4: lastmile doctor on a token that has no session objects', () => {
 
   test('finds what works there, as the profile says it, and leaves nothing', async () => {
     const token = module.tokens[0]!;
-    const { findings, left, end, detail } = await examineAndRemove(
+    const { findings, left, end, detail } = await examineAndCleanUp(
       { ...token, user: module.user },
       { sessions: 2, hangLimitMs: 60_000 },
       {

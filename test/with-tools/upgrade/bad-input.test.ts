@@ -66,7 +66,7 @@ describe('an upgrade', () => {
   it('to a build that cannot prove a key is refused', async () => {
     at.builds.install(
       'bad',
-      `patch('keys/examine-object.ts', 'differenceFrom(version, object, attributes)', "(version.name === 'payments/jwt' ? 'a bug' : undefined)");`,
+      `patch('keys/examine-object.ts', 'catalogMismatch(version, object, attributes)', "(version.name === 'payments/jwt' ? 'a bug' : undefined)");`,
     );
     await expectRefused(/payments\/jwt#1 on token a: a bug; payments\/jwt#1 on token b/);
   });

@@ -14,13 +14,22 @@ import type {
   PasskeyAssertion,
   SignedIn,
   SignInChallenge,
-  VoteTaken,
+  VoteResult,
 } from '../../../proto/page-calls.ts';
-import { ask, element, fromBase64, passkeyTrouble, Refused, sha256, toBase64Url, toHex } from './wire.ts';
+import {
+  callApi,
+  element,
+  fromBase64,
+  passkeyErrorMessage,
+  Refused,
+  sha256,
+  toBase64Url,
+  toHex,
+} from './wire.ts';
 
-/** Must equal `ACT_DOMAIN` in broker/approvals/request/act.ts. A test compares them. */
+/** Must equal `ACT_DOMAIN` in broker/approvals/request/approval-request.ts. A test compares them. */
 const ACT_DOMAIN = 'lastmile-act-v1\0';
-/** Must equal `CONTENT_DOMAIN` in broker/approvals/request/act.ts. A test compares them. */
+/** Must equal `CONTENT_DOMAIN` in broker/approvals/request/approval-request.ts. A test compares them. */
 const CONTENT_DOMAIN = 'lastmile-content-v1\0';
 const PASSKEY_TIMEOUT_MS = 120_000;
 
@@ -85,7 +94,7 @@ async function getAssertion(
       },
     });
   } catch (error) {
-    throw new Error(passkeyTrouble(error), { cause: error });
+    throw new Error(passkeyErrorMessage(error), { cause: error });
   }
   if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser returned no passkey');
   const { authenticatorData, clientDataJSON, signature } =
@@ -99,14 +108,14 @@ async function getAssertion(
 }
 
 async function signIn(): Promise<void> {
-  const { challenge } = await ask<SignInChallenge>('sign-in-challenge', {});
-  signedIn = await ask<SignedIn>('sign-in', await getAssertion(fromBase64(challenge), []));
+  const { challenge } = await callApi<SignInChallenge>('sign-in-challenge', {});
+  signedIn = await callApi<SignedIn>('sign-in', await getAssertion(fromBase64(challenge), []));
   showMessage('');
   await route();
 }
 
 async function signOut(): Promise<void> {
-  await ask('sign-out', {});
+  await callApi('sign-out', {});
   signedIn = undefined;
   current = undefined;
   location.hash = '';
@@ -115,7 +124,7 @@ async function signOut(): Promise<void> {
 }
 
 async function showList(): Promise<void> {
-  const list = await ask<ApprovalList>('approvals', {});
+  const list = await callApi<ApprovalList>('approvals', {});
   signedIn = list;
   current = undefined;
   element('list', HTMLUListElement).replaceChildren(...list.open.map(summaryItem));
@@ -159,7 +168,7 @@ function statusLine(approval: ApprovalSummary): string {
 }
 
 async function showApproval(id: string): Promise<void> {
-  const detail = await ask<ApprovalDetail>('approval', { id });
+  const detail = await callApi<ApprovalDetail>('approval', { id });
   current = detail;
   contentProof = '';
   element('approval-title', HTMLElement).textContent = titleOf(detail);
@@ -187,7 +196,7 @@ function challengeOf(act: string): Promise<Uint8Array<ArrayBuffer>> {
 
 async function fetchAttachment(): Promise<void> {
   if (current === undefined) return;
-  const { content, text: readable } = await ask<AttachedContent>('attachment', { id: current.id });
+  const { content, text: readable } = await callApi<AttachedContent>('attachment', { id: current.id });
   const bytes = fromBase64(content);
   const digest = toBase64Url(await sha256(bytes));
   const inAct = (JSON.parse(current.document) as { content: { sha256?: string } }).content.sha256;
@@ -219,7 +228,7 @@ async function approve(): Promise<void> {
   if (hasAttachment && contentProof === '')
     throw new Error('Fetch and read the content first: the request contains only its digest.');
   const assertion = await getAssertion(await challengeOf(act), signedIn.credentialIds);
-  const { state } = await ask<VoteTaken>('approve', { id, contentProof, ...assertion });
+  const { state } = await callApi<VoteResult>('approve', { id, contentProof, ...assertion });
   await returnToList(
     state === 'open' ? 'Your approval is recorded. The request needs more approvals.' : `Approved: ${state}.`,
   );
@@ -230,7 +239,7 @@ async function reject(): Promise<void> {
   const reason = element('reason', HTMLTextAreaElement).value.trim();
   if (reason === '')
     throw new Error('enter a reason: it is shown to the requester and recorded in the audit log');
-  await ask<VoteTaken>('reject', { id: current.id, reason });
+  await callApi<VoteResult>('reject', { id: current.id, reason });
   await returnToList('Rejected.');
 }
 

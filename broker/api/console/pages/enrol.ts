@@ -4,7 +4,7 @@
  * The script sends nothing to the broker. Only a policy change can add an approver.
  */
 
-import { element, passkeyTrouble, sha256, toBase64Url, toHex } from './wire.ts';
+import { element, passkeyErrorMessage, sha256, toBase64Url, toHex } from './wire.ts';
 
 /** The COSE algorithms that the broker verifies: ES256, EdDSA with Ed25519, and RS256. */
 const ALGORITHMS = [-7, -8, -257] as const;
@@ -44,7 +44,7 @@ async function createPasskey(approver: string): Promise<Passkey> {
       },
     });
   } catch (error) {
-    throw new Error(passkeyTrouble(error), { cause: error });
+    throw new Error(passkeyErrorMessage(error), { cause: error });
   }
   if (!(credential instanceof PublicKeyCredential)) throw new Error('the browser did not create a passkey');
   const response = credential.response as AuthenticatorAttestationResponse;

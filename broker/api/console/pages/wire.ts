@@ -1,6 +1,6 @@
 /** Browser helpers shared by both pages. This file runs in the browser, so it may import only types. */
 
-import type { PageAnswer, PageCallName, PageRefusal } from '../../../proto/page-calls.ts';
+import type { PageCallName, PageRefusal, PageResponse } from '../../../proto/page-calls.ts';
 
 /** An error returned by the broker or its gateway. The message is shown to the user. */
 export class Refused extends Error {
@@ -13,8 +13,8 @@ export class Refused extends Error {
 }
 
 /** Calls the pages' JSON API. @throws Refused */
-export async function ask<T>(name: PageCallName, body: object): Promise<T> {
-  let answer: PageAnswer;
+export async function callApi<T>(name: PageCallName, body: object): Promise<T> {
+  let answer: PageResponse;
   try {
     const response = await fetch(`/api/${name}`, {
       method: 'POST',
@@ -24,7 +24,7 @@ export async function ask<T>(name: PageCallName, body: object): Promise<T> {
       cache: 'no-store',
       redirect: 'error',
     });
-    answer = (await response.json()) as PageAnswer;
+    answer = (await response.json()) as PageResponse;
   } catch (cause) {
     throw new Refused('unavailable', `the broker cannot be reached: ${String(cause)}`);
   }
@@ -58,7 +58,7 @@ export function toHex(bytes: Uint8Array): string {
 }
 
 /** Returns a message for a failed WebAuthn call. Browsers deliberately withhold the exact cause. */
-export function passkeyTrouble(error: unknown): string {
+export function passkeyErrorMessage(error: unknown): string {
   if (error instanceof DOMException && error.name === 'NotAllowedError')
     return 'the passkey was not used: the prompt was cancelled or timed out, or this device has no passkey for this site';
   if (error instanceof DOMException && error.name === 'InvalidStateError')

@@ -2,8 +2,13 @@ import { beforeEach, describe, expect, test } from 'vitest';
 import type { ApprovalPolicy, Approver } from '../../../../policy/quorum.ts';
 import { makePasskey, type Passkey, passkeyAssertion } from '../../../../test/fakes/passkey.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import type { ApprovalDetail, PageAnswer, PageCallName, SignInChallenge } from '../../../proto/page-calls.ts';
-import { ApproverPages, type PageDesk } from './webauthn-pages.ts';
+import type {
+  ApprovalDetail,
+  PageCallName,
+  PageResponse,
+  SignInChallenge,
+} from '../../../proto/page-calls.ts';
+import { ApproverPages, type PageApprovals } from './webauthn-pages.ts';
 import { SignIns } from './webauthn-sign-in.ts';
 
 const ORIGIN = 'https://localhost:7445';
@@ -60,7 +65,7 @@ beforeEach(() => {
     if (failing !== undefined) throw failing;
     return value;
   };
-  const desk: PageDesk = {
+  const desk: PageApprovals = {
     list: ({ approver }) => noted([DETAIL], 'list', approver),
     get: ({ approver }, id) => noted(id === 'a1' ? DETAIL : undefined, 'get', approver, id),
     attachment: ({ approver }, id) =>
@@ -81,7 +86,7 @@ beforeEach(() => {
   });
 });
 
-const call = (name: PageCallName, body: unknown = {}, signIn?: string): Promise<PageAnswer> =>
+const call = (name: PageCallName, body: unknown = {}, signIn?: string): Promise<PageResponse> =>
   pages.call({ name, peer: PEER, signIn, body: typeof body === 'string' ? body : JSON.stringify(body) });
 
 async function signIn(passkey = ann): Promise<string> {
@@ -206,7 +211,7 @@ describe('a signed-in approver', () => {
     expect(await call('sign-out', {}, secret)).toEqual({ ok: true, body: {}, signIn: null });
     expect(await call('approvals', {}, secret)).toMatchObject({ reason: 'signed-out' });
     const another = await signIn();
-    pages.gatewayGone();
+    pages.onGatewayExit();
     expect(await call('approvals', {}, another)).toMatchObject({ reason: 'signed-out' });
   });
 });

@@ -1,7 +1,7 @@
 /** Handles the API calls of the approvers' pages: sign-in, listing approvals, and voting. */
 
 import type { Approver } from '../../../../policy/quorum.ts';
-import { renderContent, type VoteSignature } from '../../../approvals/request/act.ts';
+import { renderContent, type VoteSignature } from '../../../approvals/request/approval-request.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type {
@@ -9,50 +9,55 @@ import type {
   ApprovalList,
   ApprovalSummary,
   AttachedContent,
-  PageAnswer,
   PageCall,
+  PageResponse,
   PasskeyAssertion,
   SignedIn,
   SignInChallenge,
-  VoteTaken,
+  VoteResult,
 } from '../../../proto/page-calls.ts';
 import { type SignIn, SignInRefused, type SignIns } from './webauthn-sign-in.ts';
 
 /** A signed-in approver. */
-export interface PagePerson {
+export interface SignedInApprover {
   readonly approver: string;
   readonly spiffeId: string | undefined;
   readonly peer: string;
 }
 
 /** The approval operations available to the pages. Each is limited to the approvals that the approver may see. */
-export interface PageDesk {
+export interface PageApprovals {
   /** Returns the open approvals that this approver may vote on. */
-  list(person: PagePerson): Promise<readonly ApprovalSummary[]>;
+  list(person: SignedInApprover): Promise<readonly ApprovalSummary[]>;
   /** Returns undefined if the approval does not exist or this approver may not see it. */
-  get(person: PagePerson, id: string): Promise<ApprovalDetail | undefined>;
-  attachment(person: PagePerson, id: string): Promise<Uint8Array | undefined>;
+  get(person: SignedInApprover, id: string): Promise<ApprovalDetail | undefined>;
+  attachment(person: SignedInApprover, id: string): Promise<Uint8Array | undefined>;
   /**
    * Verifies the signature against the broker's copy of the approval request. Resolves to the approval's state once the
    * vote is audited.
    *
    * @throws Failure
    */
-  approve(person: PagePerson, id: string, signature: VoteSignature, contentProof: string): Promise<string>;
+  approve(
+    person: SignedInApprover,
+    id: string,
+    signature: VoteSignature,
+    contentProof: string,
+  ): Promise<string>;
   /** A rejection is final. @throws Failure */
-  reject(person: PagePerson, id: string, reason: string): Promise<string>;
+  reject(person: SignedInApprover, id: string, reason: string): Promise<string>;
 }
 
 interface ApproverPagesOptions {
   readonly signIns: SignIns;
-  readonly desk: PageDesk;
+  readonly desk: PageApprovals;
   /** Returns Unix time in milliseconds, used only for display. */
   readonly now: () => number;
   readonly log: Log;
 }
 
 const MAX_REASON_CHARACTERS = 500;
-const SIGNED_OUT: PageAnswer = {
+const SIGNED_OUT: PageResponse = {
   ok: false,
   reason: 'signed-out',
   message: 'Sign in with your passkey.',
@@ -76,7 +81,7 @@ export class ApproverPages {
   }
 
   /** Never rejects. */
-  async call(call: PageCall): Promise<PageAnswer> {
+  async call(call: PageCall): Promise<PageResponse> {
     try {
       return await this.#dispatch(call);
     } catch (error) {
@@ -92,11 +97,11 @@ export class ApproverPages {
   }
 
   /** Ends all sign-ins. Call this when the gateway process exits. */
-  gatewayGone(): void {
+  onGatewayExit(): void {
     this.#options.signIns.endAll();
   }
 
-  async #dispatch(call: PageCall): Promise<PageAnswer> {
+  async #dispatch(call: PageCall): Promise<PageResponse> {
     const { signIns } = this.#options;
     const body = readBody(call.body);
     switch (call.name) {
@@ -122,7 +127,7 @@ export class ApproverPages {
     }
   }
 
-  async #signIn(call: PageCall, assertion: PasskeyAssertion): Promise<PageAnswer> {
+  async #signIn(call: PageCall, assertion: PasskeyAssertion): Promise<PageResponse> {
     const { signIns, log } = this.#options;
     // A new sign-in from the same browser invalidates the old secret.
     signIns.end(call.signIn);
@@ -145,10 +150,10 @@ export class ApproverPages {
     signIn: SignIn,
     peer: string,
     body: Readonly<Record<string, unknown>>,
-  ): Promise<PageAnswer> {
+  ): Promise<PageResponse> {
     const { desk, log } = this.#options;
     const { id: approver, spiffeId } = signIn.approver;
-    const person: PagePerson = { approver, spiffeId, peer };
+    const person: SignedInApprover = { approver, spiffeId, peer };
     if (name === 'approvals')
       return ok<ApprovalList>({ ...this.#signedIn(signIn), open: await desk.list(person) });
     const id = textField(body, 'id', 128);
@@ -177,7 +182,7 @@ export class ApproverPages {
           Object.hasOwn(body, 'contentProof') ? textField(body, 'contentProof', 64) : '',
         );
         log('info', 'approved on the pages', { approver, approval: id });
-        return ok<VoteTaken>({ state });
+        return ok<VoteResult>({ state });
       }
       case 'reject': {
         const reason = textField(body, 'reason', MAX_REASON_CHARACTERS).trim();
@@ -185,7 +190,7 @@ export class ApproverPages {
           throw new Malformed('enter a reason: it is shown to the requester and recorded in the audit log');
         const state = await desk.reject(person, id, reason);
         log('info', 'rejected on the pages', { approver, approval: id });
-        return ok<VoteTaken>({ state });
+        return ok<VoteResult>({ state });
       }
       default:
         return name satisfies never;
@@ -201,15 +206,15 @@ export class ApproverPages {
   }
 }
 
-function ok<T extends object>(body: T): PageAnswer {
+function ok<T extends object>(body: T): PageResponse {
   return { ok: true, body };
 }
 
-function notFound(): PageAnswer {
+function notFound(): PageResponse {
   return { ok: false, reason: 'not-found', message: 'the approval does not exist or you may not see it' };
 }
 
-function refusalOf({ reason, message }: Failure): PageAnswer {
+function refusalOf({ reason, message }: Failure): PageResponse {
   switch (reason) {
     case 'BUSY':
     case 'RATE_LIMITED':

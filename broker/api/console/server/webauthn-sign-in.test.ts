@@ -24,7 +24,7 @@ function person(id: string, ...passkeys: readonly Passkey[]): Approver {
 
 function make(isOneOfSeveral = false): SignIns {
   return new SignIns({
-    isOneOfSeveral,
+    isClustered: isOneOfSeveral,
     policy: () => ({ approvers }) as unknown as ApprovalPolicy,
     isFrozen: ({ id }) => frozen.has(id),
     party: () => ({ id: 'localhost', origins: [ORIGIN] }),

@@ -25,7 +25,7 @@ interface SignInOptions {
   readonly isFrozen: IsFrozen;
   readonly party: () => RelyingParty;
   /** True in a cluster, where a load balancer may send the response to a broker that did not issue the challenge. */
-  readonly isOneOfSeveral?: boolean | undefined;
+  readonly isClustered?: boolean | undefined;
   /** Monotonic clock, in milliseconds. */
   readonly now?: (() => number) | undefined;
 }
@@ -135,7 +135,7 @@ export class SignIns {
     this.#advanceWindow();
     const challenge = parseChallenge(assertion.clientDataJson);
     // Checked before the passkey lookup, so that this error does not reveal who is enrolled.
-    if (this.#options.isOneOfSeveral === true && challenge !== undefined && !this.#isIssuedHere(challenge))
+    if (this.#options.isClustered === true && challenge !== undefined && !this.#isIssuedHere(challenge))
       throw this.#refuse(peer, FOREIGN_CHALLENGE);
     const passkey = this.#find(assertion.credentialId);
     if (challenge === undefined || passkey === undefined || !this.#isValidChallenge(challenge))

@@ -9,10 +9,10 @@ import { parseEntry } from '../../../audit/entry/entry-format.ts';
 import type { Disclosure } from '../../../audit/export/page-writer.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { PrunedError } from '../../../audit/tlog/published.ts';
-import { KEPT, type KeptEvidence } from '../../../audit/write/kept-evidence.ts';
+import { EVIDENCE_ENTRY, type EvidenceStore } from '../../../audit/write/evidence-store.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { ExportRequest__Output } from '../../../proto/gen/lastmile/v1/ExportRequest.ts';
-import { lookAt, type TrailSource, trailPage, trailQuestion } from '../../wire/trail-page.ts';
+import { parseTrailRequest, type TrailSource, trailPage, trailReadDetail } from '../../wire/trail-page.ts';
 import { requireExactNames } from '../filter-values.ts';
 import { startOfLog } from '../log-start.ts';
 import {
@@ -25,7 +25,7 @@ import type { PolicyVersions } from '../policy-service.ts';
 
 interface ExportServices extends TrailSource, Pick<OperatorMethodsServices, 'policy'> {
   readonly reader: Pick<LogReader, 'questions'>;
-  readonly evidence: Pick<KeptEvidence, 'read'>;
+  readonly evidence: Pick<EvidenceStore, 'read'>;
   readonly policies: () => Pick<PolicyVersions, 'read'>;
 }
 
@@ -35,10 +35,10 @@ export function serveExport({ serve, auditRead }: OperatorMethods, services: Exp
     if (!/^[!-~]{1,2048}$/.test(workload))
       throw new Failure('REQUEST_INVALID', 'workload must be a single SPIFFE ID');
     requireExactNames({ workload, credential: '', key: '' });
-    const question = trailQuestion(workload, request);
+    const question = parseTrailRequest(workload, request);
     // Always false if the scope names keys, because even the chain's length reveals uses of other keys.
     const inScope = compileScope(permission.decision.scope)({ subject: workload });
-    await auditRead(permission, { ...lookAt(question), ...(inScope ? {} : { outOfScope: true }) });
+    await auditRead(permission, { ...trailReadDetail(question), ...(inScope ? {} : { outOfScope: true }) });
     if (!inScope)
       throw new Failure(
         'POLICY_DENIED',
@@ -63,7 +63,12 @@ function disclosureTo(permission: Permission, services: ExportServices): Disclos
     async evidence(digest: string, signal: AbortSignal | undefined) {
       const decision = decide('Audit.GetEvidence');
       if (decision.effect !== 'allow') return undefined;
-      const filter = { ...KEPT, credential: digest, limit: 1, isVisible: compileScope(decision.scope) };
+      const filter = {
+        ...EVIDENCE_ENTRY,
+        credential: digest,
+        limit: 1,
+        isVisible: compileScope(decision.scope),
+      };
       const [kept] = await reader.query(filter, signal);
       return kept && (await services.evidence.read(kept.entry));
     },

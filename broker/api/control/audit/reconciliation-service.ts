@@ -5,7 +5,12 @@ import type { Reconciler } from '../../../incident/reconciliation/reconciler.ts'
 import type { Finding } from '../../../incident/reconciliation/records.ts';
 import { findingText, problemsOf } from '../../../incident/reconciliation/warnings.ts';
 import type { AcknowledgeFindingsRequest__Output } from '../../../proto/gen/lastmile/v1/AcknowledgeFindingsRequest.ts';
-import { bounded, type OperatorMethods, type Permission, requireReason } from '../operator-methods.ts';
+import {
+  type OperatorMethods,
+  type Permission,
+  requireReason,
+  truncateForAudit,
+} from '../operator-methods.ts';
 
 export function serveReconciliation(
   { serve, auditRead, change, position }: OperatorMethods,
@@ -35,11 +40,15 @@ export function serveReconciliation(
       const accounts = reconciler.accounts.filter(({ name, serial }) => token === name || token === serial);
       if (accounts.length === 0)
         throw new Failure('REQUEST_INVALID', 'there is no token of that name or serial');
-      const { value, leafIndex } = await change(permission, { token, why: bounded(reason) }, async (note) => {
-        const findings = await reconciler.acknowledge(accounts);
-        note({ findings: findings.length });
-        return findings;
-      });
+      const { value, leafIndex } = await change(
+        permission,
+        { token, why: truncateForAudit(reason) },
+        async (note) => {
+          const findings = await reconciler.acknowledge(accounts);
+          note({ findings: findings.length });
+          return findings;
+        },
+      );
       return { findings: value.map(describe), log: position(leafIndex) };
     },
   );

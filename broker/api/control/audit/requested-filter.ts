@@ -7,11 +7,11 @@ import { hash } from 'node:crypto';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
 import { DIMENSIONS, type Dimension, isDimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { valueObjection } from '../../../audit/query/values.ts';
+import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { EntryFilter__Output } from '../../../proto/gen/lastmile/v1/EntryFilter.ts';
-import { instant } from '../filter-values.ts';
-import { bounded } from '../operator-methods.ts';
+import { normalizeTimestamp } from '../filter-values.ts';
+import { truncateForAudit } from '../operator-methods.ts';
 
 /** Each filter and condition costs one pass over a block, and all passes block the event loop. */
 const MAX_PARTS = 512;
@@ -25,7 +25,7 @@ export function requestedDimension(name: string): Dimension {
   if (isDimension(name)) return name;
   throw new Failure(
     'REQUEST_INVALID',
-    `${bounded(name)} is not a dimension: use one of ${DIMENSIONS.join(', ')} or claim:ISSUER:NAME`,
+    `${truncateForAudit(name)} is not a dimension: use one of ${DIMENSIONS.join(', ')} or claim:ISSUER:NAME`,
   );
 }
 
@@ -50,10 +50,12 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
         'a filter may name each dimension only once: use all_of or any_of to combine conditions',
       );
     for (const [dimension, values] of named) {
-      const objection = values.map((value) => valueObjection(dimension, value)).find(Boolean);
+      const objection = values.map((value) => checkDimensionValue(dimension, value)).find(Boolean);
       if (objection !== undefined) throw new Failure('REQUEST_INVALID', objection);
     }
-    const [since, until] = [times.since, times.until].map((text) => (text ? instant(text) : undefined));
+    const [since, until] = [times.since, times.until].map((text) =>
+      text ? normalizeTimestamp(text) : undefined,
+    );
     if (since !== undefined && until !== undefined && since >= until)
       throw new Failure('REQUEST_INVALID', 'since must be before until');
     return {

@@ -9,7 +9,7 @@ import { canonicalize } from '../../../audit/entry/canonical.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import { isAbleTo } from '../../../keyuse/key-fitness.ts';
+import { canPerform } from '../../../keyuse/key-checks.ts';
 import type { RecordRelintRequest__Output } from '../../../proto/gen/lastmile/v1/RecordRelintRequest.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 import type { OperatorClock } from '../clock-service.ts';
@@ -61,7 +61,7 @@ export function serveReviews({ serve, auditRead }: OperatorMethods, services: Re
 function abilitiesIn(catalog: KeyCatalog): object[] {
   return catalog.names().flatMap((key) =>
     OPERATIONS.flatMap((operation) => {
-      const able = catalog.versions(key).filter((version) => isAbleTo(version, operation));
+      const able = catalog.versions(key).filter((version) => canPerform(version, operation));
       const algorithms = [...new Set(able.flatMap((version) => version.algorithms))];
       return able.length === 0
         ? []

@@ -8,7 +8,7 @@ import { replicasOf } from '../../../keys/replicas.ts';
 import type { TokenKeys } from '../../../keys/token-keys.ts';
 import type { Freezes } from '../../../state/freezes.ts';
 
-export interface DescribingServices {
+export interface KeyDescriptionServices {
   readonly keys: TokenKeys;
   readonly minDecrypt: MinDecryptVersions;
   readonly freezes: Freezes;
@@ -19,7 +19,7 @@ export interface DescribingServices {
 }
 
 /** Returns scheduled destruction times by version id. Call it once when describing many versions. */
-export function destructionTimes({ destructions }: DescribingServices): ReadonlyMap<string, string> {
+export function destructionTimes({ destructions }: KeyDescriptionServices): ReadonlyMap<string, string> {
   return new Map(
     destructions
       .list()
@@ -30,7 +30,7 @@ export function destructionTimes({ destructions }: DescribingServices): Readonly
 /** Converts a version to the `KeyVersion` proto message. */
 export async function describeVersion(
   version: KeyVersion,
-  services: DescribingServices,
+  services: KeyDescriptionServices,
   destroyAt = destructionTimes(services),
 ): Promise<object> {
   const tokenName = (serial: string): string => services.keys.tokenOf(serial)?.name ?? serial;

@@ -16,7 +16,7 @@ import {
 } from '../../../../test/fakes/operator-services.ts';
 import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
-import { Rotations } from '../../../keys/rotation/rotations.ts';
+import { Rotations } from '../../../keys/rotation/key-rotation.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
 import { RotationRows } from '../../../state/tables/rotation-rows.ts';
 

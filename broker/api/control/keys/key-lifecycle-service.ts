@@ -11,13 +11,13 @@ import {
 import { requireAccepted } from '../../../keys/rotation/algorithm-switch.ts';
 import type { PrepareKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/PrepareKeyVersionRequest.ts';
 import type { SuspendKeyVersionRequest__Output } from '../../../proto/gen/lastmile/v1/SuspendKeyVersionRequest.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
-import { agreementsNeeded, versionWithAgreement } from './key-agreement.ts';
-import { type DescribingServices, describeVersion } from './key-description.ts';
+import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { requiredApprovalRules, versionWithKeyApproval } from './key-approval.ts';
+import { describeVersion, type KeyDescriptionServices } from './key-description.ts';
 import type { RotationServices } from './key-rotation-service.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
 
-export interface LifecycleServices extends RotationServices, DescribingServices {
+export interface LifecycleServices extends RotationServices, KeyDescriptionServices {
   readonly administration: Pick<KeyAdministration, 'prepareNext'>;
   readonly lifecycle: Pick<KeyLifecycle, 'change' | 'check'>;
 }
@@ -40,16 +40,16 @@ export function serveKeyLifecycle(
     const other = nextAlgorithm(services, request);
     const { value, leafIndex } = await change(
       permission,
-      { tokens: tokens.slice(0, 16).map(bounded), why: bounded(reason), ...other },
+      { tokens: tokens.slice(0, 16).map(truncateForAudit), why: truncateForAudit(reason), ...other },
       (note) =>
-        versionWithAgreement(
+        versionWithKeyApproval(
           services,
           permission,
           { method: 'Admin.PrepareKeyVersion', key, wanted: { tokens, ...other } },
           note,
           () => services.administration.prepareNext(key, tokens, other.algorithm),
         ),
-      { key: bounded(key) },
+      { key: truncateForAudit(key) },
     );
     return { version: await describeVersion(value, services), log: position(leafIndex) };
   });
@@ -64,11 +64,11 @@ export function serveKeyLifecycle(
         const way = stillDecrypt === true ? (`${transition} --still-decrypt` as Transition) : transition;
         requireReason(reason);
         if (version === 0) throw new Failure('REQUEST_INVALID', 'a version number is required');
-        const lost = { key, version, by: operatorOf(permission), reason: bounded(reason) };
+        const lost = { key, version, by: operatorOf(permission), reason: truncateForAudit(reason) };
         // A compromised key is replaced immediately, unless its rotation needs approval.
         const isReplaced =
           transition === 'compromise' &&
-          agreementsNeeded(services.policy(), 'Admin.RotateKey', key).length === 0;
+          requiredApprovalRules(services.policy(), 'Admin.RotateKey', key).length === 0;
         const before = services.catalog.find(key, version);
         const toBe = before === undefined ? TRANSITIONS[way].to : stateAfter(way, before);
         let wasActive = false;
@@ -78,9 +78,9 @@ export function serveKeyLifecycle(
         using waits = new DisposableStack();
         const { value, leafIndex } = await change(
           permission,
-          { version, state: toBe, why: bounded(reason) },
+          { version, state: toBe, why: truncateForAudit(reason) },
           (note) =>
-            versionWithAgreement(
+            versionWithKeyApproval(
               services,
               permission,
               {
@@ -99,7 +99,7 @@ export function serveKeyLifecycle(
                 return services.lifecycle.change(way, key, version);
               },
             ),
-          { key: bounded(key), isRestrictive: transition !== 'activate' && transition !== 'resume' },
+          { key: truncateForAudit(key), isRestrictive: transition !== 'activate' && transition !== 'resume' },
         ).catch(async (error: unknown) => {
           // The version is out of use even though the change is not yet stored or audited.
           if (error instanceof Failure && error.performed === 'yes') await replace();

@@ -3,20 +3,20 @@
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import type { Rotations } from '../../../keys/rotation/rotations.ts';
-import type { Rotation } from '../../../keys/rotation/step.ts';
+import type { Rotations } from '../../../keys/rotation/key-rotation.ts';
+import type { Rotation } from '../../../keys/rotation/rotation-state.ts';
 import type { PauseRotationRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationRequest.ts';
 import type { RotateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateKeyRequest.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
-import { type AgreementServices, withAgreement } from './key-agreement.ts';
+import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type KeyApprovalServices, withKeyApproval } from './key-approval.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
 
-export interface RotationServices extends AgreementServices {
+export interface RotationServices extends KeyApprovalServices {
   readonly catalog: KeyCatalog;
   readonly consumers: KeyConsumers;
   readonly rotations: Pick<
     Rotations,
-    'begin' | 'consumersAwaitedBy' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
+    'begin' | 'blockingConsumers' | 'list' | 'pause' | 'rollBack' | 'replaceLost'
   >;
 }
 
@@ -29,7 +29,7 @@ export function serveKeyRotations(
 ): void {
   const { rotations } = services;
   const describe = (rotation: Rotation): object =>
-    describeRotation({ ...rotation, problem: rotation.problem || rotations.consumersAwaitedBy(rotation) });
+    describeRotation({ ...rotation, problem: rotation.problem || rotations.blockingConsumers(rotation) });
 
   serve('Admin', 'ListRotations', () => ({ rotations: rotations.list().map(describe) }));
 
@@ -37,18 +37,18 @@ export function serveKeyRotations(
     const { key, reason, noWait } = request;
     requireReason(reason);
     const other = nextAlgorithm(services, request);
-    const { overlapMs, keepMs } = timesOf(request);
+    const { overlapMs, keepMs } = rotationDurations(request);
     const { value, leafIndex } = await change(
       permission,
       {
-        why: bounded(reason),
+        why: truncateForAudit(reason),
         ...(overlapMs === undefined ? {} : { overlapMs }),
         ...(keepMs === undefined ? {} : { keepMs }),
         ...other,
         ...(noWait ? { noWait } : {}),
       },
       (note) =>
-        withAgreement(
+        withKeyApproval(
           services,
           permission,
           {
@@ -67,14 +67,14 @@ export function serveKeyRotations(
             rotations.begin({
               key,
               by: operatorOf(permission),
-              reason: bounded(reason),
+              reason: truncateForAudit(reason),
               overlapMs,
               keepMs,
               isUrgent: noWait,
               ...other,
             }),
         ),
-      { key: bounded(key) },
+      { key: truncateForAudit(key) },
     );
     return { rotation: describe(value), log: position(leafIndex) };
   });
@@ -90,9 +90,14 @@ export function serveKeyRotations(
       method as keyof typeof CHANGES,
       async ({ key, reason }, permission) => {
         requireReason(reason);
-        const { value, leafIndex } = await change(permission, { why: bounded(reason) }, () => run(key), {
-          key: bounded(key),
-        });
+        const { value, leafIndex } = await change(
+          permission,
+          { why: truncateForAudit(reason) },
+          () => run(key),
+          {
+            key: truncateForAudit(key),
+          },
+        );
         return { rotation: describe(value), log: position(leafIndex) };
       },
     );
@@ -100,7 +105,7 @@ export function serveKeyRotations(
 }
 
 /** Returns the requested durations. Undefined means the policy's value. @throws Failure REQUEST_INVALID */
-export function timesOf(
+export function rotationDurations(
   request: Pick<
     RotateKeyRequest__Output,
     'overlapSeconds' | '_overlapSeconds' | 'keepSeconds' | '_keepSeconds'

@@ -12,10 +12,10 @@ import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/Im
 import type { ListKeyConsumersRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyConsumersRequest.ts';
 import type { ListKeyVersionsRequest__Output } from '../../../proto/gen/lastmile/v1/ListKeyVersionsRequest.ts';
 import type { TakeOffReplicasRequest__Output } from '../../../proto/gen/lastmile/v1/TakeOffReplicasRequest.ts';
-import { whileWanted } from '../../wire/while-wanted.ts';
+import { withCallSignal } from '../../wire/call-signal.ts';
 import type { AuditServices } from '../audit-service.ts';
-import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';
-import { createdKey, importedKey, versionWithAgreement } from './key-agreement.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { createKeyParameters, importKeyParameters, versionWithKeyApproval } from './key-approval.ts';
 import { describeVersion, destructionTimes } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
 
@@ -35,7 +35,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
 
   serve<ListKeyVersionsRequest__Output>('Admin', 'ListKeyVersions', async ({ withFirmware }, _, call) => {
     const history = withFirmware
-      ? await whileWanted(call, (signal) => FirmwareHistory.read(services.reader, signal))
+      ? await withCallSignal(call, (signal) => FirmwareHistory.read(services.reader, signal))
       : undefined;
     const destroyAt = destructionTimes(services);
     const keys = services.catalog.all().map(async (version) => ({
@@ -65,20 +65,20 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     const { value, leafIndex } = await change(
       permission,
       {
-        algorithms: request.algorithms.slice(0, 8).map(bounded),
-        tokens: request.tokens.slice(0, 16).map(bounded),
-        verify: bounded(request.verify),
+        algorithms: request.algorithms.slice(0, 8).map(truncateForAudit),
+        tokens: request.tokens.slice(0, 16).map(truncateForAudit),
+        verify: truncateForAudit(request.verify),
         ...(request.rawSigning ? { rawSigning: true } : {}),
       },
       (note) =>
-        versionWithAgreement(
+        versionWithKeyApproval(
           services,
           permission,
-          { method: 'Admin.CreateKey', key: request.key, wanted: createdKey(request) },
+          { method: 'Admin.CreateKey', key: request.key, wanted: createKeyParameters(request) },
           note,
           () => services.administration.create(request),
         ),
-      { key: bounded(request.key) },
+      { key: truncateForAudit(request.key) },
     );
     return { versions: [await described(value)], log: position(leafIndex) };
   });
@@ -86,8 +86,8 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     const { value, leafIndex } = await change(
       permission,
       {
-        algorithms: request.algorithms.slice(0, 8).map(bounded),
-        token: bounded(request.token),
+        algorithms: request.algorithms.slice(0, 8).map(truncateForAudit),
+        token: truncateForAudit(request.token),
         source: request.source ?? '',
         ...(request.rawSigning ? { rawSigning: true } : {}),
         ...(request.narrow ? { narrow: true } : {}),
@@ -100,10 +100,10 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
         // Importing the next version needs the same approval as generating it.
         const isStep = next && services.policy().lifecycleQuorum('Admin.ImportKey', key) === undefined;
         const method = isStep ? 'Admin.PrepareKeyVersion' : 'Admin.ImportKey';
-        return versionWithAgreement(
+        return versionWithKeyApproval(
           services,
           permission,
-          { method, key, wanted: importedKey(request) },
+          { method, key, wanted: importKeyParameters(request) },
           note,
           () =>
             services.administration.importKey({
@@ -120,7 +120,7 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
             }),
         );
       },
-      { key: bounded(request.key) },
+      { key: truncateForAudit(request.key) },
     );
     return { version: await described(value), log: position(leafIndex) };
   });
@@ -130,9 +130,9 @@ export function serveKeys({ serve, change, position }: OperatorMethods, services
     const { value, leafIndex } = await change(
       permission,
       {
-        token: bounded(tokenSerial),
-        ...(keys.length === 0 ? {} : { keys: keys.slice(0, MAX_AUDITED_NAMES).map(bounded) }),
-        why: bounded(reason),
+        token: truncateForAudit(tokenSerial),
+        ...(keys.length === 0 ? {} : { keys: keys.slice(0, MAX_AUDITED_NAMES).map(truncateForAudit) }),
+        why: truncateForAudit(reason),
       },
       async (note) => {
         const outcome = await services.administration.takeOff(tokenSerial, keys);

@@ -4,9 +4,9 @@
  */
 
 import type { RotateLogKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateLogKeyRequest.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
-import { withAgreement } from './key-agreement.ts';
-import { describeRotation, type RotationServices, timesOf } from './key-rotation-service.ts';
+import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { withKeyApproval } from './key-approval.ts';
+import { describeRotation, type RotationServices, rotationDurations } from './key-rotation-service.ts';
 
 interface LogKeyServices extends RotationServices {
   readonly logKeyName: string;
@@ -18,15 +18,15 @@ export function serveLogKey({ serve, change, position }: OperatorMethods, servic
   serve<RotateLogKeyRequest__Output>('Admin', 'RotateLogKey', async (request, permission) => {
     requireReason(request.reason);
     const { noWait } = request;
-    const [reason, token] = [bounded(request.reason), bounded(request.token)];
-    const { overlapMs } = timesOf(request);
+    const [reason, token] = [truncateForAudit(request.reason), truncateForAudit(request.token)];
+    const { overlapMs } = rotationDurations(request);
     const wanted = { token, noWait, ...(overlapMs === undefined ? {} : { overlapMs }) };
     const by = operatorOf(permission);
     const { value, leafIndex } = await change(
       permission,
       { why: reason, ...wanted },
       (note) =>
-        withAgreement(services, permission, { method: 'Admin.RotateLogKey', key, wanted }, note, () =>
+        withKeyApproval(services, permission, { method: 'Admin.RotateLogKey', key, wanted }, note, () =>
           rotations.begin({ key, by, reason, token, overlapMs, isUrgent: noWait, isOfLog: true }),
         ),
       { key },

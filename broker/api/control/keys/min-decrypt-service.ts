@@ -4,13 +4,13 @@
  */
 
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import { isGivenUp } from '../../../keys/key-state.ts';
+import { isDestroyedOrDestroying } from '../../../keys/key-state.ts';
 import type { MinDecryptVersions } from '../../../keys/lifecycle/min-decrypt-versions.ts';
 import type { RaiseMinDecryptVersionRequest__Output } from '../../../proto/gen/lastmile/v1/RaiseMinDecryptVersionRequest.ts';
-import { bounded, type OperatorMethods, requireReason } from '../operator-methods.ts';
-import { type AgreementServices, withAgreement } from './key-agreement.ts';
+import { type OperatorMethods, requireReason, truncateForAudit } from '../operator-methods.ts';
+import { type KeyApprovalServices, withKeyApproval } from './key-approval.ts';
 
-interface MinDecryptServices extends AgreementServices {
+interface MinDecryptServices extends KeyApprovalServices {
   readonly catalog: Pick<KeyCatalog, 'versions'>;
   readonly minDecrypt: MinDecryptVersions;
 }
@@ -34,14 +34,16 @@ export function serveMinDecrypt(
         const wanted = { minDecryptVersion: version, previous };
         const { leafIndex } = await change(
           permission,
-          { ...wanted, why: bounded(reason) },
+          { ...wanted, why: truncateForAudit(reason) },
           (note) =>
-            withAgreement(services, permission, { method: `Admin.${method}`, key, wanted }, note, () =>
+            withKeyApproval(services, permission, { method: `Admin.${method}`, key, wanted }, note, () =>
               minDecrypt.change(key, previous, version),
             ),
           { key },
         );
-        const below = catalog.versions(key).filter((one) => one.version < version && !isGivenUp(one.state));
+        const below = catalog
+          .versions(key)
+          .filter((one) => one.version < version && !isDestroyedOrDestroying(one.state));
         return { previous, versionsBelow: below.map((one) => one.version), log: position(leafIndex) };
       },
     );

@@ -5,10 +5,14 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { KeyConsumers } from '../../../keys/consumers/key-consumers.ts';
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
-import { modelOf, nextKey } from '../../../keys/new-key-request.ts';
-import { audienceAgainst, some, workloadsAgainst } from '../../../keys/rotation/algorithm-switch.ts';
-import { LOOKBACK_MS } from '../../../keys/rotation/awareness.ts';
-import { bounded } from '../operator-methods.ts';
+import { nextKey, templateVersion } from '../../../keys/new-key-request.ts';
+import {
+  abbreviateNames,
+  audienceRejection,
+  workloadRejection,
+} from '../../../keys/rotation/algorithm-switch.ts';
+import { LOOKBACK_MS } from '../../../keys/rotation/consumer-wait.ts';
+import { truncateForAudit } from '../operator-methods.ts';
 
 interface AlgorithmChange {
   readonly key: string;
@@ -41,7 +45,7 @@ export function nextAlgorithm(
   { catalog, consumers, policy }: Services,
   { key, algorithm, verifiersChecked, overruleWorkloads = false }: AlgorithmChange,
 ): { readonly algorithm?: string; readonly verifiersChecked?: string; readonly overruleWorkloads?: true } {
-  const model = modelOf(catalog.versions(key));
+  const model = templateVersion(catalog.versions(key));
   if (algorithm === '' || model === undefined) return {};
   const [next] = nextKey(model, algorithm).algorithms;
   const { algorithms, id, state } = model;
@@ -50,15 +54,15 @@ export function nextAlgorithm(
     throw new Failure('CONFLICT', `${id} is already prepared for ${algorithms.join(', ')}`);
   const terms = policy().keyTerms(key);
   const { publication, rotation } = terms ?? {};
-  const audience = audienceAgainst(next, terms);
+  const audience = audienceRejection(next, terms);
   if (audience !== undefined) throw new Failure('REQUEST_INVALID', audience);
   const vouched =
     verifiersChecked.trim() === ''
       ? undefined
-      : { algorithm: next, verifiersChecked: bounded(verifiersChecked) };
+      : { algorithm: next, verifiersChecked: truncateForAudit(verifiersChecked) };
   if (vouched !== undefined && overruleWorkloads) return { ...vouched, overruleWorkloads };
   const { verifiers, hasOthers } = consumers.verifiersOf(key, rotation?.lookbackMs ?? LOOKBACK_MS);
-  const against = workloadsAgainst(next, key, verifiers);
+  const against = workloadRejection(next, key, verifiers);
   if (against !== undefined)
     throw new Failure(
       'REQUEST_INVALID',
@@ -74,6 +78,6 @@ export function nextAlgorithm(
   if (silent.length === 0) return { algorithm: next };
   throw new Failure(
     'REQUEST_INVALID',
-    `verifiers of ${key} must support ${next} before it is used, and no algorithms are stated for ${some(silent)}: check them and record how, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
+    `verifiers of ${key} must support ${next} before it is used, and no algorithms are stated for ${abbreviateNames(silent)}: check them and record how, as in ${lastmile`keys rotate ${key} --algorithm ${next} --verifiers-checked '…' --reason '…'`}`,
   );
 }

@@ -1,16 +1,16 @@
 /** Converts bulk rotation plans and their forecasts to the messages that operators see. */
 
 import { nextKey } from '../../../keys/new-key-request.ts';
-import { endOf, type MakingTime } from '../../../keys/rotation/bulk/estimate.ts';
-import type { Foreseen } from '../../../keys/rotation/bulk/forecast.ts';
+import { estimateCompletion, type KeyGenerationTime } from '../../../keys/rotation/bulk/estimate.ts';
+import type { KeyForecast } from '../../../keys/rotation/bulk/forecast.ts';
 import { isLate, type Progress } from '../../../keys/rotation/bulk/progress.ts';
-import { type LossSources, lossesOf } from '../../../keys/tokens/loss-of-token.ts';
+import { type LossSources, tokenLossImpact } from '../../../keys/tokens/token-loss-impact.ts';
 import type { PlannedKeys } from '../../../proto/gen/lastmile/v1/PlannedKeys.ts';
 import type { RotationForecast } from '../../../proto/gen/lastmile/v1/RotationForecast.ts';
 import type { RotationPlan } from '../../../proto/gen/lastmile/v1/RotationPlan.ts';
 
 export function describeForecast(
-  { keys, makingTime }: { readonly keys: readonly Foreseen[]; readonly makingTime: MakingTime },
+  { keys, makingTime }: { readonly keys: readonly KeyForecast[]; readonly makingTime: KeyGenerationTime },
   atMost: number,
   services: LossSources & { readonly clock: { now(): number } },
 ): RotationForecast {
@@ -36,8 +36,8 @@ export function describeForecast(
     ),
     makingMillis: Math.round(taken.reduce((sum, { makingMs }) => sum + makingMs, 0)),
     unmeasured: taken.filter(({ measured }) => measured === undefined).length,
-    endsAt: formatTime(endOf(taken, [], atMost, services.clock.now())),
-    outages: [...lossesOf(services)].map(([{ name }, { capacity, soleKeys }]) => ({
+    endsAt: formatTime(estimateCompletion(taken, [], atMost, services.clock.now())),
+    outages: [...tokenLossImpact(services)].map(([{ name }, { capacity, soleKeys }]) => ({
       token: name,
       capacityLeftPercent: Math.round(100 * (1 - capacity)),
       stranded: soleKeys.length,

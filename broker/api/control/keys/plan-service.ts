@@ -5,18 +5,18 @@ import type { PolicySet } from '../../../../policy/decision.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import type { Foreseen, Question } from '../../../keys/rotation/bulk/forecast.ts';
+import type { ForecastQuery, KeyForecast } from '../../../keys/rotation/bulk/forecast.ts';
 import type { RotationPlans } from '../../../keys/rotation/bulk/rotation-plans.ts';
 import { Selection } from '../../../keys/rotation/bulk/selectors.ts';
 import type { PauseRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/PauseRotationPlanRequest.ts';
 import type { RotationPlanSettings__Output } from '../../../proto/gen/lastmile/v1/RotationPlanSettings.ts';
 import type { StartRotationPlanRequest__Output } from '../../../proto/gen/lastmile/v1/StartRotationPlanRequest.ts';
-import { whileWanted } from '../../wire/while-wanted.ts';
+import { withCallSignal } from '../../wire/call-signal.ts';
 import type { OperatorClock } from '../clock-service.ts';
-import { bounded, type OperatorMethods, operatorOf, requireReason } from '../operator-methods.ts';
+import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';
 import type { TokenServices } from '../token-service.ts';
-import { agreementsNeeded, withAgreement } from './key-agreement.ts';
-import { type RotationServices, timesOf } from './key-rotation-service.ts';
+import { requiredApprovalRules, withKeyApproval } from './key-approval.ts';
+import { type RotationServices, rotationDurations } from './key-rotation-service.ts';
 import { nextAlgorithm } from './next-algorithm.ts';
 import { describeForecast, describePlan } from './plan-description.ts';
 
@@ -45,16 +45,16 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
         { by: operatorOf(permission), reason: '' },
         services,
       );
-      const found = await whileWanted(call, (signal) => plans().forecast(question, signal));
+      const found = await withCallSignal(call, (signal) => plans().forecast(question, signal));
       return { forecast: describeForecast(found, settings.atMost, services) };
     },
   );
 
   serve<StartRotationPlanRequest__Output>('Admin', 'StartRotationPlan', async (request, permission, call) => {
     requireReason(request.reason);
-    const who = { by: operatorOf(permission), reason: bounded(request.reason) };
+    const who = { by: operatorOf(permission), reason: truncateForAudit(request.reason) };
     const { question, settings, deadline, wanted } = parseSettings(request.settings, who, services);
-    const found = await whileWanted(call, (signal) => plans().forecast(question, signal));
+    const found = await withCallSignal(call, (signal) => plans().forecast(question, signal));
     const { atMost } = settings;
     const { texts: selectors } = question.selection;
     const plan = {
@@ -89,7 +89,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
         const done = await change(
           permission,
           { ...act, plan: plan.id, selectors, why: who.reason },
-          (note) => withAgreement(services, permission, { method: START, key, wanted: act }, note, add),
+          (note) => withKeyApproval(services, permission, { method: START, key, wanted: act }, note, add),
           { key },
         );
         leafIndex = done.leafIndex;
@@ -102,7 +102,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       }
     }
     if (leafIndex === undefined) throw notBegun.values().next().value ?? nothingSelected(found.keys);
-    const keys = found.keys.map((one): Foreseen => {
+    const keys = found.keys.map((one): KeyForecast => {
       const failure = one.rotation && notBegun.get(one.version.name);
       return failure === undefined
         ? one
@@ -113,7 +113,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   });
 
   serve<{ readonly plan: string }>('Admin', 'ListRotationPlans', async ({ plan }, _permission, call) => {
-    await whileWanted(call, (signal) => plans().readHistory(signal));
+    await withCallSignal(call, (signal) => plans().readHistory(signal));
     return {
       plans: (plan === '' ? plans().ids() : [plan]).map((id) =>
         describePlan(plans().progress(id), plan === '' ? 'in short' : 'with its keys'),
@@ -128,8 +128,10 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   ] as const) {
     serve<PauseRotationPlanRequest__Output>('Admin', method, async ({ plan, reason }, permission) => {
       requireReason(reason);
-      const { leafIndex } = await change(permission, { plan: bounded(plan), why: bounded(reason) }, () =>
-        plans()[verb](plan),
+      const { leafIndex } = await change(
+        permission,
+        { plan: truncateForAudit(plan), why: truncateForAudit(reason) },
+        () => plans()[verb](plan),
       );
       return { plan: describePlan(plans().progress(plan), 'in short'), log: position(leafIndex) };
     });
@@ -147,8 +149,8 @@ function parseSettings(
   const now = services.clock.now();
   const deadline = settings.deadline === '' ? 0 : parseInstant(settings.deadline);
   if (deadline === undefined) throw new Failure('REQUEST_INVALID', 'the deadline is not an RFC 3339 time');
-  const times = timesOf(settings);
-  const question: Question = {
+  const times = rotationDurations(settings);
+  const question: ForecastQuery = {
     selection: new Selection(
       selectors,
       now,
@@ -177,19 +179,23 @@ function parseSettings(
   const other =
     algorithm === ''
       ? {}
-      : { algorithm: bounded(algorithm), verifiersChecked: bounded(verifiersChecked), overruleWorkloads };
+      : {
+          algorithm: truncateForAudit(algorithm),
+          verifiersChecked: truncateForAudit(verifiersChecked),
+          overruleWorkloads,
+        };
   return { question, settings, deadline, wanted: { ...times, noWait, ...other } };
 }
 
 function rulesOf(key: string, policy: PolicySet): readonly string[] {
-  return agreementsNeeded(policy, START, key).map(({ rule }) => rule);
+  return requiredApprovalRules(policy, START, key).map(({ rule }) => rule);
 }
 
 /**
  * Groups keys by lifecycle rule, so that one approval covers hundreds. Keys are sorted by name, so a retry produces the
  * same approval request.
  */
-function* batches(keys: readonly Foreseen[], policy: PolicySet): Generator<readonly Member[]> {
+function* batches(keys: readonly KeyForecast[], policy: PolicySet): Generator<readonly Member[]> {
   const members = keys.flatMap(({ version: { name, version }, rotation }, place) =>
     rotation === undefined ? [] : { key: name, version, place, rotation },
   );
@@ -217,7 +223,7 @@ function notStartedReason({ reason, metadata, message }: Failure): string {
     : message;
 }
 
-function nothingSelected(leftOut: readonly Foreseen[]): Failure {
+function nothingSelected(leftOut: readonly KeyForecast[]): Failure {
   const [first] = leftOut;
   if (first === undefined)
     return new Failure('CONFLICT', 'no key is selected: no version in use matches the selectors');

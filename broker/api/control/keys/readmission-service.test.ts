@@ -11,7 +11,7 @@ import { withoutUses } from '../../../../test/fakes/rotating-fixture.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { catalogEntryOf } from '../../../keys/key-catalog.ts';
 import { KeyLifecycle } from '../../../keys/lifecycle/key-lifecycle.ts';
-import { Rotations } from '../../../keys/rotation/rotations.ts';
+import { Rotations } from '../../../keys/rotation/key-rotation.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
 import { RotationRows } from '../../../state/tables/rotation-rows.ts';
 import type { OperatorServices } from '../../operator-service.ts';

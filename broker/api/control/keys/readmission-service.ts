@@ -3,16 +3,16 @@
  * key.
  */
 
-import type { Note } from '../../../audit/entry/recorded-change.ts';
+import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import { settingsOf } from '../../../keys/key-catalog.ts';
-import { isLost, lostOn } from '../../../keys/replicas.ts';
+import { isLost, tokensMissingVersion } from '../../../keys/replicas.ts';
 import { acceptToken } from '../../../keys/tokens/accept-token.ts';
 import {
   describeReadmission,
-  lookAgain,
   preparedVersion,
+  recheckToken,
   remedyFor,
 } from '../../../keys/tokens/readmission.ts';
 import { bindCopy, findCopy } from '../../../keys/tokens/restored-replica.ts';
@@ -21,16 +21,16 @@ import type { GetReadmissionRequest__Output } from '../../../proto/gen/lastmile/
 import type { ReadmitTokenRequest__Output } from '../../../proto/gen/lastmile/v1/ReadmitTokenRequest.ts';
 import type { ReplenishKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ReplenishKeyRequest.ts';
 import {
-  bounded,
   type OperatorMethods,
   operatorOf,
   type Permission,
   requireReason,
+  truncateForAudit,
 } from '../operator-methods.ts';
-import { withAgreement } from './key-agreement.ts';
+import { withKeyApproval } from './key-approval.ts';
 import { describeVersion } from './key-description.ts';
 import type { LifecycleServices } from './key-lifecycle-service.ts';
-import { timesOf } from './key-rotation-service.ts';
+import { rotationDurations } from './key-rotation-service.ts';
 
 export function serveReadmission(
   { serve, change, position }: OperatorMethods,
@@ -61,11 +61,15 @@ export function serveReadmission(
       requireReason(reason);
       const { leafIndex } = await change(
         permission,
-        { token: bounded(name), ...(accept === '' ? {} : { accept: bounded(accept) }), why: bounded(reason) },
+        {
+          token: truncateForAudit(name),
+          ...(accept === '' ? {} : { accept: truncateForAudit(accept) }),
+          why: truncateForAudit(reason),
+        },
         () => {
           const token = unfrozen(name);
           return accept === ''
-            ? lookAgain(keys, token)
+            ? recheckToken(keys, token)
             : acceptToken(keys.tokens, name, token.stranger ?? '', accept);
         },
         { kind: 'token' },
@@ -79,7 +83,7 @@ export function serveReadmission(
     requireReason(reason);
     const { value, leafIndex } = await change(
       permission,
-      { version, token: bounded(token), why: bounded(reason) },
+      { version, token: truncateForAudit(token), why: truncateForAudit(reason) },
       async (note) => {
         const known = version === 0 ? undefined : catalog.find(key, version);
         if (known === undefined)
@@ -91,9 +95,9 @@ export function serveReadmission(
         // The catalog already lists this replica, so it only needs another self-test.
         if (original.tokenSerial === serial) return bindCopy(services, copy);
         const asked = { method: 'Admin.BindKeyVersion', key, wanted: { version, token, serial } } as const;
-        return withAgreement(services, permission, asked, note, () => bindCopy(services, copy));
+        return withKeyApproval(services, permission, asked, note, () => bindCopy(services, copy));
       },
-      { key: bounded(key) },
+      { key: truncateForAudit(key) },
     );
     return { version: await describeVersion(value, services), log: position(leafIndex) };
   });
@@ -102,9 +106,9 @@ export function serveReadmission(
     requireReason(request.reason);
     const { leafIndex } = await change(
       permission,
-      { why: bounded(request.reason) },
+      { why: truncateForAudit(request.reason) },
       (note) => replenish(services, permission, request, note),
-      { key: bounded(request.key) },
+      { key: truncateForAudit(request.key) },
     );
     return { log: position(leafIndex) };
   });
@@ -115,13 +119,13 @@ async function replenish(
   services: LifecycleServices,
   permission: Permission,
   request: ReplenishKeyRequest__Output,
-  note: Note,
+  note: AddAuditDetail,
 ): Promise<void> {
   const { catalog, keys, lifecycle, rotations } = services;
   const { key } = request;
   if (catalog.versions(key).length === 0)
     throw new Failure('REQUEST_INVALID', 'there is no key of that name');
-  const asked = { key, by: operatorOf(permission), reason: bounded(request.reason) };
+  const asked = { key, by: operatorOf(permission), reason: truncateForAudit(request.reason) };
   const rotation = rotations.list().find((one) => one.key === key);
   const prepareAgain = (version: number, hurryMs?: number) =>
     rotations.replaceLost({ ...asked, version, hurryMs, wasActive: false });
@@ -136,9 +140,9 @@ async function replenish(
   const terms = remedy === 'begin' || isDown ? termsOf(services, request, isDown) : undefined;
   const wanted = { ...terms, ...(remedy === 'begin' ? {} : { inPlaceOf: rotation!.version }) };
   note(wanted);
-  await withAgreement(services, permission, { method: 'Admin.RotateKey', key, wanted }, note, async () => {
+  await withKeyApproval(services, permission, { method: 'Admin.RotateKey', key, wanted }, note, async () => {
     const prepared = preparedVersion(catalog, key);
-    if (prepared !== undefined && lostOn(prepared, keys).length > 0)
+    if (prepared !== undefined && tokensMissingVersion(prepared, keys).length > 0)
       note({ settings: settingsOf(await lifecycle.change('deactivate', key, prepared.version)) });
     if (remedy === 'begin') await rotations.begin({ ...asked, ...terms });
     else await prepareAgain(rotation!.version, terms?.overlapMs);
@@ -151,7 +155,7 @@ async function replenish(
  */
 function termsOf({ policy }: LifecycleServices, request: ReplenishKeyRequest__Output, isDown: boolean) {
   const { key, noWait } = request;
-  const { overlapMs, keepMs } = timesOf(request);
+  const { overlapMs, keepMs } = rotationDurations(request);
   const shortestMs = policy().keyTerms(key)?.publication?.maxAgeMs ?? 0;
   return {
     ...(overlapMs === undefined && !isDown ? {} : { overlapMs: Math.max(shortestMs, overlapMs ?? 0) }),

@@ -10,15 +10,15 @@ import {
 } from '../../../../hsm-adapters/processes/child-side.ts';
 import { InputFileError } from '../../../common/text/decode.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
-import { type Notice, readNotice } from '../notice.ts';
-import { type CourierConfiguration, CourierFrame, type Destination } from '../protocol.ts';
+import { type Notification, parseNotification } from '../notification.ts';
+import { type Destination, EgressFrame, type EgressProcessConfiguration } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { runHook } from './hook.ts';
 import { otlpService } from './otlp-service.ts';
 import { checkRoots } from './outbound/roots.ts';
 import { peerCheck } from './peers.ts';
 import { Queue } from './queue.ts';
-import { answerCall, type CourierService } from './service.ts';
+import { type EgressService, handleServiceCall } from './service.ts';
 import { sinkService } from './sink-service.ts';
 import { postWebhook, readSecrets, type Secret } from './webhook.ts';
 import { openWitnesses } from './witnesses.ts';
@@ -34,29 +34,29 @@ import { openWitnesses } from './witnesses.ts';
 const { user } = readChildArguments();
 let dispatcher: Dispatcher | undefined;
 let queue: Queue | undefined;
-let services: readonly CourierService[] = [];
+let services: readonly EgressService[] = [];
 
-const SERVICES: readonly ((configuration: CourierConfiguration, isDryRun: boolean) => CourierService)[] = [
-  sinkService,
-  openWitnesses,
-  otlpService,
-];
+const SERVICES: readonly ((configuration: EgressProcessConfiguration, isDryRun: boolean) => EgressService)[] =
+  [sinkService, openWitnesses, otlpService];
 
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
-      case CourierFrame.Configure:
-      case CourierFrame.Try:
-        configure(JSON.parse(payload.toString('utf8')) as CourierConfiguration, type === CourierFrame.Try);
+      case EgressFrame.Configure:
+      case EgressFrame.Try:
+        configure(
+          JSON.parse(payload.toString('utf8')) as EgressProcessConfiguration,
+          type === EgressFrame.Try,
+        );
         return;
-      case CourierFrame.Finish:
+      case EgressFrame.Finish:
         void Promise.all([dispatcher, ...services].map((part) => part?.finish?.())).then(() => channel.end());
         return;
-      case CourierFrame.Call:
-        void answerCall(services, channel, id, payload);
+      case EgressFrame.Call:
+        void handleServiceCall(services, channel, id, payload);
         return;
-      case CourierFrame.Tell:
-        tell(id, readNotice(payload.toString('utf8')));
+      case EgressFrame.Tell:
+        tell(id, parseNotification(payload.toString('utf8')));
         return;
       default:
         throw new Error(`unexpected frame of type ${type}`);
@@ -72,7 +72,7 @@ interface Credentials {
   readonly ca: string | undefined;
 }
 
-function configure(configuration: CourierConfiguration, isDryRun: boolean): void {
+function configure(configuration: EgressProcessConfiguration, isDryRun: boolean): void {
   const credentials = new Map<string, Credentials>();
   try {
     for (const destination of configuration.destinations) {
@@ -84,10 +84,9 @@ function configure(configuration: CourierConfiguration, isDryRun: boolean): void
     const checkPeers = isDryRun ? peerCheck(configuration) : undefined;
     dropPrivileges(user);
     if (checkPeers === undefined) start(configuration, credentials);
-    else
-      void checkPeers().then((lines) => channel.send(CourierFrame.Ready, 0, Buffer.from(lines.join('\n'))));
+    else void checkPeers().then((lines) => channel.send(EgressFrame.Ready, 0, Buffer.from(lines.join('\n'))));
   } catch (error) {
-    channel.send(CourierFrame.Failed, 0, Buffer.from(error instanceof Error ? error.message : String(error)));
+    channel.send(EgressFrame.Failed, 0, Buffer.from(error instanceof Error ? error.message : String(error)));
     channel.end();
   }
 }
@@ -109,7 +108,10 @@ function readCredentials({
   }
 }
 
-function start(configuration: CourierConfiguration, credentials: ReadonlyMap<string, Credentials>): void {
+function start(
+  configuration: EgressProcessConfiguration,
+  credentials: ReadonlyMap<string, Credentials>,
+): void {
   const opened = new Queue(configuration.maxQueued, Date.now);
   const { deliveries, unreadable } = opened.open();
   queue = opened;
@@ -122,21 +124,21 @@ function start(configuration: CourierConfiguration, credentials: ReadonlyMap<str
       return postWebhook(destination, secrets, ca, notice, Date.now(), configuration.egress);
     },
     outcome: (outcome) =>
-      channel.send(CourierFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome))),
+      channel.send(EgressFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome))),
     now: Date.now,
     after: (ms, run) => setTimeout(run, ms),
     random: Math.random,
   });
   for (const service of services) service.start?.();
-  channel.send(CourierFrame.Ready, 0, Buffer.from(JSON.stringify({ queued: deliveries.length })));
+  channel.send(EgressFrame.Ready, 0, Buffer.from(JSON.stringify({ queued: deliveries.length })));
   for (const file of unreadable) {
     const outcome = { destination: file, notice: '', what: 'unreadable', attempts: 0 };
-    channel.send(CourierFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome)));
+    channel.send(EgressFrame.Outcome, opened.size, Buffer.from(JSON.stringify(outcome)));
   }
   dispatcher.resume(deliveries);
 }
 
-function tell(id: number, notice: Notice): void {
+function tell(id: number, notice: Notification): void {
   if (dispatcher === undefined || queue === undefined)
     throw new Error('received a notification before the configuration');
   let full: readonly string[];
@@ -146,9 +148,9 @@ function tell(id: number, notice: Notice): void {
     // ENOSPC, EDQUOT or EROFS. The broker keeps the notification and retries.
     const { code } = error as NodeJS.ErrnoException;
     if (typeof code !== 'string') throw error;
-    channel.send(CourierFrame.NotWritten, id, Buffer.from(code));
+    channel.send(EgressFrame.NotWritten, id, Buffer.from(code));
     return;
   }
-  if (full.length === 0) channel.send(CourierFrame.Taken, id);
-  else channel.send(CourierFrame.Full, id, Buffer.from(full.join(', ')));
+  if (full.length === 0) channel.send(EgressFrame.Taken, id);
+  else channel.send(EgressFrame.Full, id, Buffer.from(full.join(', ')));
 }

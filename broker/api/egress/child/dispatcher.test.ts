@@ -1,5 +1,5 @@
 import { beforeEach, expect, test } from 'vitest';
-import type { Notice } from '../notice.ts';
+import type { Notification } from '../notification.ts';
 import type { Destination, Outcome } from '../protocol.ts';
 import { Dispatcher } from './dispatcher.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
@@ -17,7 +17,7 @@ const CHAT: Destination = {
 let now: number;
 let pauses: { ms: number; run: () => void }[];
 let outcomes: Outcome[];
-let underWay: { notice: Notice; settle: (error?: Error) => void }[];
+let underWay: { notice: Notification; settle: (error?: Error) => void }[];
 let dispatcher: Dispatcher;
 
 beforeEach(() => {
@@ -53,7 +53,7 @@ beforeEach(() => {
   });
 });
 
-const notice = (id: string, type: Notice['type'] = 'approval.opened'): Notice => ({
+const notice = (id: string, type: Notification['type'] = 'approval.opened'): Notification => ({
   id,
   type,
   timestamp: '2026-11-21T08:00:00Z',

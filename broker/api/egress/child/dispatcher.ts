@@ -1,7 +1,7 @@
 /** Delivers each notification to its destinations, and retries until it is accepted or expires. */
 
-import { isUrgent, type Notice } from '../notice.ts';
-import type { CourierConfiguration, Destination, Outcome } from '../protocol.ts';
+import { isUrgent, type Notification } from '../notification.ts';
+import type { Destination, EgressProcessConfiguration, Outcome } from '../protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
 import { type Delivery, type Queue, QueueFullError } from './queue.ts';
 
@@ -10,10 +10,10 @@ const MAX_IN_FLIGHT = 4;
 const JITTER = 0.2;
 
 interface DispatcherOptions {
-  readonly configuration: CourierConfiguration;
+  readonly configuration: EgressProcessConfiguration;
   readonly queue: Queue;
   /** Makes one attempt. Rejects with DeliveryError. */
-  readonly deliver: (destination: Destination, notice: Notice) => Promise<void>;
+  readonly deliver: (destination: Destination, notice: Notification) => Promise<void>;
   readonly outcome: (outcome: Outcome) => void;
   /** Returns Unix time in milliseconds. */
   readonly now: () => number;
@@ -62,7 +62,7 @@ export class Dispatcher {
    * @returns the destinations that were skipped because the queue is full
    * @throws the system error if a write fails
    */
-  tell(notice: Notice): readonly string[] {
+  tell(notice: Notification): readonly string[] {
     const full: string[] = [];
     for (const target of this.#destinations.values()) {
       const { name, events } = target.destination;

@@ -1,7 +1,7 @@
 /** Delivers a notification by running a program. */
 
 import { spawn } from 'node:child_process';
-import { bodyOf, type Notice } from '../notice.ts';
+import { type Notification, notificationBody } from '../notification.ts';
 import type { HookDestination } from '../protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
 
@@ -13,7 +13,7 @@ const PATH = 'PATH=/usr/local/bin:/usr/bin:/bin';
  *
  * @throws DeliveryError
  */
-export function runHook({ command, timeoutMs }: HookDestination, notice: Notice): Promise<void> {
+export function runHook({ command, timeoutMs }: HookDestination, notice: Notification): Promise<void> {
   return new Promise((resolve, reject) => {
     // Node passes its permission flags, with all their paths, to children in NODE_OPTIONS. `env -i` removes them and
     // execs the program without a shell. The configuration rejects a program path that contains `=`.
@@ -42,7 +42,7 @@ export function runHook({ command, timeoutMs }: HookDestination, notice: Notice)
     });
     // A hook may succeed without reading its input. Only the exit code matters.
     child.stdin.on('error', () => child.stdin.destroy());
-    child.stdin.end(`${bodyOf(notice)}\n`);
+    child.stdin.end(`${notificationBody(notice)}\n`);
   });
 }
 

@@ -5,9 +5,9 @@
 
 import type { Egress } from '../../../common/http/proxy.ts';
 import type { CollectorConfig, OtlpOutcome, OtlpPost } from '../otlp-protocol.ts';
-import type { CourierConfiguration } from '../protocol.ts';
+import type { EgressProcessConfiguration } from '../protocol.ts';
 import { DeliveryError, quoteReceiver, reasonOf } from './outbound/delivery-error.ts';
-import type { CourierService } from './service.ts';
+import type { EgressService } from './service.ts';
 import { readIfNamed, secureContextOf } from './sinks/exporter.ts';
 import { post, readHeaders, StatusError } from './sinks/http.ts';
 import { readPartialSuccess, signalUrl } from './sinks/otlp.ts';
@@ -18,7 +18,10 @@ type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
  * @throws Error in a dry run if the collector's files are unusable. Outside a dry run, each attempt reports the error
  * instead.
  */
-export function otlpService({ collector, egress }: CourierConfiguration, isDryRun: boolean): CourierService {
+export function otlpService(
+  { collector, egress }: EgressProcessConfiguration,
+  isDryRun: boolean,
+): EgressService {
   if (collector === undefined) return { methods: {} };
   try {
     const poster = createPoster(collector, egress);

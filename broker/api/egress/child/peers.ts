@@ -2,14 +2,14 @@
 
 import { once } from 'node:events';
 import { connect } from '../../../common/http/connect.ts';
-import type { CourierConfiguration } from '../protocol.ts';
+import type { EgressProcessConfiguration } from '../protocol.ts';
 import { reasonOf } from './outbound/delivery-error.ts';
 import { secureContextOf } from './sinks/exporter.ts';
 
 const CONNECT_LIMIT_MS = 3_000;
 
 /** Reads the TLS files now, before privileges are dropped. @returns a function that returns one line for each unreachable peer */
-export function peerCheck(configuration: CourierConfiguration): () => Promise<string[]> {
+export function peerCheck(configuration: EgressProcessConfiguration): () => Promise<string[]> {
   const { destinations, sinks, witnesses, collector, egress } = configuration;
   const peers = [
     ...destinations.flatMap((one) =>

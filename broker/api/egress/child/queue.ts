@@ -1,14 +1,14 @@
 /** The egress process's on-disk queue, with one file for each pending delivery. */
 
 import { closeSync, constants, openSync, readdirSync, readFileSync, unlinkSync, writeSync } from 'node:fs';
-import { isUrgent, MAX_NOTICE_BYTES, type Notice, readNotice } from '../notice.ts';
+import { isUrgent, MAX_NOTIFICATION_BYTES, type Notification, parseNotification } from '../notification.ts';
 
 /** One notification for one destination. */
 export interface Delivery {
   /** The name of the delivery's queue file. */
   readonly file: string;
   readonly destination: string;
-  readonly notice: Notice;
+  readonly notice: Notification;
   /** Unix time in milliseconds. */
   readonly queuedAt: number;
 }
@@ -51,7 +51,7 @@ export class Queue {
       if (queuedAt === undefined || number === undefined || destination === undefined) continue;
       this.#lastNumber = Math.max(this.#lastNumber, Number(number));
       try {
-        const notice = readNotice(readFileSync(file, 'utf8'));
+        const notice = parseNotification(readFileSync(file, 'utf8'));
         this.#deliveries.set(file, { file, destination, notice, queuedAt: Number(queuedAt) });
       } catch (error) {
         if (!(error instanceof SyntaxError || error instanceof TypeError)) throw error;
@@ -67,12 +67,12 @@ export class Queue {
    *
    * @throws QueueFullError, or the system error
    */
-  add(destination: string, notice: Notice): Delivery {
+  add(destination: string, notice: Notification): Delivery {
     const room = isUrgent(notice) ? this.#maxQueued : Math.floor(this.#maxQueued * (1 - RESERVE));
     if (this.#deliveries.size >= room)
       throw new QueueFullError(`${this.#deliveries.size} deliveries are queued`);
     const bytes = Buffer.from(JSON.stringify(notice));
-    if (bytes.length > MAX_NOTICE_BYTES) throw new TypeError('the notification is too long');
+    if (bytes.length > MAX_NOTIFICATION_BYTES) throw new TypeError('the notification is too long');
     const queuedAt = this.#now();
     this.#lastNumber += 1;
     const file = `${String(queuedAt).padStart(13, '0')}-${String(this.#lastNumber).padStart(10, '0')}-${destination}.json`;

@@ -1,13 +1,13 @@
 /** Defines the egress process's services other than notifications, whose methods the broker calls over the pipe. */
 
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { CourierFrame } from '../protocol.ts';
+import { EgressFrame } from '../protocol.ts';
 
 /** Returns a JSON-serialisable value. Error messages reach the operator, so they must never contain a secret. */
 type Method = (request: never, body: Buffer) => unknown;
 
 /** Created before the process drops privileges, so that it can read its files. A dry run stops after creating it. */
-export interface CourierService {
+export interface EgressService {
   readonly methods: Readonly<Record<string, Method>>;
   /** Called once privileges are dropped and this process has exclusive use of the working directory. */
   start?(): void;
@@ -16,8 +16,8 @@ export interface CourierService {
 }
 
 /** Handles one `Call` frame. Never rejects. */
-export async function answerCall(
-  services: readonly CourierService[],
+export async function handleServiceCall(
+  services: readonly EgressService[],
   channel: Pick<FrameChannel, 'send'>,
   id: number,
   payload: Buffer,
@@ -28,10 +28,10 @@ export async function answerCall(
     const method = services.find(({ methods }) => Object.hasOwn(methods, name))?.methods[name];
     if (method === undefined) throw new Error(`the egress process is not configured for ${name}`);
     const answer = await method(request, payload.subarray(end + 1));
-    channel.send(CourierFrame.Answer, id, Buffer.from(JSON.stringify(answer ?? null)));
+    channel.send(EgressFrame.Answer, id, Buffer.from(JSON.stringify(answer ?? null)));
   } catch (error) {
     channel.send(
-      CourierFrame.CallFailed,
+      EgressFrame.CallFailed,
       id,
       Buffer.from(error instanceof Error ? error.message : String(error)),
     );

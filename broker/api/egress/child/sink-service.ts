@@ -3,10 +3,10 @@
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { Egress } from '../../../common/http/proxy.ts';
-import type { CourierConfiguration } from '../protocol.ts';
+import type { EgressProcessConfiguration } from '../protocol.ts';
 import type { SinkConfig, SinkPut, SinkSource } from '../sink-protocol.ts';
 import { DeliveryError } from './outbound/delivery-error.ts';
-import type { CourierService } from './service.ts';
+import type { EgressService } from './service.ts';
 import { BatchQueue } from './sinks/batch-queue.ts';
 import { type Exporter, openExporter } from './sinks/exporter.ts';
 import { Sender } from './sinks/sender.ts';
@@ -15,7 +15,7 @@ import { Sender } from './sinks/sender.ts';
 const QUEUES = 'sinks';
 
 /** @throws Error in a dry run if a sink's files are unusable. Outside a dry run, only that sink fails. */
-export function sinkService({ sinks, egress }: CourierConfiguration, isDryRun: boolean): CourierService {
+export function sinkService({ sinks, egress }: EgressProcessConfiguration, isDryRun: boolean): EgressService {
   const senders = new Map(
     sinks?.all.map((sink) => {
       const queue = new BatchQueue(join(QUEUES, sink.name), sink.queueBytes);

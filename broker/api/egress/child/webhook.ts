@@ -3,7 +3,7 @@
 import { createHmac } from 'node:crypto';
 import { request } from '../../../common/http/http-client.ts';
 import type { Egress } from '../../../common/http/proxy.ts';
-import { bodyOf, type Notice } from '../notice.ts';
+import { type Notification, notificationBody } from '../notification.ts';
 import type { WebhookDestination } from '../protocol.ts';
 import { DeliveryError, reasonOf, retryAfter } from './outbound/delivery-error.ts';
 
@@ -51,11 +51,11 @@ export async function postWebhook(
   destination: WebhookDestination,
   secrets: readonly Secret[],
   ca: string | undefined,
-  notice: Notice,
+  notice: Notification,
   now: number,
   egress?: Egress,
 ): Promise<void> {
-  const body = bodyOf(notice);
+  const body = notificationBody(notice);
   const timestamp = Math.floor(now / 1000);
   const headers = {
     'content-type': 'application/json',

@@ -2,19 +2,19 @@
 
 import { request } from '../../../common/http/http-client.ts';
 import { readTextSync } from '../../../common/text/read-file.ts';
-import type { CourierConfiguration } from '../protocol.ts';
+import type { EgressProcessConfiguration } from '../protocol.ts';
 import { reasonOf } from './outbound/delivery-error.ts';
 import { checkRoots } from './outbound/roots.ts';
-import type { CourierService } from './service.ts';
+import type { EgressService } from './service.ts';
 
 /** Leaves space for a few ML-DSA cosignatures besides the one that is used. */
 const MAX_ANSWER_BYTES = 32 << 10;
 
 /** Requests are not queued, because the next checkpoint supersedes a lost one. */
 export function openWitnesses(
-  { witnesses, egress }: Pick<CourierConfiguration, 'witnesses' | 'egress'>,
+  { witnesses, egress }: Pick<EgressProcessConfiguration, 'witnesses' | 'egress'>,
   isDryRun = false,
-): CourierService {
+): EgressService {
   if (witnesses === undefined) return { methods: {} };
   const { urls, caFile, timeoutMs } = witnesses;
   const ca = caFile === undefined ? undefined : readTextSync(caFile);

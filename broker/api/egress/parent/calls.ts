@@ -1,7 +1,7 @@
 /** Tracks pending calls to the egress process's services. */
 
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { CourierFrame } from '../protocol.ts';
+import { EgressFrame } from '../protocol.ts';
 
 export interface CallOptions {
   /** Includes the wait for a process that is starting. */
@@ -48,7 +48,7 @@ export class Calls {
     for (const [id, call] of this.#open) {
       const parts = call.unsent;
       call.unsent = undefined;
-      if (parts !== undefined) channel.send(CourierFrame.Call, id, ...parts);
+      if (parts !== undefined) channel.send(EgressFrame.Call, id, ...parts);
     }
   }
 

@@ -3,7 +3,7 @@
 import { lastmile } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { OtlpOutcome, Signal } from '../otlp-protocol.ts';
-import { printable } from './courier-supervisor.ts';
+import { printable } from './egress-supervisor.ts';
 
 interface OtlpQueueOptions {
   readonly signal: Signal;

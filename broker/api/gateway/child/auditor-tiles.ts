@@ -8,9 +8,9 @@ import { status } from '@grpc/grpc-js';
 import protobuf from 'protobufjs/minimal.js';
 import { METHODS } from '../../../proto/methods.ts';
 import { logFileHeaders } from '../protocol.ts';
-import type { Arrival } from './arrivals.ts';
+import type { IncomingStream } from './incoming-streams.ts';
 import type { Listener } from './listener.ts';
-import { type CallContext, type Desk, UnaryCall } from './open-calls.ts';
+import { type CallContext, type CallHost, UnaryCall } from './open-calls.ts';
 
 const READ_TILE = METHODS.find(({ path }) => path === '/lastmile.v1.Audit/ReadTile')!;
 /** Field tags of ReadTileRequest and ReadTileResponse, hard-coded because a gateway loads no .proto file. */
@@ -31,9 +31,9 @@ const HTTP_STATUS: Readonly<Partial<Record<status, number>>> = {
 
 /** @param path relative to `LOG_PREFIX` */
 export function serveLogFile(
-  desk: Desk,
+  desk: CallHost,
   listener: Pick<Listener, 'find'>,
-  arrival: Arrival,
+  arrival: IncomingStream,
   path: string,
 ): void {
   const { stream } = arrival;
@@ -44,13 +44,13 @@ export function serveLogFile(
     stream.destroy();
     return;
   }
-  connection.hasSpoken = true;
+  connection.hasSentRequest = true;
   const context = { connection, method: READ_TILE, arrival, callDeadline: Number.POSITIVE_INFINITY };
   sendFrom(0, path, desk, context);
 }
 
 /** Makes one call per part, and starts the next only after the client has received this one. */
-function sendFrom(offset: number, path: string, desk: Desk, context: CallContext): void {
+function sendFrom(offset: number, path: string, desk: CallHost, context: CallContext): void {
   const { stream } = context.arrival;
   const end = (): void => call.onCancel();
   const sendMessage = (message: Buffer): void => {

@@ -6,7 +6,7 @@ import {
   dropPrivileges,
 } from '../../../../hsm-adapters/processes/child-side.ts';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { EdgeFrame, type Inherited } from '../protocol.ts';
+import { GatewayFrame, type InheritedSockets } from '../protocol.ts';
 import type { HttpListener } from './https-listener.ts';
 
 interface Child {
@@ -24,11 +24,11 @@ export async function beginListening(
     port,
     descriptors,
     isWaiting,
-  }: Inherited & { readonly host: string; readonly port: number },
+  }: InheritedSockets & { readonly host: string; readonly port: number },
   { channel, user, mayAccept }: Child,
 ): Promise<boolean> {
   const sayReady = (): void =>
-    channel.send(EdgeFrame.Listening, 0, Buffer.from(JSON.stringify({ address, port })));
+    channel.send(GatewayFrame.Listening, 0, Buffer.from(JSON.stringify({ address, port })));
   if (isWaiting) {
     sayReady();
     await mayAccept;
@@ -37,7 +37,7 @@ export async function beginListening(
     await listener.listen(descriptors[0]!);
   } catch (error) {
     const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
-    channel.send(EdgeFrame.ListenFailed, 0, Buffer.from(JSON.stringify({ code, message })));
+    channel.send(GatewayFrame.ListenFailed, 0, Buffer.from(JSON.stringify({ code, message })));
     channel.end();
     return false;
   }

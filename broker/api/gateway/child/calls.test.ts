@@ -5,10 +5,10 @@ import type { ServerHttp2Stream } from 'node:http2';
 import type { Metadata, ServerInterceptingCallInterface } from '@grpc/grpc-js';
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
 import { METHODS } from '../../../proto/methods.ts';
-import { EdgeFrame, type GatewayConfiguration, REQUEST_HEADER_BYTES } from '../protocol.ts';
+import { type GatewayConfiguration, GatewayFrame, REQUEST_HEADER_BYTES } from '../protocol.ts';
 import { Calls } from './calls.ts';
 import type { Connection } from './listener.ts';
-import { HeldBytes, Workload } from './workload.ts';
+import { MemoryQuota, Workload } from './workload.ts';
 
 type Started = Parameters<ServerInterceptingCallInterface['start']>[0];
 type Status = Parameters<ServerInterceptingCallInterface['sendStatus']>[0];
@@ -58,7 +58,7 @@ let sent: { type: number; id: number; payload: Buffer }[];
 let pendingBytes: number;
 let destroyed: boolean;
 let calls: Calls;
-let held: HeldBytes;
+let held: MemoryQuota;
 let workload: Workload;
 let connection: Omit<Connection, 'workload'> & { workload: Workload };
 let arriving: FakeCall;
@@ -68,7 +68,7 @@ afterEach(() => vi.useRealTimers());
 beforeEach(() => {
   // Time stands still where a test does not move it.
   vi.useFakeTimers({ toFake: ['performance', 'Date', 'setTimeout', 'clearTimeout'] });
-  const ofWorkload = HeldBytes.ofAll().ofWorkload();
+  const ofWorkload = MemoryQuota.ofAll().ofWorkload();
   held = ofWorkload.ofConnection();
   workload = new Workload('spiffe://example.org/a', ofWorkload, {
     maxRequestsPerWorkload: MOST,
@@ -80,7 +80,7 @@ beforeEach(() => {
   destroyed = false;
   connection = {
     number: 7,
-    hasSpoken: false,
+    hasSentRequest: false,
     held,
     workload,
     socket: { destroy: () => (destroyed = true) },
@@ -124,16 +124,16 @@ function unary(name: 'Sign' | 'WatchKeys' = 'Sign'): FakeCall {
   return call;
 }
 
-const requests = () => sent.filter(({ type }) => type === EdgeFrame.Request);
-const cancels = () => sent.filter(({ type }) => type === EdgeFrame.Cancel).map(({ id }) => id);
+const requests = () => sent.filter(({ type }) => type === GatewayFrame.Request);
+const cancels = () => sent.filter(({ type }) => type === GatewayFrame.Cancel).map(({ id }) => id);
 
 it('calls that are refused here are told to the broker as one count', () => {
   for (let i = 0; i < MOST + 3; i++) begin('Sign');
   calls.sweep(performance.now());
   calls.sweep(performance.now());
   const { number } = methods.get('/lastmile.v1.KeyUse/Sign')!;
-  expect(sent.filter(({ type }) => type === EdgeFrame.Shed)).toEqual([
-    { type: EdgeFrame.Shed, id: 3, payload: Buffer.concat([Buffer.of(number), Buffer.from('BUSY')]) },
+  expect(sent.filter(({ type }) => type === GatewayFrame.Shed)).toEqual([
+    { type: GatewayFrame.Shed, id: 3, payload: Buffer.concat([Buffer.of(number), Buffer.from('BUSY')]) },
   ]);
 });
 
@@ -348,7 +348,7 @@ describe('a call that waits for news', () => {
     workload.connections = 4_096;
     for (let i = 0; i < 2_100; i++) unary('WatchKeys');
     expect(requests()).toHaveLength(2_048);
-    workload = new Workload('spiffe://example.org/b', HeldBytes.ofAll().ofWorkload(), {
+    workload = new Workload('spiffe://example.org/b', MemoryQuota.ofAll().ofWorkload(), {
       maxRequestsPerWorkload: MOST,
       maxStreamsPerConnection: 256,
     });
@@ -393,7 +393,7 @@ describe('A4: one workload that floods', () => {
   it('stands behind others where the broker is slow to take requests', () => {
     pendingBytes = 1 << 20;
     for (let i = 0; i < 50; i++) unary();
-    workload = new Workload('spiffe://example.org/b', HeldBytes.ofAll().ofWorkload(), {
+    workload = new Workload('spiffe://example.org/b', MemoryQuota.ofAll().ofWorkload(), {
       maxRequestsPerWorkload: MOST,
       maxStreamsPerConnection: 256,
     });

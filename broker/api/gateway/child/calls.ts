@@ -7,29 +7,36 @@ import {
   status,
 } from '@grpc/grpc-js';
 import { type FrameChannel, TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
-import { UnderWay } from '../../../../hsm-adapters/processes/under-way.ts';
+import { InFlightRequests } from '../../../../hsm-adapters/processes/in-flight-requests.ts';
 import { FairQueue } from '../../../common/fair-queue.ts';
 import type { Method } from '../../../proto/methods.ts';
 import {
   clientOf,
-  EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
+  GatewayFrame,
   MAX_METADATA_BYTES,
   REQUEST_HEADER_BYTES,
 } from '../protocol.ts';
-import { Answering, ShedCalls } from './answering.ts';
-import type { Arrivals } from './arrivals.ts';
+import type { IncomingStreams } from './incoming-streams.ts';
 import type { Listener } from './listener.ts';
-import { type CallFailure, DEADLINE, DRAINING, failure, pushBack, TOO_LARGE } from './local-failures.ts';
+import {
+  type CallFailure,
+  DEADLINE,
+  DRAINING,
+  failure,
+  setRetryPushback,
+  TOO_LARGE,
+} from './local-failures.ts';
 import {
   type CallContext,
-  type Desk,
+  type CallHost,
   MAX_PAYLOAD_BYTES,
   type OpenCall,
   StreamCall,
   UnaryCall,
 } from './open-calls.ts';
+import { ResponseTransport, ShedCalls } from './response-transport.ts';
 import { Timing } from './timing.ts';
 
 /** Pending requests across all connections. This is about one second of the broker's typical throughput. */
@@ -82,14 +89,14 @@ interface QueuedRequest {
  * - An id is in `#waiting` exactly while a client still wants the broker's response.
  * - A stream has at most `maxStreamInFlight` messages that are pending or whose responses the client has not read.
  */
-export class Calls implements Desk {
+export class Calls implements CallHost {
   readonly configuration: GatewayConfiguration;
   readonly #channel: Pick<FrameChannel, 'send' | 'pendingBytes'>;
   readonly #listener: Pick<Listener, 'find'>;
-  readonly #arrivals: Pick<Arrivals, 'take' | 'leave'>;
+  readonly #arrivals: Pick<IncomingStreams, 'take' | 'leave'>;
   readonly #shed: ShedCalls;
-  readonly #waiting = new UnderWay<PendingRequest>();
-  readonly #open = new UnderWay<OpenCall>();
+  readonly #waiting = new InFlightRequests<PendingRequest>();
+  readonly #open = new InFlightRequests<OpenCall>();
   readonly #header = Buffer.alloc(REQUEST_HEADER_BYTES);
   readonly #backlog = new FairQueue<QueuedRequest>(() => 1);
   readonly #timing: Timing;
@@ -102,7 +109,7 @@ export class Calls implements Desk {
     configuration: GatewayConfiguration,
     channel: Pick<FrameChannel, 'send' | 'pendingBytes'>,
     listener: Pick<Listener, 'find'>,
-    arrivals: Pick<Arrivals, 'take' | 'leave'>,
+    arrivals: Pick<IncomingStreams, 'take' | 'leave'>,
   ) {
     this.configuration = configuration;
     this.#channel = channel;
@@ -157,7 +164,7 @@ export class Calls implements Desk {
     this.#header.writeUInt32BE(Math.max(0, Math.ceil(deadline - performance.now())), 5);
     const { credential = '', proof = '', traceparent } = context.arrival;
     const isPlain = (credential === '' && proof === '') || this.configuration.role === 'control';
-    const type = isPlain ? EdgeFrame.Request : EdgeFrame.RequestWithMetadata;
+    const type = isPlain ? GatewayFrame.Request : GatewayFrame.RequestWithMetadata;
     const parts = isPlain
       ? [this.#header, payload]
       : [this.#header, withLength(credential), withLength(proof), payload];
@@ -192,7 +199,7 @@ export class Calls implements Desk {
   cancel(id: number): void {
     const waiting = this.#take(id);
     if (waiting === undefined) return;
-    if (waiting.payload === undefined) this.#channel.send(EdgeFrame.Cancel, id);
+    if (waiting.payload === undefined) this.#channel.send(GatewayFrame.Cancel, id);
     else waiting.payload = undefined;
   }
 
@@ -215,7 +222,7 @@ export class Calls implements Desk {
       // Disable the retry if the delay exceeds the deadline. A standard client would wait anyway and then report only a
       // timeout, hiding the real error.
       const isInTime = performance.now() + retryAfterMs < waiting.deadline;
-      pushBack(why, isInTime ? retryAfterMs : undefined);
+      setRetryPushback(why, isInTime ? retryAfterMs : undefined);
     }
     waiting.call.failed(id, why);
     if (waiting.arrivedAt !== undefined) this.#timing.departed(id);
@@ -257,11 +264,11 @@ export class Calls implements Desk {
       call.sendStatus({ code: status.CANCELLED, details: 'connection is closed' });
       return;
     }
-    const client = connection.hasSpoken ? '' : clientOf(arrival.userAgent);
-    if (client !== '') this.#channel.send(EdgeFrame.Client, connection.number, Buffer.from(client));
-    connection.hasSpoken = true;
+    const client = connection.hasSentRequest ? '' : clientOf(arrival.userAgent);
+    if (client !== '') this.#channel.send(GatewayFrame.Client, connection.number, Buffer.from(client));
+    connection.hasSentRequest = true;
     const context = { connection, method, arrival, callDeadline: Number(call.getDeadline()) };
-    const answering = new Answering(call, method, this.#shed);
+    const answering = new ResponseTransport(call, method, this.#shed);
     if (!method.streaming) call.start(new UnaryCall(this, answering, context));
     else if (this.#draining) call.sendStatus(DRAINING);
     else call.start(new StreamCall(this, answering, context));

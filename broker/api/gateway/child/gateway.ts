@@ -9,19 +9,19 @@ import {
 } from '../../../../hsm-adapters/processes/child-side.ts';
 import { HEALTH_CHECK, METHODS, type ServiceName } from '../../../proto/methods.ts';
 import {
-  EdgeFrame,
   type GatewayConfiguration,
+  GatewayFrame,
   type GatewayLimits,
-  type Inherited,
+  type InheritedSockets,
   type Refusal,
   type RefusedPeer,
   type TlsMaterial,
 } from '../protocol.ts';
-import { Arrivals } from './arrivals.ts';
 import { serveLogFile } from './auditor-tiles.ts';
 import { Calls } from './calls.ts';
+import { IncomingStreams } from './incoming-streams.ts';
+import { hasInvalidAuthority, rejectInvalidAuthority } from './invalid-authority.ts';
 import { Listener } from './listener.ts';
-import { answerMisnamed, isMisnamed } from './misnamed.ts';
 import { MAX_RECEIVE_BYTES } from './open-calls.ts';
 import { Pages } from './pages.ts';
 
@@ -50,36 +50,36 @@ let running: Running | undefined;
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
-      case EdgeFrame.Configure:
-        void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration & Inherited);
+      case GatewayFrame.Configure:
+        void start(JSON.parse(payload.toString('utf8')) as GatewayConfiguration & InheritedSockets);
         return;
-      case EdgeFrame.Reply:
+      case GatewayFrame.Reply:
         running?.calls.reply(id, payload);
         return;
-      case EdgeFrame.Failure:
+      case GatewayFrame.Failure:
         running?.calls.fail(id, payload);
         return;
-      case EdgeFrame.PageAnswer:
+      case GatewayFrame.PageAnswer:
         running?.pages?.answered(id, payload);
         return;
-      case EdgeFrame.Reject:
+      case GatewayFrame.Reject:
         running?.listener.close(id);
         return;
-      case EdgeFrame.Attested:
+      case GatewayFrame.Attested:
         running?.listener.attested(id, payload.toString('latin1'));
         return;
-      case EdgeFrame.Limits:
+      case GatewayFrame.Limits:
         running?.setLimits(JSON.parse(payload.toString('utf8')) as GatewayLimits);
-        channel.send(EdgeFrame.Renewed, id);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Certificates:
+      case GatewayFrame.Certificates:
         renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
-        channel.send(EdgeFrame.Renewed, id);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Accept:
+      case GatewayFrame.Accept:
         mayAccept.resolve();
         return;
-      case EdgeFrame.Drain:
+      case GatewayFrame.Drain:
         if (running === undefined) channel.end();
         else running.drain(id);
         return;
@@ -105,7 +105,7 @@ function renew(tls: TlsMaterial): void {
   if (tls.pages !== undefined) running?.pages?.renew(tls.pages);
 }
 
-async function start(configuration: GatewayConfiguration & Inherited): Promise<void> {
+async function start(configuration: GatewayConfiguration & InheritedSockets): Promise<void> {
   let drainStarted = false;
   let lingersUntil = 0;
   const refused = new Map<Refusal, number>();
@@ -125,25 +125,25 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
       : new Pages(configuration.pages, configuration.tls.pages, {
           // Approvers are few and share this process with operators.
           maxConnections: Math.min(configuration.maxConnections, configuration.maxConnectionsPerAddress),
-          call: (id, payload) => channel.send(EdgeFrame.PageCall, id, payload),
+          call: (id, payload) => channel.send(GatewayFrame.PageCall, id, payload),
           idle: endIfDrained,
           refused: refuse,
         });
   const listener: Listener = new Listener(configuration, {
     opened: ({ number, peer, chain, socket }) => {
-      channel.send(EdgeFrame.Open, number, openPayload(peer, chain));
-      if (isMisnamed(socket)) answerMisnamed(socket);
+      channel.send(GatewayFrame.Open, number, openPayload(peer, chain));
+      if (hasInvalidAuthority(socket)) rejectInvalidAuthority(socket);
       else connections.injectConnection(socket);
       // Send GOAWAY as on the other connections, because closing would look like a rejected certificate.
       if (drainStarted) connections.drain(configuration.maxDeadlineMs);
     },
     closed: ({ number }) => {
-      channel.send(EdgeFrame.Closed, number);
+      channel.send(GatewayFrame.Closed, number);
       endIfDrained();
     },
     refused: refuse,
   });
-  const arrivals = new Arrivals(configuration.maxDeadlineMs);
+  const arrivals = new IncomingStreams(configuration.maxDeadlineMs);
   const calls = new Calls(configuration, channel, listener, arrivals);
   arrivals.follow(
     configuration.role === 'control'
@@ -188,14 +188,14 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
       connections.drain(configuration.maxDeadlineMs);
       calls.drain();
       pages?.drain();
-      channel.send(EdgeFrame.Draining, 0);
+      channel.send(GatewayFrame.Draining, 0);
       endIfDrained();
     },
   };
   const { host: address, port, descriptors, isWaiting } = configuration;
   const sayReady = (): void =>
     channel.send(
-      EdgeFrame.Listening,
+      GatewayFrame.Listening,
       0,
       json({ address, port, pagesPort: pages && configuration.pages?.port }),
     );
@@ -212,7 +212,7 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
     await listener.listen({ fd: descriptors[0]! });
   } catch (error) {
     const { code = 'UNKNOWN', message } = error as NodeJS.ErrnoException;
-    channel.send(EdgeFrame.ListenFailed, 0, json({ code, message, isPages }));
+    channel.send(GatewayFrame.ListenFailed, 0, json({ code, message, isPages }));
     channel.end();
     return;
   }
@@ -221,13 +221,13 @@ async function start(configuration: GatewayConfiguration & Inherited): Promise<v
   dropPermissions(['net', 'fs.read']);
   pages?.open();
   setInterval(() => {
-    for (const [reason, count] of refused) channel.send(EdgeFrame.Refused, count, Buffer.from(reason));
+    for (const [reason, count] of refused) channel.send(GatewayFrame.Refused, count, Buffer.from(reason));
     refused.clear();
-    for (const peer of refusedPeers.splice(0)) channel.send(EdgeFrame.RefusedPeer, 0, json(peer));
+    for (const peer of refusedPeers.splice(0)) channel.send(GatewayFrame.RefusedPeer, 0, json(peer));
     const now = performance.now();
     calls.sweep(now);
     arrivals.sweep(now);
-    listener.closeSilent(now);
+    listener.closeInactive(now);
     endIfDrained();
   }, SWEEP_MS).unref();
   if (!isWaiting) sayReady();

@@ -16,12 +16,12 @@ import { createServer, type Server } from 'node:https';
 import { type ListenOptions, type Socket, Server as TcpServer } from 'node:net';
 import { type HttpsConfiguration, httpsAuthority, type Refusal } from '../protocol.ts';
 import { verdictOfTls } from '../refusal.ts';
-import { keyOf, Strangers } from './strangers.ts';
+import { keyOf, UnauthenticatedPool } from './unauthenticated-pool.ts';
 
 const REQUEST_LIMIT_MS = 10_000;
 const IDLE_MS = 15_000;
 /** An inactive connection is closed after this long, even during a response. */
-export const SILENCE_MS = 15_000;
+export const INACTIVITY_TIMEOUT_MS = 15_000;
 /** Pending requests per connection. Node alone would accept all that arrive in one read, which can be thousands. */
 const MAX_PIPELINED = 16;
 const HTTP_LIMITS = {
@@ -52,7 +52,7 @@ export class HttpListener {
    * Every connection counts as unauthenticated, because clients authenticate per request. There is no per-address
    * limit, since one proxy may front all verifiers. Instead, the network with the most connections is evicted first.
    */
-  readonly #connections: Strangers;
+  readonly #connections: UnauthenticatedPool;
   /** Connections with a response in progress. */
   readonly #answering = new Set<Socket>();
   /** Set while draining, and called when no response is in progress. */
@@ -65,9 +65,9 @@ export class HttpListener {
   constructor(handlers: HttpsHandlers, secure?: Server) {
     const server = secure ?? this.#plainServer();
     this.#handlers = handlers;
-    this.#connections = new Strangers(handlers.maxConnections);
+    this.#connections = new UnauthenticatedPool(handlers.maxConnections);
     this.#server = server;
-    server.timeout = SILENCE_MS;
+    server.timeout = INACTIVITY_TIMEOUT_MS;
     server.on('request', (request, response) => this.#onRequest(request, response));
     server.on('connection', (socket: Socket) => this.#onConnection(socket));
     server.on('clientError', (_error, socket) => socket.destroy());
@@ -183,7 +183,7 @@ export class HttpsListener extends HttpListener {
 }
 
 /** Sends a plain-text response and closes the connection without reading the rest of the request. */
-export function plain(response: ServerResponse, status: number, text: string): void {
+export function sendTextAndClose(response: ServerResponse, status: number, text: string): void {
   response.writeHead(status, {
     'content-type': 'text/plain; charset=utf-8',
     connection: 'close',

@@ -21,10 +21,10 @@ import {
   verdictOfOpenSsl,
   verdictOfTls,
 } from '../refusal.ts';
-import { type Greeting, greeting, secureContext, senderOf } from './opening/greeting.ts';
-import { balancersOf, type Peer, readOpening } from './opening/opening.ts';
-import { keyOf, type SocketAddresses, Strangers, UNKNOWN } from './strangers.ts';
-import { HeldBytes, Workload } from './workload.ts';
+import { captureHandshake, type HandshakeInfo, secureContext, tcpPeerOf } from './opening/handshake.ts';
+import { balancerMatcher, type Peer, readProxyHeader } from './opening/proxy-protocol.ts';
+import { keyOf, type SocketAddresses, UNKNOWN, UnauthenticatedPool } from './unauthenticated-pool.ts';
+import { MemoryQuota, Workload } from './workload.ts';
 
 /** A client has this long to start its handshake, and as long again to finish it. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
@@ -60,8 +60,8 @@ export interface Connection {
   /** Replaced once, when a connection with a self-signed certificate attests. */
   workload: Workload;
   /** The memory that this connection's calls hold. */
-  readonly held: HeldBytes;
-  hasSpoken: boolean;
+  readonly held: MemoryQuota;
+  hasSentRequest: boolean;
 }
 
 interface ListenerHandlers {
@@ -77,11 +77,11 @@ interface ListenerHandlers {
  *
  * Invariants:
  * - A connection is passed on only if `verifyX509Svid` accepted its chain, or if its certificate is self-signed and
- *   that is allowed. A self-signed connection stays in `Strangers` until the broker reports that it has attested.
+ *   that is allowed. A self-signed connection stays in `UnauthenticatedPool` until the broker reports that it has attested.
  * - A request is attributed to a connection by its full address and port 4-tuple. If an old connection with the same
  *   tuple is not yet reported closed, the new one is rejected.
  * - A connection counts against the limits from the end of its handshake until it closes. Before that it uses a
- *   separate slot in `Strangers`.
+ *   separate slot in `UnauthenticatedPool`.
  */
 export class Listener {
   readonly #configuration: GatewayConfiguration;
@@ -91,14 +91,14 @@ export class Listener {
   readonly #byAddresses = new Map<string, Connection>();
   readonly #byNumber = new Map<number, Connection>();
   readonly #perAddress = new Map<string, number>();
-  readonly #unauthenticated: Strangers;
+  readonly #unauthenticated: UnauthenticatedPool;
   /** Evicted connections whose handshake failure has not been reported yet. */
   #evicted = 0;
   readonly #workloads = new Map<string, Workload>();
-  readonly #held = HeldBytes.ofAll();
-  readonly #heldByUnauthenticated = HeldBytes.ofStrangers();
+  readonly #held = MemoryQuota.ofAll();
+  readonly #heldByUnauthenticated = MemoryQuota.ofUnattested();
   readonly #unattested = new Set<Connection>();
-  readonly #handshakeInfo = new WeakMap<TLSSocket, Greeting>();
+  readonly #handshakeInfo = new WeakMap<TLSSocket, HandshakeInfo>();
   /**
    * The client of each connection handed to TLS, keyed by `keyOf`. Behind a load balancer it differs from the TCP peer.
    */
@@ -110,10 +110,10 @@ export class Listener {
   constructor(configuration: GatewayConfiguration, handlers: ListenerHandlers) {
     this.#configuration = configuration;
     this.#handlers = handlers;
-    this.#unauthenticated = new Strangers(unauthenticatedLimit(configuration));
+    this.#unauthenticated = new UnauthenticatedPool(unauthenticatedLimit(configuration));
     this.#isBalancer = balancersIn(configuration);
     const greet = (socket: TLSSocket) =>
-      this.#handshakeInfo.set(socket, greeting(socket, this.#peerOf(socket)));
+      this.#handshakeInfo.set(socket, captureHandshake(socket, this.#peerOf(socket)));
     this.#trust = new ClientTrust(configuration.trustDomain, configuration.tls);
     this.#tls = createTlsServer({
       ...secureContext(configuration.tls, this.#trust),
@@ -223,11 +223,11 @@ export class Listener {
   }
 
   /** Closes connections that sent no request, or did not attest, within `FIRST_REQUEST_MS`. */
-  closeSilent(now: number): void {
+  closeInactive(now: number): void {
     for (const { openedAt, socket } of this.#unattested) {
       if (now - openedAt > FIRST_REQUEST_MS && !socket.destroyed) this.#refuse(NOT_ATTESTED, socket);
     }
-    for (const { hasSpoken, openedAt, socket } of this.#byNumber.values()) {
+    for (const { hasSentRequest: hasSpoken, openedAt, socket } of this.#byNumber.values()) {
       if (!hasSpoken && now - openedAt > FIRST_REQUEST_MS) socket.destroy();
     }
   }
@@ -240,12 +240,12 @@ export class Listener {
     // The socket has no other error handler until TLS takes over.
     socket.on('error', () => socket.destroy());
     const key = keyOf(socket);
-    const sender = senderOf(socket);
+    const sender = tcpPeerOf(socket);
     if (key === UNKNOWN) socket.destroy();
     if (key === UNKNOWN || !this.#reserveSlot(socket, sender)) return;
     socket.once('close', () => this.#unauthenticated.leave(key, socket));
     const isBalancer = this.#isBalancer(sender.address);
-    readOpening(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
+    readProxyHeader(socket, isBalancer, HANDSHAKE_TIMEOUT_MS, (opening) => {
       if (opening === 'gone') {
         // Load balancers connect and close as a health check, so do not count that.
         if (!isBalancer && this.#unauthenticated.has(key, socket)) this.#handlers.refused('other');
@@ -284,7 +284,7 @@ export class Listener {
   }
 
   #peerOf(socket: Socket): Peer {
-    return this.#peers.get(keyOf(socket)) ?? senderOf(socket);
+    return this.#peers.get(keyOf(socket)) ?? tcpPeerOf(socket);
   }
 
   /**
@@ -332,7 +332,7 @@ export class Listener {
     const { address, port } = this.#peerOf(socket);
     const workload = isTrusted
       ? this.#admit(socket, verdict.spiffeId.id)
-      : Workload.ofStranger(this.#heldByUnauthenticated, this.#configuration);
+      : Workload.forUnattested(this.#heldByUnauthenticated, this.#configuration);
     if (workload === undefined) return;
     const connection: Connection = {
       number: ++this.#lastNumber,
@@ -343,7 +343,7 @@ export class Listener {
       openedAt: performance.now(),
       workload,
       held: workload.held.ofConnection(),
-      hasSpoken: false,
+      hasSentRequest: false,
     };
     this.#byAddresses.set(key, connection);
     this.#byNumber.set(connection.number, connection);
@@ -405,7 +405,7 @@ export class Listener {
 
 /** Only the workload listener trusts load balancers. Operators connect directly to one broker. */
 function balancersIn({ role, balancers = [] }: GatewayConfiguration): (address: string) => boolean {
-  return balancersOf(role === 'workload' ? balancers : []);
+  return balancerMatcher(role === 'workload' ? balancers : []);
 }
 
 function unauthenticatedLimit({ maxConnections }: GatewayConfiguration): number {

@@ -2,7 +2,7 @@
 
 import { Metadata, status } from '@grpc/grpc-js';
 import protobuf from 'protobufjs/minimal.js';
-import { retryAfterMs } from '../../../proto/retry-advice.ts';
+import { retryAfterMs } from '../../../proto/retry-delay.ts';
 import type { ShedReason } from '../protocol.ts';
 
 /**
@@ -29,7 +29,7 @@ function local(
 ): CallFailure {
   const afterMs = retryAfterMs({ reason, performed, metadata: {} });
   const made = failure(code, message, encodeStatus(code, message, reason, performed, afterMs));
-  if (afterMs !== undefined) pushBack(made, afterMs);
+  if (afterMs !== undefined) setRetryPushback(made, afterMs);
   return { ...made, shedAs: performed === 'no' ? reason : undefined };
 }
 
@@ -38,7 +38,7 @@ function local(
  *
  * @param afterMs undefined tells the client not to retry this call
  */
-export function pushBack({ metadata }: CallFailure, afterMs: number | undefined): void {
+export function setRetryPushback({ metadata }: CallFailure, afterMs: number | undefined): void {
   metadata.set('grpc-retry-pushback-ms', String(afterMs ?? -1));
 }
 
@@ -60,13 +60,13 @@ export const MALFORMED: CallFailure = local(
   'this method takes exactly one request message',
 );
 /** The message is sent without percent-encoding, so it must be ASCII with no percent sign. */
-export const MISNAMED: CallFailure = local(
+export const INVALID_AUTHORITY: CallFailure = local(
   status.INVALID_ARGUMENT,
   'REQUEST_INVALID',
   "the client's server name is not a host name (for example, it is a SPIFFE ID), and gRPC sends it as :authority: " +
     "connect with the server's DNS name, and check the SPIFFE ID of its certificate in the verification callback",
 );
-export const SCATTERED: CallFailure = local(
+export const TOO_FRAGMENTED: CallFailure = local(
   status.INVALID_ARGUMENT,
   'REQUEST_INVALID',
   'the request arrives a few bytes at a time: make the client write each message in one piece',

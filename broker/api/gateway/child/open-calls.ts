@@ -4,8 +4,7 @@ import { Metadata, status } from '@grpc/grpc-js';
 import { MAX_FRAME_BYTES } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import type { Method } from '../../../proto/methods.ts';
 import { type GatewayConfiguration, MAX_REQUEST_PREFIX_BYTES } from '../protocol.ts';
-import type { Transport } from './answering.ts';
-import { type Arrival, Lengths } from './arrivals.ts';
+import { type IncomingStream, LengthPrefixParser } from './incoming-streams.ts';
 import type { Connection } from './listener.ts';
 import {
   BUSY,
@@ -13,9 +12,10 @@ import {
   DRAINING,
   INCOMPLETE,
   MALFORMED,
-  SCATTERED,
+  TOO_FRAGMENTED,
   TOO_LARGE,
 } from './local-failures.ts';
+import type { Transport } from './response-transport.ts';
 
 export const MAX_PAYLOAD_BYTES = MAX_FRAME_BYTES - 5 - MAX_REQUEST_PREFIX_BYTES;
 /** The maximum decompressed message size. grpc-js fails a call that exceeds it. */
@@ -31,13 +31,13 @@ const STALLED_MS = 30_000;
 export interface CallContext {
   readonly connection: Connection;
   readonly method: Method;
-  readonly arrival: Arrival;
+  readonly arrival: IncomingStream;
   /** The caller's deadline as Unix time in milliseconds, or Infinity if it set none. */
   readonly callDeadline: number;
 }
 
 /** The interface through which a call reaches the broker and registers with the gateway. */
-export interface Desk {
+export interface CallHost {
   readonly configuration: Pick<GatewayConfiguration, 'maxDeadlineMs' | 'maxStreamInFlight'>;
   /** True if the broker cannot currently accept more requests from this workload. */
   isCongested(context: CallContext): boolean;
@@ -64,7 +64,7 @@ export interface OpenCall {
  */
 class CallMemory {
   readonly #context: CallContext;
-  readonly #lengths: Lengths;
+  readonly #lengths: LengthPrefixParser;
   #bytes = 0;
 
   constructor(
@@ -73,7 +73,7 @@ class CallMemory {
     scattered: () => void,
   ) {
     this.#context = context;
-    this.#lengths = new Lengths(announced, scattered);
+    this.#lengths = new LengthPrefixParser(announced, scattered);
   }
 
   /** Returns false if there is no memory for another call. */
@@ -85,7 +85,7 @@ class CallMemory {
   }
 
   isWithinMessageSince(time: number): boolean {
-    return this.#lengths.isWithinSince(time);
+    return this.#lengths.isIncompleteSince(time);
   }
 
   take(bytes: number): boolean {
@@ -122,7 +122,7 @@ function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): numbe
 type UnaryTransport = Omit<Transport, 'sendMetadata'>;
 
 export class UnaryCall implements OpenCall {
-  readonly #desk: Desk;
+  readonly #desk: CallHost;
   readonly #call: UnaryTransport;
   readonly #context: CallContext;
   readonly #memory: CallMemory;
@@ -136,7 +136,7 @@ export class UnaryCall implements OpenCall {
   #id: number | undefined;
   #answeredAt: number | undefined;
 
-  constructor(desk: Desk, call: UnaryTransport, context: CallContext) {
+  constructor(desk: CallHost, call: UnaryTransport, context: CallContext) {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;
@@ -145,7 +145,7 @@ export class UnaryCall implements OpenCall {
       context,
       (bytes, isCompressed) => this.#onLength(bytes, isCompressed),
       () => {
-        if (!this.#isOver) this.#refuse(SCATTERED);
+        if (!this.#isOver) this.#refuse(TOO_FRAGMENTED);
       },
     );
   }
@@ -239,7 +239,7 @@ export class UnaryCall implements OpenCall {
  * outstanding.
  */
 export class StreamCall implements OpenCall {
-  readonly #desk: Desk;
+  readonly #desk: CallHost;
   readonly #call: Transport;
   readonly #context: CallContext;
   readonly #memory: CallMemory;
@@ -257,14 +257,14 @@ export class StreamCall implements OpenCall {
   #draining = false;
   #ended = false;
 
-  constructor(desk: Desk, call: Transport, context: CallContext) {
+  constructor(desk: CallHost, call: Transport, context: CallContext) {
     this.#desk = desk;
     this.#call = call;
     this.#context = context;
     this.#memory = new CallMemory(
       context,
       (bytes, isCompressed) => this.#onLength(bytes, isCompressed),
-      () => this.#end(SCATTERED),
+      () => this.#end(TOO_FRAGMENTED),
     );
   }
 

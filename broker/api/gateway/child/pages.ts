@@ -5,17 +5,17 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import {
   MAX_PAGE_BODY_BYTES,
   PAGE_CALLS,
-  type PageAnswer,
   type PageCall,
   type PageRefusal,
+  type PageResponse,
 } from '../../../proto/page-calls.ts';
 import type { HttpsConfiguration } from '../protocol.ts';
 import {
   type HttpsCertificate,
   type HttpsHandlers,
   HttpsListener,
-  plain,
-  SILENCE_MS,
+  INACTIVITY_TIMEOUT_MS,
+  sendTextAndClose,
 } from './https-listener.ts';
 import { type PageFile, readPageFiles } from './page-files.ts';
 
@@ -23,7 +23,7 @@ import { type PageFile, readPageFiles } from './page-files.ts';
 const MAX_IN_FLIGHT = 64;
 const MAX_IN_FLIGHT_PER_ADDRESS = 8;
 /** Respond before the listener closes the connection as inactive. */
-const ANSWER_LIMIT_MS = SILENCE_MS - 1_000;
+const ANSWER_LIMIT_MS = INACTIVITY_TIMEOUT_MS - 1_000;
 /**
  * The `__Host-` prefix binds the cookie to this exact host, TLS and all paths. Other sites and subdomains cannot set
  * it.
@@ -124,30 +124,30 @@ export class Pages {
     void this.#listener.drain(0);
   }
 
-  /** Handles a PageAnswer frame. A late one is ignored. */
+  /** Handles a PageResponse frame. A late one is ignored. */
   answered(id: number, payload: Buffer): void {
     const waiting = this.#take(id);
-    if (waiting !== undefined) answer(waiting.response, JSON.parse(payload.toString('utf8')) as PageAnswer);
+    if (waiting !== undefined) answer(waiting.response, JSON.parse(payload.toString('utf8')) as PageResponse);
   }
 
   #request(request: IncomingMessage, response: ServerResponse): void {
     for (const [name, value] of Object.entries(HEADERS)) response.setHeader(name, value);
     const { method, url = '', headers } = request;
     if (headers.host !== this.#listener.authority) {
-      plain(response, 421, 'this server is not known by that name');
+      sendTextAndClose(response, 421, 'this server is not known by that name');
     } else if (method === 'GET' || method === 'HEAD') {
       this.#serve(url, method, response);
     } else if (method === 'POST') {
       this.#receive(url, request, response);
     } else {
-      plain(response, 405, 'GET or POST');
+      sendTextAndClose(response, 405, 'GET or POST');
     }
   }
 
   #serve(url: string, method: string, response: ServerResponse): void {
     const file = this.#files.get(url);
     if (file === undefined) {
-      plain(response, 404, 'there is no such page');
+      sendTextAndClose(response, 404, 'there is no such page');
       return;
     }
     response.writeHead(200, { 'content-type': file.type, 'content-length': file.content.length });
@@ -158,17 +158,18 @@ export class Pages {
     const { headers } = request;
     const name = PAGE_CALLS.find((candidate) => url === `/api/${candidate}`);
     const site = headers['sec-fetch-site'];
-    if (name === undefined) plain(response, 404, 'there is no such call');
+    if (name === undefined) sendTextAndClose(response, 404, 'there is no such call');
     else if (
       headers.origin !== `https://${this.#listener.authority}` ||
       (site !== undefined && site !== 'same-origin')
     )
-      plain(response, 403, 'cross-origin requests are not allowed');
-    else if (headers['content-type'] !== 'application/json') plain(response, 415, 'application/json');
+      sendTextAndClose(response, 403, 'cross-origin requests are not allowed');
+    else if (headers['content-type'] !== 'application/json')
+      sendTextAndClose(response, 415, 'application/json');
     else {
       readBody(request, (body) => {
-        if (body === undefined) plain(response, 413, 'the request is too large');
-        else if (body === null) plain(response, 400, 'the request is not UTF-8');
+        if (body === undefined) sendTextAndClose(response, 413, 'the request is too large');
+        else if (body === null) sendTextAndClose(response, 400, 'the request is not UTF-8');
         else this.#forward({ name, peer: '', signIn: signInOf(headers.cookie), body }, request, response);
       });
     }
@@ -245,7 +246,7 @@ function signInOf(cookies: string | undefined): string | undefined {
   return found.length === 1 && found[0] !== undefined && SIGN_IN.test(found[0]) ? found[0] : undefined;
 }
 
-function answer(response: ServerResponse, given: PageAnswer): void {
+function answer(response: ServerResponse, given: PageResponse): void {
   // Without Max-Age this is a session cookie. The broker expires the sign-in much sooner anyway.
   if (typeof given.signIn === 'string')
     response.setHeader('set-cookie', `${COOKIE}=${given.signIn}; Path=/; Secure; HttpOnly; SameSite=Strict`);

@@ -1,13 +1,13 @@
 import type { Http2Session } from 'node:http2';
 import { beforeEach, describe, expect, it } from 'vitest';
-import { HeldBytes, Workload } from './workload.ts';
+import { MemoryQuota, Workload } from './workload.ts';
 
 const MOST = 1000;
 const WIDEST = 256;
 
 let workload: Workload;
 beforeEach(() => {
-  workload = new Workload('spiffe://example.org/a', HeldBytes.ofAll().ofWorkload(), {
+  workload = new Workload('spiffe://example.org/a', MemoryQuota.ofAll().ofWorkload(), {
     maxRequestsPerWorkload: MOST,
     maxStreamsPerConnection: WIDEST,
   });
@@ -30,7 +30,7 @@ function calls(session: FakeSession, count: number, now = 0): void {
 
 describe('A3: what is held of all workloads', () => {
   it('has room left for who holds little, when a few hold all that they may', () => {
-    const all = HeldBytes.ofAll();
+    const all = MemoryQuota.ofAll();
     const few = Array.from({ length: 6 }, () => all.ofWorkload());
     for (const one of few) while (one.ofConnection().take(64 << 10));
     const another = all.ofWorkload();
@@ -79,12 +79,12 @@ describe('A4: the connections of a workload with too much open', () => {
 });
 
 it('A3: connections that have not attested hold 48 MiB at most, and each has room for an Attest', () => {
-  const strangers = HeldBytes.ofStrangers();
+  const strangers = MemoryQuota.ofUnattested();
   const [greedy, ...others] = Array.from({ length: 1024 }, () => strangers.ofConnection());
   expect(greedy!.take(16 << 20)).toBe(true);
   expect(others.some((held) => held.take(33 << 10))).toBe(false);
   expect(others.every((held) => held.take(32 << 10))).toBe(true);
-  const workload = HeldBytes.ofAll().ofWorkload();
+  const workload = MemoryQuota.ofAll().ofWorkload();
   greedy!.moveTo(workload);
   greedy!.give(1 << 20);
   expect([strangers.bytes, workload.bytes]).toEqual([1023 * (32 << 10), 15 << 20]);

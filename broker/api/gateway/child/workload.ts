@@ -26,39 +26,39 @@ interface Reserve {
  * Bytes are reserved before they are buffered. Requests count while they arrive and wait, and responses until the
  * client reads them.
  */
-export class HeldBytes {
+export class MemoryQuota {
   readonly #limit: number;
-  #parent: HeldBytes | undefined;
+  #parent: MemoryQuota | undefined;
   readonly #reserve: Reserve | undefined;
   #bytes = 0;
 
-  private constructor(limit: number, above?: HeldBytes, reserve?: Reserve) {
+  private constructor(limit: number, above?: MemoryQuota, reserve?: Reserve) {
     this.#reserve = reserve;
     this.#limit = limit;
     this.#parent = above;
   }
 
-  static ofAll(): HeldBytes {
-    return new HeldBytes(MAX_TOTAL, undefined, RESERVE);
+  static ofAll(): MemoryQuota {
+    return new MemoryQuota(MAX_TOTAL, undefined, RESERVE);
   }
 
-  static ofStrangers(): HeldBytes {
-    return new HeldBytes(MAX_UNATTESTED, undefined, UNATTESTED_RESERVE);
+  static ofUnattested(): MemoryQuota {
+    return new MemoryQuota(MAX_UNATTESTED, undefined, UNATTESTED_RESERVE);
   }
 
   /** Moves this connection's bytes to its workload's quota once it has attested. */
-  moveTo(workload: HeldBytes): void {
+  moveTo(workload: MemoryQuota): void {
     this.#parent?.give(this.#bytes);
     this.#parent = workload;
     workload.add(this.#bytes);
   }
 
-  ofWorkload(): HeldBytes {
-    return new HeldBytes(MAX_PER_WORKLOAD, this);
+  ofWorkload(): MemoryQuota {
+    return new MemoryQuota(MAX_PER_WORKLOAD, this);
   }
 
-  ofConnection(): HeldBytes {
-    return new HeldBytes(MAX_PER_CONNECTION, this);
+  ofConnection(): MemoryQuota {
+    return new MemoryQuota(MAX_PER_CONNECTION, this);
   }
 
   get bytes(): number {
@@ -68,7 +68,7 @@ export class HeldBytes {
   /** Reserves `bytes`. Returns false and reserves nothing if any limit would be exceeded. */
   take(bytes: number): boolean {
     let below = 0;
-    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#parent) {
+    for (let at: MemoryQuota | undefined = this; at !== undefined; at = at.#parent) {
       const held = at.#bytes + bytes;
       const reserve = at.#reserve;
       if (held > at.#limit - (reserve !== undefined && below > reserve.little ? reserve.bytes : 0))
@@ -84,7 +84,7 @@ export class HeldBytes {
    * usage drops.
    */
   add(bytes: number): void {
-    for (let at: HeldBytes | undefined = this; at !== undefined; at = at.#parent) at.#bytes += bytes;
+    for (let at: MemoryQuota | undefined = this; at !== undefined; at = at.#parent) at.#bytes += bytes;
   }
 
   give(bytes: number): void {
@@ -121,7 +121,7 @@ interface WorkloadLimits {
  */
 export class Workload {
   readonly spiffeId: string;
-  readonly held: HeldBytes;
+  readonly held: MemoryQuota;
   readonly #limits: WorkloadLimits;
   /** Resume callbacks of streams that are paused because the workload is at its limit. */
   readonly #stalled = new Set<() => void>();
@@ -131,7 +131,7 @@ export class Workload {
   #streams: number;
   #lastExcess = Number.NEGATIVE_INFINITY;
 
-  constructor(spiffeId: string, held: HeldBytes, limits: WorkloadLimits) {
+  constructor(spiffeId: string, held: MemoryQuota, limits: WorkloadLimits) {
     this.spiffeId = spiffeId;
     this.held = held;
     this.#limits = limits;
@@ -142,7 +142,7 @@ export class Workload {
    * Creates the limits for one unattested connection. All such connections have the empty SPIFFE ID, so they share one
    * position in the fair queue.
    */
-  static ofStranger(held: HeldBytes, { maxStreamsPerConnection }: WorkloadLimits): Workload {
+  static forUnattested(held: MemoryQuota, { maxStreamsPerConnection }: WorkloadLimits): Workload {
     const unattested = new Workload('', held, {
       maxStreamsPerConnection,
       maxRequestsPerWorkload: MAX_UNATTESTED_REQUESTS,

@@ -11,15 +11,14 @@ import { type Method, methodByNumber } from '../../../proto/methods.ts';
 import {
   ARRIVAL_BYTES,
   clientOf,
-  EdgeFrame,
   FAILURE_HEADER_BYTES,
   type GatewayConfiguration,
+  GatewayFrame,
   type GatewayLimits,
   REQUEST_HEADER_BYTES,
   SHED_REASONS,
   type TlsMaterial,
 } from '../protocol.ts';
-import { Departures } from './departures.ts';
 import type { GatewayOptions, Responder } from './gateway-supervisor.ts';
 import {
   type Bound,
@@ -29,8 +28,9 @@ import {
   ProtocolError,
 } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
-import { PageInlet } from './page-inlet.ts';
+import { PageCallHandler } from './page-call-handler.ts';
 import { readPeer, readRefusedPeer, traceOf, withMetadata } from './payloads.ts';
+import { PendingTraces } from './pending-traces.ts';
 
 const SERVICES: Readonly<Record<GatewayConfiguration['role'], readonly string[]>> = {
   workload: ['KeyUse', 'Attestation', 'Health'],
@@ -44,7 +44,7 @@ let instances = 0;
 const CONNECTIONS_PER_INSTANCE = 2 ** 32;
 
 /** State shared by all processes of one listener. */
-export interface Shared {
+export interface SharedListenerState {
   readonly options: GatewayOptions;
   tls: TlsMaterial;
   readonly socket: ListeningSocket;
@@ -52,22 +52,22 @@ export interface Shared {
 }
 
 export class GatewayProcess {
-  readonly #shared: Shared;
+  readonly #shared: SharedListenerState;
   readonly #options: GatewayOptions;
   readonly #process: ListenerProcess;
   readonly #open = new Set<number>();
   /** The open connections for which an Attested frame was sent. */
   readonly #attested = new Set<number>();
   readonly #waiting = new TransientMap<number, Reply>();
-  readonly #departures = new Departures();
-  readonly #pages: PageInlet | undefined;
+  readonly #departures = new PendingTraces();
+  readonly #pages: PageCallHandler | undefined;
   #instance = 0;
   #maxDeadlineMs: number;
   /** The highest `maxConnections` so far, because lowering the limit closes no connection. */
   #peakMaxConnections: number;
   #onDraining: (() => void) | undefined;
 
-  constructor(shared: Shared, index: number) {
+  constructor(shared: SharedListenerState, index: number) {
     this.#shared = shared;
     this.#options = shared.options;
     const { root, user, restartPolicy, onPage, onRefused, log, configuration } = this.#options;
@@ -77,7 +77,9 @@ export class GatewayProcess {
     this.#pages =
       onPage === undefined || pages === undefined
         ? undefined
-        : new PageInlet(onPage, (id, answer) => this.#process.send(EdgeFrame.PageAnswer, id, answer));
+        : new PageCallHandler(onPage, (id, answer) =>
+            this.#process.send(GatewayFrame.PageAnswer, id, answer),
+          );
     this.#process = new ListenerProcess({
       role: role === 'workload' ? 'gateway' : 'control-gateway',
       name: role === 'workload' ? `gateway-${index + 1}` : 'control-gateway',
@@ -108,14 +110,14 @@ export class GatewayProcess {
 
   reject(connection: number, reason: string): void {
     const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
-    if (this.#open.has(local)) this.#process.send(EdgeFrame.Reject, local, Buffer.from(reason));
+    if (this.#open.has(local)) this.#process.send(GatewayFrame.Reject, local, Buffer.from(reason));
   }
 
   attested(connection: number, spiffeId: string): void {
     const local = connection - this.#instance * CONNECTIONS_PER_INSTANCE;
     if (!this.#open.has(local) || this.#attested.has(local)) return;
     this.#attested.add(local);
-    this.#process.send(EdgeFrame.Attested, local, Buffer.from(spiffeId));
+    this.#process.send(GatewayFrame.Attested, local, Buffer.from(spiffeId));
   }
 
   renewCertificates(tls: TlsMaterial): Promise<void> {
@@ -162,49 +164,49 @@ export class GatewayProcess {
 
   #frame(type: number, id: number, payload: Buffer): void {
     switch (type) {
-      case EdgeFrame.Request:
-      case EdgeFrame.RequestWithMetadata:
-        this.#request(id, payload, type === EdgeFrame.RequestWithMetadata);
+      case GatewayFrame.Request:
+      case GatewayFrame.RequestWithMetadata:
+        this.#request(id, payload, type === GatewayFrame.RequestWithMetadata);
         return;
-      case EdgeFrame.Request | TIMED:
-      case EdgeFrame.RequestWithMetadata | TIMED:
+      case GatewayFrame.Request | TIMED:
+      case GatewayFrame.RequestWithMetadata | TIMED:
         this.#request(
           id,
           payload.subarray(ARRIVAL_BYTES),
-          type !== (EdgeFrame.Request | TIMED),
+          type !== (GatewayFrame.Request | TIMED),
           traceOf(payload),
         );
         return;
-      case EdgeFrame.Departed:
+      case GatewayFrame.Departed:
         this.#departures.told(payload);
         return;
-      case EdgeFrame.Cancel:
+      case GatewayFrame.Cancel:
         this.#cancelled(id);
         return;
-      case EdgeFrame.Open:
+      case GatewayFrame.Open:
         this.#opened(id, payload);
         return;
-      case EdgeFrame.Client:
+      case GatewayFrame.Client:
         if (!this.#open.has(id))
           throw new ProtocolError('reported the client of a connection that is not open');
         this.#options.onClient?.(this.#global(id), clientOf(payload.toString('latin1', 0, 64)));
         return;
-      case EdgeFrame.Closed:
+      case GatewayFrame.Closed:
         if (!this.#open.delete(id)) throw new ProtocolError('closed a connection that is not open');
         this.#attested.delete(id);
         this.#options.onClosed(this.#global(id));
         return;
-      case EdgeFrame.RefusedPeer:
+      case GatewayFrame.RefusedPeer:
         this.#options.onRefusedPeer(readRefusedPeer(payload));
         return;
-      case EdgeFrame.Shed:
+      case GatewayFrame.Shed:
         this.#shed(id, payload);
         return;
-      case EdgeFrame.Draining:
+      case GatewayFrame.Draining:
         if (this.#onDraining === undefined) throw new ProtocolError('started draining without a Drain frame');
         this.#onDraining();
         return;
-      case EdgeFrame.PageCall:
+      case GatewayFrame.PageCall:
         if (this.#pages === undefined) throw new ProtocolError('page call on a listener without pages');
         this.#pages.call(id, payload);
         return;
@@ -300,13 +302,13 @@ class Reply implements Responder {
   readonly #waiting: TransientMap<number, Reply>;
   readonly #id: number;
   readonly #process: ListenerProcess;
-  readonly #departures: Departures;
+  readonly #departures: PendingTraces;
 
   constructor(
     waiting: TransientMap<number, Reply>,
     id: number,
     process: ListenerProcess,
-    departures: Departures,
+    departures: PendingTraces,
     trace: RequestTrace | undefined,
   ) {
     this.trace = trace;
@@ -317,7 +319,7 @@ class Reply implements Responder {
   }
 
   ok(bytes: Uint8Array): void {
-    if (this.#claim()) this.#process.send(EdgeFrame.Reply, this.#id, bytes);
+    if (this.#claim()) this.#process.send(GatewayFrame.Reply, this.#id, bytes);
   }
 
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs = -1): void {
@@ -327,7 +329,7 @@ class Reply implements Responder {
     header.writeUInt8(code, 0);
     header.writeInt32BE(Math.min(retryAfterMs, 0x7fffffff), 1);
     header.writeUInt16BE(text.length, 5);
-    this.#process.send(EdgeFrame.Failure, this.#id, header, text, statusBytes);
+    this.#process.send(GatewayFrame.Failure, this.#id, header, text, statusBytes);
   }
 
   /** False if the request is already complete or cancelled, or its process has exited. Its id may have been reused. */

@@ -5,17 +5,17 @@ import type { ListenAddress } from '../../../common/config/values.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
 import type { Method } from '../../../proto/methods.ts';
-import type { PageAnswer, PageCall } from '../../../proto/page-calls.ts';
+import type { PageCall, PageResponse } from '../../../proto/page-calls.ts';
 import type {
-  EdgeRequest,
   GatewayConfiguration,
   GatewayLimits,
+  GatewayRequest,
   Refusal,
   RefusedPeer,
   ShedReason,
   TlsMaterial,
 } from '../protocol.ts';
-import { GatewayProcess, type Shared } from './gateway-process.ts';
+import { GatewayProcess, type SharedListenerState } from './gateway-process.ts';
 import type { DrainOptions, ListenerProcessStatus } from './listener-process.ts';
 import { bindSocket, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
@@ -49,7 +49,7 @@ export interface GatewayEvents {
   onClient?(connection: number, client: string): void;
   onClosed(connection: number): void;
   /** `request.payload` is a view into a larger buffer. Copy any part that you keep. */
-  onRequest(request: EdgeRequest, reply: Responder): void;
+  onRequest(request: GatewayRequest, reply: Responder): void;
   /** The caller has gone, so the request's work can stop. */
   onCancel(reply: Responder): void;
   /** Reports the connections refused for `reason` since the last report. */
@@ -59,7 +59,7 @@ export interface GatewayEvents {
   /** Reports the calls that the gateway itself rejected since the last report. */
   onShed?: ((method: Method, reason: ShedReason, count: number) => void) | undefined;
   /** Handles a call from the approvers' pages. Absent if there are no pages. */
-  onPage?: ((call: PageCall) => Promise<PageAnswer>) | undefined;
+  onPage?: ((call: PageCall) => Promise<PageResponse>) | undefined;
   /** The process that served the pages has exited, and the sign-in secrets that it saw may have leaked. */
   onPagesGone?: (() => void) | undefined;
 }
@@ -136,7 +136,7 @@ export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   try {
     const { socket = bind(configuration), pagesSocket = configuration.pages && bind(configuration.pages) } =
       options;
-    const shared: Shared = { options, tls: configuration.tls, socket, pagesSocket };
+    const shared: SharedListenerState = { options, tls: configuration.tls, socket, pagesSocket };
     for (let i = 0; i < options.count; i++) processes.push(new GatewayProcess(shared, i));
     await Promise.all(processes.map((process) => process.start()));
     return {

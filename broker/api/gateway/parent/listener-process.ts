@@ -11,12 +11,12 @@ import {
 } from '../../../../hsm-adapters/processes/child-process.ts';
 import type { FrameChannel } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { entryUrl } from '../../../../hsm-adapters/processes/isolation.ts';
-import { MALLOC_THRESHOLDS } from '../../../../hsm-adapters/processes/modest-memory.ts';
+import { MALLOC_THRESHOLDS } from '../../../../hsm-adapters/processes/memory-tuning.ts';
 import type { Log, LogLevel } from '../../../common/telemetry/log.ts';
 import {
-  EdgeFrame,
+  GatewayFrame,
   type GatewayLimits,
-  type Inherited,
+  type InheritedSockets,
   REFUSALS,
   type Refusal,
   type TlsMaterial,
@@ -163,13 +163,13 @@ export class ListenerProcess {
    * startup.
    */
   renewCertificates(tls: TlsMaterial): Promise<void> {
-    return this.#renew(EdgeFrame.Certificates, tls);
+    return this.#renew(GatewayFrame.Certificates, tls);
   }
 
   /** Resolves when the limits apply, like `renewCertificates`. */
   setLimits(limits: GatewayLimits): Promise<void> {
     this.#limits = limits;
-    return this.#renew(EdgeFrame.Limits, limits);
+    return this.#renew(GatewayFrame.Limits, limits);
   }
 
   #renew(type: number, value: object): Promise<void> {
@@ -199,14 +199,14 @@ export class ListenerProcess {
   }
 
   accept(): void {
-    if (this.#isWaiting) this.send(EdgeFrame.Accept, 0);
+    if (this.#isWaiting) this.send(GatewayFrame.Accept, 0);
     this.#isWaiting = false;
   }
 
   drain({ limitMs, lingerMs = 0 }: DrainOptions = {}): Promise<void> {
     this.#isStopping = true;
     return this.#child.stop({
-      farewell: (channel) => channel.send(EdgeFrame.Drain, lingerMs),
+      requestShutdown: (channel) => channel.send(GatewayFrame.Drain, lingerMs),
       graceMs:
         limitMs ?? Math.max(this.#options.maxDeadlineMs, this.#limits?.maxDeadlineMs ?? 0) + DRAIN_MARGIN_MS,
     });
@@ -231,12 +231,12 @@ export class ListenerProcess {
 
   #configure(channel: FrameChannel): void {
     this.#configuredTls = this.#options.tls?.();
-    const inherited: Inherited = {
+    const inherited: InheritedSockets = {
       descriptors: this.#options.sockets.map((_, i) => FIRST_SOCKET + i),
       isWaiting: this.#isWaiting,
     };
     channel.send(
-      EdgeFrame.Configure,
+      GatewayFrame.Configure,
       0,
       Buffer.from(JSON.stringify({ ...this.#options.configure(), ...this.#limits, ...inherited })),
     );
@@ -252,11 +252,11 @@ export class ListenerProcess {
   }
 
   #frame(type: number, id: number, payload: Buffer): void {
-    if (!this.#isListening && type !== EdgeFrame.Listening && type !== EdgeFrame.ListenFailed) {
+    if (!this.#isListening && type !== GatewayFrame.Listening && type !== GatewayFrame.ListenFailed) {
       throw new ProtocolError(`frame of type ${type} before it listens`);
     }
     switch (type) {
-      case EdgeFrame.Refused: {
+      case GatewayFrame.Refused: {
         const reason = REFUSALS.find((known) => known === payload.toString('utf8'));
         if (reason === undefined) throw new ProtocolError('reported refusals with an unknown reason');
         if (this.#options.onRefused === undefined)
@@ -264,17 +264,17 @@ export class ListenerProcess {
         this.#options.onRefused(reason, id);
         return;
       }
-      case EdgeFrame.Renewed: {
+      case GatewayFrame.Renewed: {
         const renewed = this.#renewing.get(id);
         if (renewed === undefined) throw new ProtocolError('acknowledged an update that was not sent');
         this.#renewing.delete(id);
         renewed();
         return;
       }
-      case EdgeFrame.Listening:
+      case GatewayFrame.Listening:
         this.#listening(payload);
         return;
-      case EdgeFrame.ListenFailed:
+      case GatewayFrame.ListenFailed:
         this.#listenFailed(payload);
         return;
       default:

@@ -65,7 +65,7 @@ export function inheritSocket(descriptor: number): ListeningSocket {
 }
 
 /** True if `socket` is bound to the address. Port 0 matches any port. */
-export function isAt(socket: ListenAddress, { host, port }: ListenAddress): boolean {
+export function isBoundTo(socket: ListenAddress, { host, port }: ListenAddress): boolean {
   const normal = (address: string): string =>
     new SocketAddress({ address, family: address.includes(':') ? 'ipv6' : 'ipv4' }).address;
   return normal(socket.host) === normal(host) && (port === 0 || port === socket.port);

@@ -8,7 +8,7 @@ import { gzip } from 'node:zlib';
 import type { ChildUser } from '../../../../hsm-adapters/processes/child-process.ts';
 import { metricsFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { EdgeFrame, type MetricsConfiguration } from '../protocol.ts';
+import { GatewayFrame, type MetricsConfiguration } from '../protocol.ts';
 import { ListenerProcess, type ListenerProcessStatus, ProtocolError } from './listener-process.ts';
 import type { ListeningSocket } from './listening-sockets.ts';
 
@@ -66,15 +66,15 @@ export class MetricsGateway {
    * Call several times a second, or the gateway reports the broker as hung. Resolves once the gateway serves the new
    * status.
    */
-  bringHealth(): Promise<void> {
-    return this.#process.deliver(EdgeFrame.Health, Buffer.from(JSON.stringify(this.#notServing())));
+  pushHealth(): Promise<void> {
+    return this.#process.deliver(GatewayFrame.Health, Buffer.from(JSON.stringify(this.#notServing())));
   }
 
   /**
    * @param text Prometheus exposition text. It is compressed off the event loop, which also makes it fit in one frame.
    */
-  async bringMetrics(text: string): Promise<void> {
-    await this.#process.deliver(EdgeFrame.Metrics, await promisify(gzip)(text));
+  async pushMetrics(text: string): Promise<void> {
+    await this.#process.deliver(GatewayFrame.Metrics, await promisify(gzip)(text));
   }
 
   processes(): readonly ListenerProcessStatus[] {

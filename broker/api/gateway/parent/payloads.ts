@@ -1,10 +1,10 @@
 /** Parses the payloads of gateway frames. Each function throws on a malformed payload, which kills that gateway. */
 
-import { MOMENT_BYTES, readMoment } from '../../../../hsm-adapters/processes/shared-clock.ts';
+import { readTimestamp, TIMESTAMP_BYTES } from '../../../../hsm-adapters/processes/shared-clock.ts';
 import { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
 import {
   ARRIVAL_BYTES,
-  type EdgeRequest,
+  type GatewayRequest,
   MAX_METADATA_BYTES,
   MAX_REFUSED_PEER_BYTES,
   MAX_TRACEPARENT_BYTES,
@@ -18,15 +18,15 @@ const MAX_CHAIN_BYTES = 128 * 1024;
 
 /** Parses the prefix of a `TIMED` request. */
 export function traceOf(payload: Buffer): RequestTrace {
-  const length = payload[MOMENT_BYTES] ?? 0;
+  const length = payload[TIMESTAMP_BYTES] ?? 0;
   if (payload.length < ARRIVAL_BYTES || length > MAX_TRACEPARENT_BYTES)
     throw new ProtocolError('arrival is malformed');
-  const at = MOMENT_BYTES + 1;
-  return new RequestTrace(readMoment(payload, 0), payload.toString('latin1', at, at + length));
+  const at = TIMESTAMP_BYTES + 1;
+  return new RequestTrace(readTimestamp(payload, 0), payload.toString('latin1', at, at + length));
 }
 
 /** Splits the credential and proof off the front of the payload. */
-export function withMetadata({ connection, method, deadline, payload }: EdgeRequest): EdgeRequest {
+export function withMetadata({ connection, method, deadline, payload }: GatewayRequest): GatewayRequest {
   let at = 0;
   const next = (): string => {
     const length = at + 2 > payload.length ? 0 : payload.readUInt16BE(at);

@@ -7,15 +7,15 @@
 import type { ChildUser } from '../../../../hsm-adapters/processes/child-process.ts';
 import { publicationFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import type { CertificateOutlet } from '../../../proto/certificate-update.ts';
+import type { SendCertificateUpdate } from '../../../proto/certificate-update.ts';
 import type { StaticDocument } from '../../../proto/static-document.ts';
 import {
-  ANSWERS,
-  type Answer,
-  EdgeFrame,
+  GatewayFrame,
   type GatewayLimits,
   MAX_DOCUMENTS_BYTES,
+  PUBLICATION_HTTP_STATUSES,
   type PublicationConfiguration,
+  type PublicationHttpStatus,
   type Refusal,
   type TlsMaterial,
 } from '../protocol.ts';
@@ -26,7 +26,7 @@ import {
   ProtocolError,
 } from './listener-process.ts';
 import { bindSocket, type ListeningSocket } from './listening-sockets.ts';
-import { LogFileInlet, type ReadLogFile } from './log-file-inlet.ts';
+import { LogFileHandler, type ReadLogFile } from './log-file-handler.ts';
 
 /** Document bytes per frame. Must stay below `MAX_FRAME_BYTES`. */
 const PART_BYTES = 1 << 20;
@@ -50,7 +50,7 @@ interface PublicationGatewayOptions {
   readonly log: Log;
   readonly readLogFile?: ReadLogFile | undefined;
   /** Reports the responses with this status since the last report. */
-  readonly onAnswered: (answer: Answer, count: number) => void;
+  readonly onAnswered: (answer: PublicationHttpStatus, count: number) => void;
   readonly onRefused: (reason: Refusal, count: number) => void;
 }
 
@@ -66,8 +66,8 @@ export class PublicationGateway {
   /** The documents that the process is serving. */
   #served: Buffer | undefined;
   #whenCurrent: (() => void)[] = [];
-  #logFiles: LogFileInlet | undefined;
-  #outlet: CertificateOutlet | undefined;
+  #logFiles: LogFileHandler | undefined;
+  #outlet: SendCertificateUpdate | undefined;
   /** Resolves the pending certificate update. */
   #updated: ((dropped: number | undefined) => void) | undefined;
 
@@ -124,7 +124,7 @@ export class PublicationGateway {
    * without it, and a restarted process serves nothing until it is called.
    */
   vouch(): void {
-    if (this.isCurrent) this.#process.send(EdgeFrame.Vouched, 0);
+    if (this.isCurrent) this.#process.send(GatewayFrame.Vouched, 0);
     else this.#sendLatest();
   }
 
@@ -132,14 +132,14 @@ export class PublicationGateway {
    * Returns the channel for CRL and certificate updates, or undefined if no process is listening. Each process gets a
    * new channel, because it starts with no certificates.
    */
-  outlet(): CertificateOutlet | undefined {
+  outlet(): SendCertificateUpdate | undefined {
     if (!this.#process.isListening) return undefined;
-    const outlet: CertificateOutlet = async (update) => {
+    const outlet: SendCertificateUpdate = async (update) => {
       if (this.#outlet !== outlet) return undefined;
       const limit = this.#startAckTimeout();
       const dropped = await new Promise<number | undefined>((resolve) => {
         this.#updated = resolve;
-        this.#process.send(EdgeFrame.Update, 0, Buffer.from(JSON.stringify(update)));
+        this.#process.send(GatewayFrame.Update, 0, Buffer.from(JSON.stringify(update)));
       });
       this.#updated = undefined;
       clearTimeout(limit);
@@ -190,7 +190,7 @@ export class PublicationGateway {
     const parts = Math.ceil(documents.length / PART_BYTES);
     for (let part = 0; part < parts; part++)
       this.#process.send(
-        EdgeFrame.Documents,
+        GatewayFrame.Documents,
         parts - 1 - part,
         documents.subarray(part * PART_BYTES, (part + 1) * PART_BYTES),
       );
@@ -202,25 +202,25 @@ export class PublicationGateway {
     return setTimeout(kill, ACK_TIMEOUT_MS).unref();
   }
 
-  #openLogFiles(): LogFileInlet {
-    const inlet = new LogFileInlet(this.#options.readLogFile, (status, content) => {
-      if (this.#logFiles === inlet) this.#process.send(EdgeFrame.LogFile, status, content);
+  #openLogFiles(): LogFileHandler {
+    const inlet = new LogFileHandler(this.#options.readLogFile, (status, content) => {
+      if (this.#logFiles === inlet) this.#process.send(GatewayFrame.LogFile, status, content);
     });
     return inlet;
   }
 
   #frame(type: number, id: number, payload: Buffer): void {
-    if (type === EdgeFrame.WantLogFile) {
+    if (type === GatewayFrame.WantLogFile) {
       this.#logFiles ??= this.#openLogFiles();
       this.#logFiles.want(payload.toString('latin1'));
       return;
     }
-    if (type === EdgeFrame.Updated) {
+    if (type === GatewayFrame.Updated) {
       if (this.#updated === undefined) throw new ProtocolError('acknowledged an update that was not sent');
       this.#updated(id);
       return;
     }
-    if (type === EdgeFrame.Published) {
+    if (type === GatewayFrame.Published) {
       if (this.#unacknowledged === undefined)
         throw new ProtocolError('acknowledged documents that were not sent');
       clearTimeout(this.#unacknowledged.limit);
@@ -230,8 +230,9 @@ export class PublicationGateway {
       else this.#sendLatest();
       return;
     }
-    if (type !== EdgeFrame.Answered) throw new ProtocolError(`frame of type ${type}, which it may not send`);
-    const answer = ANSWERS.find((known) => known === payload.toString('utf8'));
+    if (type !== GatewayFrame.Answered)
+      throw new ProtocolError(`frame of type ${type}, which it may not send`);
+    const answer = PUBLICATION_HTTP_STATUSES.find((known) => known === payload.toString('utf8'));
     if (answer === undefined) throw new ProtocolError('reported an unknown HTTP status');
     this.#options.onAnswered(answer, id);
   }

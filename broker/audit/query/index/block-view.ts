@@ -2,7 +2,7 @@
 
 import { TILE_WIDTH } from '../../tlog/tile.ts';
 import type { DigestDimension, Dimension } from '../dimensions.ts';
-import type { LoggedEntry } from '../questions.ts';
+import type { LoggedEntry } from '../queries.ts';
 import { BLOCK_ROWS, type Block, type Column, ColumnBuilder, valuesAt } from './block.ts';
 import { type EntrySource, entryAt } from './search-index.ts';
 

@@ -4,7 +4,7 @@ import type { DatabaseSync } from 'node:sqlite';
 import type { OwnDatabase } from '../../../common/fs/own-database.ts';
 import { openNamelessDatabase, openPrivateDatabase } from '../../../common/fs/private-database.ts';
 import { treeRoot } from '../../tlog/proof.ts';
-import { keptOf, readPruned } from '../../tlog/pruned.ts';
+import { readPruned, retainedEntriesOf } from '../../tlog/pruned.ts';
 import { type PublishedLog, requireTile } from '../../tlog/published.ts';
 import { nodesFromTiles, splitBundle, tileWidth } from '../../tlog/tile.ts';
 import { BlockStore, INDEX_FORMAT } from './block-store.ts';
@@ -35,7 +35,7 @@ export async function openCopy(
     size: () => treeSize,
     prunedBefore: () => pruned?.size ?? 0,
     readBundle: async (index) =>
-      keptOf(pruned, index) ??
+      retainedEntriesOf(pruned, index) ??
       splitBundle(await requireTile(log, { level: 'entries', index, width: tileWidth(treeSize, 0, index) })),
   };
   const db = path === undefined ? openNamelessDatabase() : openPrivateDatabase(path, OWN);

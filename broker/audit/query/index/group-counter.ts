@@ -1,6 +1,6 @@
 /** Counts the selected rows of index blocks, grouped by their values in the given columns. */
 
-import type { Group } from '../questions.ts';
+import type { Group } from '../queries.ts';
 import { type Block, type Column, isConstant, valuesAt } from './block.ts';
 
 interface Sum {

@@ -95,7 +95,7 @@ export class SearchIndex {
   }
 
   /** Rebuilds the blocks that still hold values from pruned entries. @throws TlogError */
-  async forgetPruned(source: EntrySource): Promise<void> {
+  async purgePruned(source: EntrySource): Promise<void> {
     for (let number = 0; number * BLOCK_ROWS < source.prunedBefore(); number++)
       await this.block(source, number);
   }

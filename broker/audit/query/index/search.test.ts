@@ -9,7 +9,7 @@ import type { EntryDraft } from '../../entry/entry.ts';
 import { MissingError } from '../../tlog/published.ts';
 import type { Dimension } from '../dimensions.ts';
 import { conditionsOf, type Filter } from '../filter.ts';
-import { allEntries, countAll, firstEntries, type PageRequest, type Questions } from '../questions.ts';
+import { allEntries, countAll, firstEntries, type LogQueries, type PageRequest } from '../queries.ts';
 import { BLOCK_ROWS, BlockBuilder } from './block.ts';
 import { BlockStore } from './block-store.ts';
 import { Search, type SearchOptions } from './search.ts';
@@ -87,7 +87,7 @@ function opened(bytes: readonly (Uint8Array | undefined)[] = BYTES) {
   };
 }
 
-async function leaves(log: Questions, filter: Filter, request?: PageRequest): Promise<number[]> {
+async function leaves(log: LogQueries, filter: Filter, request?: PageRequest): Promise<number[]> {
   const found: number[] = [];
   for await (const { leafIndex } of allEntries(log, filter, request)) found.push(leafIndex);
   return found;
@@ -284,7 +284,7 @@ it('leaves out what was pruned and says so, but fails on what is missing', async
   bytes.fill(undefined, 1, prunedBefore);
   await expect(opened(bytes).ask().count({}, [])).rejects.toThrow(MissingError);
   source.prunedBefore = () => prunedBefore;
-  await index.forgetPruned(source);
+  await index.purgePruned(source);
   expect(index.store.get(0)!.column('workload').values).toEqual(['', 'approver/a0']);
   expect(await countAll(ask(), { not: { key: 'none' } }, ['day'])).toMatchObject({
     total: SIZE - prunedBefore + 1,

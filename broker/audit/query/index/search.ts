@@ -10,12 +10,12 @@ import {
   DEFAULT_LIMIT,
   type LeafRange,
   type LoggedEntry,
+  type LogQueries,
   MAX_LIMIT,
   type Page,
   type PageRequest,
   type PartialCounts,
-  type Questions,
-} from '../questions.ts';
+} from '../queries.ts';
 import { BLOCK_ROWS, type Column, valuesAt } from './block.ts';
 import { PARTITION_BLOCKS } from './block-store.ts';
 import { BlockView, type Mask, rowsOf } from './block-view.ts';
@@ -59,7 +59,7 @@ const TURN_MS = 2;
 const MAX_CACHE_ENTRIES = 16_384;
 
 /** Methods reject with TlogError if entries cannot be read, or with the signal's reason. */
-export class Search implements Questions {
+export class Search implements LogQueries {
   readonly #index: SearchIndex;
   readonly #source: EntrySource;
   readonly #options: SearchOptions;

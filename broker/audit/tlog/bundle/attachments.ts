@@ -2,7 +2,7 @@
 
 import { hash } from 'node:crypto';
 import { decodeBase64 } from '../hash.ts';
-import { BundleError, inPart } from './records.ts';
+import { BundleError, checkBundlePart } from './records.ts';
 import {
   type AttachmentType,
   type EntryJson,
@@ -26,7 +26,7 @@ export class Attachments {
   readonly #unclaimed = new Set<string>();
 
   addContent(type: 'policy' | 'evidence', name: string, base64: string): void {
-    const bytes = inPart(type, () => decodeBase64(base64));
+    const bytes = checkBundlePart(type, () => decodeBase64(base64));
     if (name !== (type === 'policy' ? 'sha256:' : '') + hash('sha256', bytes))
       throw new BundleError(type, `the ${type} does not match the digest in its name`);
     if (type === 'policy') this.#add(type, this.#recent.policy, name, bytes);

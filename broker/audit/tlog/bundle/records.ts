@@ -31,7 +31,7 @@ export class BundleError extends Error {
 }
 
 /** Runs a check and attributes any parse or verification error to `part`. @throws BundleError */
-export function inPart<T>(part: BundlePart, check: () => T): T {
+export function checkBundlePart<T>(part: BundlePart, check: () => T): T {
   try {
     return check();
   } catch (error) {
@@ -174,7 +174,7 @@ export class RecordReader {
     this.#next = undefined;
     this.line++;
     if (type !== 'end') this.#digest.update(bytes);
-    const text = inPart('file', () => utf8(bytes));
+    const text = checkBundlePart('file', () => utf8(bytes));
     const fields: string[] = [];
     let at = type.length + 1;
     while (fields.length < FIELDS[type] - 1) {

@@ -8,7 +8,14 @@ import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
 import { commitmentOf } from '../heads/commitment.ts';
 import { type HeadProof, verifyHeadProof } from '../heads/heads-map.ts';
 import { Attachments } from './attachments.ts';
-import { BundleError, type Claim, decodeText, inPart, parseHashes, type RecordReader } from './records.ts';
+import {
+  BundleError,
+  type Claim,
+  checkBundlePart,
+  decodeText,
+  parseHashes,
+  type RecordReader,
+} from './records.ts';
 import { approvalOf, type EntryJson, membersOf } from './references.ts';
 import { ProvenPath } from './short-proof.ts';
 
@@ -133,7 +140,7 @@ export class Section {
   async #readBound(type: 'from' | 'to'): Promise<{ bound: Bound; head: Head }> {
     const [mapProof = '', ...fields] = await this.#records.take(type);
     const { leafIndex, entry } = this.#proveEntry(fields);
-    return inPart('map-proof', () => {
+    return checkBundlePart('map-proof', () => {
       const commitment = commitmentOf(entry);
       if (commitment === undefined)
         throw new BundleError('map-proof', `entry ${leafIndex} is not a \`log.heads\` entry`);
@@ -181,7 +188,7 @@ export class Section {
   }
 
   #addWithheld([leaf = '', proof = '', encoded = '']: readonly string[]): void {
-    const hash = inPart('inclusion', () => decodeBase64(encoded));
+    const hash = checkBundlePart('inclusion', () => decodeBase64(encoded));
     this.#advance(this.#prove(leaf, proof, hash), hash);
     this.#counts.withheld++;
   }
@@ -194,7 +201,7 @@ export class Section {
   #proveEntry([leaf = '', proof = '', text = '']: readonly string[]) {
     const hash = leafHash(Buffer.from(text));
     const leafIndex = this.#prove(leaf, proof, hash);
-    const entry = membersOf(inPart('chain', () => JSON.parse(text)));
+    const entry = membersOf(checkBundlePart('chain', () => JSON.parse(text)));
     if (entry['v'] !== 1 || entry['leaf'] !== leafIndex || typeof entry['time'] !== 'string')
       throw new BundleError('chain', `leaf ${leafIndex} is not a version 1 entry with that leaf index`);
     if (this.#provenSince === '' || entry['time'] < this.#provenSince) this.#provenSince = entry['time'];
@@ -202,7 +209,7 @@ export class Section {
   }
 
   #prove(leaf: string, proof: string, hash: Uint8Array): number {
-    return inPart('inclusion', () => {
+    return checkBundlePart('inclusion', () => {
       const leafIndex = parseCount(leaf);
       if (hash.length === HASH_BYTES && this.#path.includes(leafIndex, hash, parseHashes(proof)))
         return leafIndex;

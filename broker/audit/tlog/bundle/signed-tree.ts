@@ -6,10 +6,10 @@ import { TrustedKeys } from '../key-list.ts';
 import { parseNote, type VerifierKey } from '../note.ts';
 import { verifyConsistency } from '../proof.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { checkWitnesses, describeWitnessing, isQuorum, type Witnessing } from '../witness/quorum.ts';
-import { BundleError, decodeText, inPart, parseHashes, type RecordReader } from './records.ts';
+import { checkWitnesses, describeQuorumResult, isQuorum, type QuorumResult } from '../witness/quorum.ts';
+import { BundleError, checkBundlePart, decodeText, parseHashes, type RecordReader } from './records.ts';
 
-export interface SignedTree extends TreeHead, Pick<Witnessing, 'isWitnessed' | 'cosigners'> {}
+export interface SignedTree extends TreeHead, Pick<QuorumResult, 'isWitnessed' | 'cosigners'> {}
 
 /**
  * @param keysOf returns the pinned keys for an origin
@@ -23,13 +23,13 @@ export async function readSignedTree(
   to: string,
 ): Promise<SignedTree> {
   const [encoded = ''] = await records.take('checkpoint');
-  const note = inPart('checkpoint', () => decodeText(encoded));
-  const head = inPart('checkpoint', () => parseTreeHead(parseNote(note).text));
+  const note = checkBundlePart('checkpoint', () => decodeText(encoded));
+  const head = checkBundlePart('checkpoint', () => parseTreeHead(parseNote(note).text));
   const keys = new TrustedKeys(keysOf(head.origin));
   let isContinued = true;
   while ((await records.peek()) === 'key-list') {
     const [proof = '', text = ''] = await records.take('key-list');
-    inPart('key-list', () => {
+    checkBundlePart('key-list', () => {
       const hashes = parseHashes(proof);
       const list = keys.follow(decodeText(text));
       if (list !== undefined)
@@ -38,7 +38,7 @@ export async function readSignedTree(
   }
   if (keys.current.length === 0)
     throw new BundleError('checkpoint', `none of the given keys belongs to the log ${head.origin}`);
-  inPart('checkpoint', () => verifyCheckpoint(note, keys.current));
+  checkBundlePart('checkpoint', () => verifyCheckpoint(note, keys.current));
   // Report this after the signature check, so that a modified checkpoint is not blamed on a key list.
   if (!isContinued)
     throw new BundleError(
@@ -47,9 +47,9 @@ export async function readSignedTree(
     );
   if (policy === undefined) return { ...head, isWitnessed: false, cosigners: [] };
 
-  const witnessing = inPart('cosignature', () => checkWitnesses(note, policy));
+  const witnessing = checkBundlePart('cosignature', () => checkWitnesses(note, policy));
   const { isMet, isWitnessed, cosigners } = witnessing;
-  if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeWitnessing(witnessing)}`);
+  if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeQuorumResult(witnessing)}`);
   // Require cosignatures from after the period. Otherwise a future-dated `log.heads` could close it before its entries
   // are written.
   const timely = cosigners.filter(({ time }) => Date.parse(time) + CLOCK_SKEW_MS >= Date.parse(to));

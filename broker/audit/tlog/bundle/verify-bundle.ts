@@ -12,8 +12,8 @@ import {
   type BundlePart,
   type Chunks,
   type Claim,
+  checkBundlePart,
   decodeText,
-  inPart,
   RecordReader,
 } from './records.ts';
 import { type EntryChecks, Section, type SectionReport } from './section.ts';
@@ -127,5 +127,5 @@ async function readOrigins(
   const [note] = (await records.peek()) === 'origins' ? await records.take('origins') : [];
   if (vkeys === undefined) return undefined;
   if (note === undefined) throw new BundleError('origins', 'the bundle has no list of origins');
-  return inPart('origins', () => verifyOriginList(decodeText(note), vkeys.map(parseVerifierKey)));
+  return checkBundlePart('origins', () => verifyOriginList(decodeText(note), vkeys.map(parseVerifierKey)));
 }

@@ -45,7 +45,7 @@ export class Chains {
   }
 
   /** Records that the entries before `end` were skipped. Any subject may have had entries among them. */
-  passOver(end: number): void {
+  skipTo(end: number): void {
     this.#lastUnread = end - 1;
   }
 

@@ -1,7 +1,7 @@
 /** Parses `log.heads` entries, which commit to every subject's chain head as of the preceding entry. */
 
 import { isCount, TlogError } from '../hash.ts';
-import { isHashText } from './heads-map.ts';
+import { isBase64urlHash } from './heads-map.ts';
 
 export const HEADS_OPERATION = 'log.heads';
 /**
@@ -36,7 +36,7 @@ export function commitmentOf(entry: object): Commitment | undefined {
   const isPlaced = isCount(leaf) && typeof time === 'string';
   if (
     !isPlaced ||
-    !isHashText(root) ||
+    !isBase64urlHash(root) ||
     !isCount(subjects) ||
     !(intervalMs === undefined || isCount(intervalMs))
   )

@@ -135,13 +135,13 @@ export function verifyHeadProof(root: string, subject: string, proof: unknown): 
 }
 
 /** True for the canonical base64url encoding of 32 bytes. */
-export function isHashText(text: unknown): text is string {
+export function isBase64urlHash(text: unknown): text is string {
   return typeof text === 'string' && /^[\w-]{42}[AEIMQUYcgkosw048]$/.test(text);
 }
 
 function headFrom(value: unknown): Head {
   const { seq, head, leaf } = membersOf(value, 'seq', 'head', 'leaf');
-  if (!isCount(seq) || !isHashText(head) || !isCount(leaf)) throw malformed();
+  if (!isCount(seq) || !isBase64urlHash(head) || !isCount(leaf)) throw malformed();
   return { seq, head, leaf };
 }
 
@@ -196,6 +196,6 @@ function encode(digest: Digest): string {
 }
 
 function decode(text: unknown): Digest {
-  if (!isHashText(text)) throw malformed();
+  if (!isBase64urlHash(text)) throw malformed();
   return Buffer.from(text, 'base64url').toString('latin1');
 }

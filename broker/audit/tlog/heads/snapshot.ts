@@ -5,7 +5,7 @@
 
 import { createHash, hash } from 'node:crypto';
 import { isCount, TlogError } from '../hash.ts';
-import { isHashText, type SubjectHead } from './heads-map.ts';
+import { isBase64urlHash, type SubjectHead } from './heads-map.ts';
 
 /** The log's snapshot directory. Each file is named by its tree size, in decimal. */
 export const SNAPSHOTS = 'heads';
@@ -53,7 +53,7 @@ export function* parseSnapshot(size: number, file: Uint8Array): Generator<Subjec
     const end = bytes.indexOf('\n', at);
     yield rowsIn(bytes.toString('utf8', at, end), damaged).map(([subject, seq, head, leaf]) => {
       if (typeof subject !== 'string' || !subject.isWellFormed()) throw damaged;
-      if (!isCount(seq) || !isHashText(head) || !isCount(leaf) || leaf >= size) throw damaged;
+      if (!isCount(seq) || !isBase64urlHash(head) || !isCount(leaf) || leaf >= size) throw damaged;
       entries += seq + 1;
       return { subject, seq, head, leaf };
     });

@@ -22,7 +22,7 @@ export interface Alarm {
   readonly checkpoints?: readonly string[];
 }
 
-export function isLasting({ kind }: Alarm): boolean {
+export function isPersistentAlarm({ kind }: Alarm): boolean {
   return (PERSISTENT_KINDS as readonly string[]).includes(kind);
 }
 

@@ -38,7 +38,7 @@ export class EntryTimes {
   }
 
   /** Describes the backward jumps, or is undefined if there were none. */
-  get stepsBack(): string | undefined {
+  get backwardJumps(): string | undefined {
     if (this.#steps === 0) return undefined;
     return `the time goes back ${this.#steps === 1 ? '' : `${this.#steps} times, furthest `}${this.#largest.text}`;
   }

@@ -4,14 +4,14 @@ import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts
 import { Findings } from '../findings.ts';
 import { equalHashes, TlogError } from '../hash.ts';
 import { FIRST_COMMITMENT_WITHIN_MS } from '../heads/commitment.ts';
-import { namesAny, TrustedKeys } from '../key-list.ts';
+import { hasSignatureLineFor, TrustedKeys } from '../key-list.ts';
 import { parseNote, type VerifierKey } from '../note.ts';
 import { consistencyProof, treeRoot, verifyConsistency } from '../proof.ts';
 import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { nodesFromTiles, tileWidth } from '../tile.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { checkWitnesses, describeWitnessing } from '../witness/quorum.ts';
-import { type Alarm, AlarmError, isLasting, withAlarm } from './alarms.ts';
+import { checkWitnesses, describeQuorumResult } from '../witness/quorum.ts';
+import { type Alarm, AlarmError, isPersistentAlarm, withAlarm } from './alarms.ts';
 import { RecomputedLog, type RecomputedState } from './recomputed-log.ts';
 
 export interface MonitorOptions {
@@ -105,7 +105,7 @@ export class LogMonitor {
       checkpoint: this.#checkpoint,
       grownAt: this.#grownAt,
       witnessedSize: this.#witnessedSize,
-      alarms: this.#alarms.filter(isLasting),
+      alarms: this.#alarms.filter(isPersistentAlarm),
     };
   }
 
@@ -123,7 +123,7 @@ export class LogMonitor {
       found.push(
         await alarmOf(this.#requireWitnesses(log, witnessed ?? this.#checkpoint, witnessPolicy, askedAt)),
       );
-    this.#alarms = this.#alarms.filter(isLasting);
+    this.#alarms = this.#alarms.filter(isPersistentAlarm);
     this.#raise(...found, this.#silence(askedAt), this.#unlisted(askedAt));
   }
 
@@ -146,7 +146,7 @@ export class LogMonitor {
     const { size } = known.edge;
     const trusted = new TrustedKeys(this.#options.keys, known.facts.keyLists);
     // An unknown key may be introduced by a key list among the new entries, so its signature is verified later.
-    if (head.treeSize <= size || namesAny(note, trusted.current)) {
+    if (head.treeSize <= size || hasSignatureLineFor(note, trusted.current)) {
       verifyCheckpoint(note, trusted.keysFor(note));
       await this.#requireSameHistory(log, head, note);
       if (head.treeSize === size) return;
@@ -188,7 +188,7 @@ export class LogMonitor {
     }
     // The message omits the time, so a wrong clock raises only one alarm.
     if (times.isAhead(this.#grownAt)) raise('misdated', "entries are dated ahead of this monitor's clock");
-    if (times.stepsBack !== undefined) raise('misdated', times.stepsBack);
+    if (times.backwardJumps !== undefined) raise('misdated', times.backwardJumps);
   }
 
   /** Distinguishes a fork from damaged files. A tree that passes is still verified against the entries. */
@@ -233,7 +233,7 @@ export class LogMonitor {
     if (this.#awaited === undefined || askedAt - this.#awaited.seenAt < this.#options.graceMs) return;
     const why = witnessing.isWitnessed
       ? `the latest checkpoint with a quorum covers ${head.treeSize}`
-      : describeWitnessing(witnessing);
+      : describeQuorumResult(witnessing);
     throw new AlarmError({
       kind: 'unwitnessed',
       message: `the checkpoint over ${this.#awaited.size} entries has no quorum of witnesses: ${why}`,

@@ -8,7 +8,7 @@ import { decodeBase64, encodeBase64, leafHash } from '../hash.ts';
 import { Chains, type ChainsState, readFields } from '../heads/chains.ts';
 import { snapshotPath } from '../heads/snapshot.ts';
 import { KEY_LIST_OPERATION, keyListIn } from '../key-list.ts';
-import { type Pruned, readPruned, requireOnRecord } from '../pruned.ts';
+import { type Pruned, readPruned, verifyPruneEntry } from '../pruned.ts';
 import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { splitBundle, splitTile, TILE_WIDTH, tileWidth } from '../tile.ts';
 import { TreeEdge } from '../tree-edge.ts';
@@ -91,7 +91,7 @@ export class RecomputedLog {
   async #read(size: number, log: PublishedLog, findings: Findings, pruned?: Pruned): Promise<void> {
     for await (const bundle of tilesBetween(log, 'entries', this.edge.size, size)) {
       for (const entry of splitBundle(bundle).slice(this.edge.size % TILE_WIDTH)) {
-        if (this.edge.size === pruned?.recordedAt) requireOnRecord(pruned, entry);
+        if (this.edge.size === pruned?.recordedAt) verifyPruneEntry(pruned, entry);
         this.#add(entry, findings);
       }
     }

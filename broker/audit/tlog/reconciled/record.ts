@@ -4,16 +4,19 @@
 export const RECORD_OPERATION = 'reconcile';
 export const FINDING_OPERATION = 'reconcile-finding';
 
-export const AROUND = 'broker bypass';
-export const BETWEEN = 'faults between broker and worker';
+export const BROKER_BYPASS = 'broker bypass';
+export const WORKER_FAULTS = 'faults between broker and worker';
 
 /** Maps each kind of finding to its category and a description of what it counts. */
 export const FINDINGS = {
-  'around-the-broker': [AROUND, 'counted by the token but not sent by the broker'],
-  undecided: [AROUND, 'without an entry after a crash or a failed upgrade, which may be the broker’s own'],
-  'count-broken': [AROUND, 'in the token’s own count: it was truncated, replaced, reset or corrupted'],
-  'worker-differs': [BETWEEN, 'of difference between the worker’s counter and its answers'],
-  'no-entry': [BETWEEN, 'sent to the worker without an audit entry'],
+  'around-the-broker': [BROKER_BYPASS, 'counted by the token but not sent by the broker'],
+  undecided: [
+    BROKER_BYPASS,
+    'without an entry after a crash or a failed upgrade, which may be the broker’s own',
+  ],
+  'count-broken': [BROKER_BYPASS, 'in the token’s own count: it was truncated, replaced, reset or corrupted'],
+  'worker-differs': [WORKER_FAULTS, 'of difference between the worker’s counter and its answers'],
+  'no-entry': [WORKER_FAULTS, 'sent to the worker without an audit entry'],
 } as const;
 export type FindingKind = keyof typeof FINDINGS;
 

@@ -1,13 +1,13 @@
 /** Summarizes the reconciliation entries of a log or bundle for `audit verify`. */
 
 import {
-  AROUND,
-  BETWEEN,
+  BROKER_BYPASS,
   describeFinding,
   FINDING_OPERATION,
   FINDINGS,
   type FindingKind,
   RECORD_OPERATION,
+  WORKER_FAULTS,
 } from './record.ts';
 
 /** The common prefix of both operations. */
@@ -88,8 +88,8 @@ export class ReconciliationSummary {
     const shown = [...this.#earlier.slice(0, SHOWN_FINDINGS), ...this.#shown];
     const more = this.findings - shown.length;
     return [
-      `${BETWEEN}: ${this.#workersUntil === undefined ? 'no reconciliation recorded' : `last compared ${this.#workersUntil}`}`,
-      ...tokens.map((state) => `${AROUND}: ${state}`),
+      `${WORKER_FAULTS}: ${this.#workersUntil === undefined ? 'no reconciliation recorded' : `last compared ${this.#workersUntil}`}`,
+      ...tokens.map((state) => `${BROKER_BYPASS}: ${state}`),
       ...shown,
       ...(more === 0 ? [] : [`${more} more reconciliation findings are not shown`]),
     ];

@@ -5,13 +5,13 @@ import type { Findings } from '../findings.ts';
 import { equalHashes, leafHash, TlogError } from '../hash.ts';
 import { Chains, readFields } from '../heads/chains.ts';
 import { snapshotPath } from '../heads/snapshot.ts';
-import { PRUNED, type Pruned, requireOnRecord } from '../pruned.ts';
+import { PRUNED, type Pruned, verifyPruneEntry } from '../pruned.ts';
 import { type PublishedLog, readTile } from '../published.ts';
 import { splitBundle, splitTile, TILE_WIDTH, tilePath, tileWidth } from '../tile.ts';
 import { type HashTile, TreeEdge } from '../tree-edge.ts';
 
 /** A tree head that is claimed to be a prefix of the log. */
-export interface Held {
+export interface ClaimedPrefix {
   readonly head: TreeHead;
   readonly kind: 'root' | 'kept-checkpoint' | 'witness';
   readonly otherwise: string;
@@ -32,7 +32,7 @@ export class LogWalk {
   readonly #log: WalkedLog;
   readonly #pruned: Pruned | undefined;
   readonly #findings: Findings;
-  readonly #held: readonly Held[];
+  readonly #held: readonly ClaimedPrefix[];
   readonly #treeSize: number;
   readonly #onEntry: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
   readonly #edge = new TreeEdge();
@@ -45,7 +45,7 @@ export class LogWalk {
     readonly pruned: Pruned | undefined;
     readonly findings: Findings;
     /** The tree heads that must be prefixes of the log. */
-    readonly held: readonly Held[];
+    readonly held: readonly ClaimedPrefix[];
     /** The size that the log claims to have. */
     readonly treeSize: number;
     readonly onEntry: ((leafIndex: number, entry: Uint8Array) => void) | undefined;
@@ -112,7 +112,7 @@ export class LogWalk {
     // The leaf hashes are enough to continue the tree, but not the subjects' chains.
     const leaves = await readTile(this.#log, { level: 0, index, width: wanted });
     if (leaves === undefined) return false;
-    this.#chains.passOver(firstLeaf + wanted);
+    this.#chains.skipTo(firstLeaf + wanted);
     for (const hash of splitTile(leaves, wanted)) this.#append(hash);
     return true;
   }
@@ -140,13 +140,13 @@ export class LogWalk {
         );
       this.#append(hash);
     }
-    this.#chains.passOver(this.size);
+    this.#chains.skipTo(this.size);
     return true;
   }
 
   #checkRecord(pruned: Pruned, entry: Uint8Array): void {
     try {
-      requireOnRecord(pruned, entry);
+      verifyPruneEntry(pruned, entry);
       this.#findings.add(
         'pruned',
         `entries before ${pruned.size} were pruned, as the log records: their hashes are checked, their contents are not`,

@@ -3,7 +3,7 @@
 import { parseTreeHead, type TreeHead, verifyCheckpoint } from '../checkpoint.ts';
 import { type Finding, type FindingKind, Findings } from '../findings.ts';
 import { encodeBase64, equalHashes, TlogError } from '../hash.ts';
-import { keyListIn, namesAny, TrustedKeys } from '../key-list.ts';
+import { hasSignatureLineFor, keyListIn, TrustedKeys } from '../key-list.ts';
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey } from '../note.ts';
 import { treeRoot } from '../proof.ts';
 import { PRUNED, parsePruned } from '../pruned.ts';
@@ -11,7 +11,7 @@ import { MissingError, type PublishedLog, requireTile } from '../published.ts';
 import { ReconciliationSummary } from '../reconciled/summary.ts';
 import { nodesFromTiles, tileWidth } from '../tile.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { type Held, LogWalk, type WalkedLog } from './log-walk.ts';
+import { type ClaimedPrefix, LogWalk, type WalkedLog } from './log-walk.ts';
 import { readWitnessedTree, reportWitnessedTree, type WitnessReport } from './witnessed-tree.ts';
 
 export interface VerifyLogOptions extends WalkedLog {
@@ -115,7 +115,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
     pruned = undefined;
   }
   const prunedBefore = pruned?.size ?? 0;
-  const held: Held[] = [];
+  const held: ClaimedPrefix[] = [];
   if (signed.head !== undefined)
     held.push({ head: signed.head, kind: 'root', otherwise: 'do not match the signed checkpoint' });
   if (head !== undefined) held.push({ head, kind: 'root', otherwise: 'do not match the tree head' });
@@ -127,12 +127,12 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
       const said = parseTreeHead(parseNote(note).text);
       const isOfOther = origin !== undefined && said.origin !== origin;
       // The log's other valid keys are known only after the walk.
-      if (isOfOther || namesAny(note, given)) verifyCheckpoint(note, given);
+      if (isOfOther || hasSignatureLineFor(note, given)) verifyCheckpoint(note, given);
       if (isOfOther) throw new TlogError('it belongs to another log');
       return said;
     });
     if (head === undefined) return [];
-    const held: Held = { head, kind: 'kept-checkpoint', otherwise: `do not match ${name}` };
+    const held: ClaimedPrefix = { head, kind: 'kept-checkpoint', otherwise: `do not match ${name}` };
     return [{ name, note, held }];
   });
   for (const key of earlier)
@@ -169,7 +169,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const isVouched = (kind: FindingKind, name: string, note: string, others?: readonly VerifierKey[]) =>
     attempt(findings, kind, name, () => {
       const valid = trusted.keysFor(note, others);
-      if (prunedBefore + walk.entries < treeSize && !namesAny(note, valid))
+      if (prunedBefore + walk.entries < treeSize && !hasSignatureLineFor(note, valid))
         throw new MissingError(
           'no known key signed it; a key list may be among the entries that are missing',
         );

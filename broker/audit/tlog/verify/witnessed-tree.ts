@@ -7,21 +7,21 @@ import { parseNote } from '../note.ts';
 import type { PublishedLog } from '../published.ts';
 import { WITNESSED } from '../witness/cosignature.ts';
 import type { WitnessPolicy } from '../witness/policy.ts';
-import { checkWitnesses, describeWitnessing, type Witnessing } from '../witness/quorum.ts';
-import type { Held } from './log-walk.ts';
+import { checkWitnesses, describeQuorumResult, type QuorumResult } from '../witness/quorum.ts';
+import type { ClaimedPrefix } from './log-walk.ts';
 
 export interface WitnessReport {
   /** True if a quorum cosigned. Without one, verification cannot detect a rewrite by the holder of the log key. */
   readonly witnessed: boolean;
   /** Number of entries that the quorum cosigned. */
   readonly witnessedSize: number;
-  readonly cosigners: Witnessing['cosigners'];
+  readonly cosigners: QuorumResult['cosigners'];
 }
 
 interface WitnessedTree {
   /** The tree head that the walk compares with the entries. */
-  readonly held: Held;
-  readonly cosigners: Witnessing['cosigners'];
+  readonly held: ClaimedPrefix;
+  readonly cosigners: QuorumResult['cosigners'];
 }
 
 const UNPROVEN = 'a rewrite by the holder of the log key cannot be detected';
@@ -50,7 +50,7 @@ export async function readWitnessedTree(
     if (bytes === undefined) throw new TlogError('there is none');
     const note = Buffer.from(bytes).toString();
     const witnessing = checkWitnesses(note, policy);
-    if (!witnessing.isWitnessed) throw new TlogError(`no quorum: ${describeWitnessing(witnessing)}`);
+    if (!witnessing.isWitnessed) throw new TlogError(`no quorum: ${describeQuorumResult(witnessing)}`);
     const head = parseTreeHead(parseNote(note).text);
     if (head.treeSize === 0) throw new TlogError('it covers no entry');
     return {

@@ -6,7 +6,7 @@ import { formatTreeHead } from '../checkpoint.ts';
 import { EMPTY_ROOT } from '../hash.ts';
 import { ED25519_COSIGNATURE, formatKeyOfType, makeVerifierKey } from '../note.ts';
 import { parseWitnessPolicy } from './policy.ts';
-import { checkWitnesses, describeWitnessing } from './quorum.ts';
+import { checkWitnesses, describeQuorumResult } from './quorum.ts';
 
 const signer = makeLogSigner('example.org/log');
 const signed = (treeSize: number) =>
@@ -32,7 +32,7 @@ describe('a quorum', () => {
   test('counts a witness once, and a stranger of the same name never', () => {
     const found = checkWitnesses(by(a, a, d, new FakeWitness('b')), twoOfThree);
     expect(found.isMet).toBe(false);
-    expect(describeWitnessing(found)).toBe('cosigned by a (1970-01-01T00:01:00.000Z); not by b, c');
+    expect(describeQuorumResult(found)).toBe('cosigned by a (1970-01-01T00:01:00.000Z); not by b, c');
   });
 
   test('refuses a cosignature of another checkpoint, whoever else has cosigned', async () => {

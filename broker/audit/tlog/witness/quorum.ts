@@ -4,7 +4,7 @@ import { parseNote } from '../note.ts';
 import { findCosignature } from './cosignature.ts';
 import type { Quorum, Witness, WitnessPolicy } from './policy.ts';
 
-export interface Witnessing {
+export interface QuorumResult {
   /** True if the policy accepts the checkpoint. Always true for `quorum none`. */
   readonly isMet: boolean;
   /**
@@ -22,7 +22,7 @@ export interface Witnessing {
  * Checks only cosignatures, and ignores unknown keys. Use `verifyCheckpoint` for the log's own signature.
  * @throws TlogError if the note is malformed, or a known witness's cosignature is invalid
  */
-export function checkWitnesses(checkpoint: string, { witnesses, quorum }: WitnessPolicy): Witnessing {
+export function checkWitnesses(checkpoint: string, { witnesses, quorum }: WitnessPolicy): QuorumResult {
   const note = parseNote(checkpoint);
   const cosigners = witnesses.flatMap(({ name, key }) => {
     const time = findCosignature(note, key)?.time;
@@ -42,7 +42,7 @@ export function isQuorum(quorum: Quorum | undefined, counts: (witness: Witness) 
 }
 
 /** Returns a description such as `cosigned by a (2026-03-01T12:00:00.000Z); not by b, c`. */
-export function describeWitnessing({ cosigners, missing }: Witnessing): string {
+export function describeQuorumResult({ cosigners, missing }: QuorumResult): string {
   if (cosigners.length === 0) return 'cosigned by no witness of the policy';
   const by = cosigners.map(({ name, time }) => `${name} (${time})`).join(', ');
   return `cosigned by ${by}${missing.length === 0 ? '' : `; not by ${missing.join(', ')}`}`;

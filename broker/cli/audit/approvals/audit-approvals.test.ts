@@ -7,7 +7,12 @@ import type { LoggedValue, ProvenEntry } from '../../../approvals/audit/logged-u
 import { signatureDigest } from '../../../approvals/signatures/vote-signature.ts';
 import { canonicalize } from '../../../audit/entry/canonical.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { auditUse, requireCovered, type UseSources, useLines } from './audit-approvals.ts';
+import {
+  type ApprovalSources,
+  formatApprovalCheck,
+  requireValidApproval,
+  verifyEntryApproval,
+} from './audit-approvals.ts';
 
 /** The people of the fixture under names of a policy file, so that what verifies is also who is enrolled. */
 let fixture: ApprovalFixture;
@@ -29,7 +34,7 @@ const hashOf = (bytes: Uint8Array): string => `sha256:${createHash('sha256').upd
 
 async function used(): Promise<{
   readonly use: ProvenEntry;
-  readonly sources: UseSources;
+  readonly sources: ApprovalSources;
   readonly policy: Uint8Array;
 }> {
   const policy = policyFile();
@@ -62,7 +67,7 @@ async function used(): Promise<{
       approval: { ...(record as object), policy: hash },
     },
   };
-  const sources: UseSources = {
+  const sources: ApprovalSources = {
     origin: fixture.log.origin,
     entry: async (leafIndex) => {
       const logged = JSON.parse(canonicalize(fixture.log.entries[leafIndex])) as LoggedValue;
@@ -89,14 +94,14 @@ describe('a use in the legacy record format', () => {
 
   it('passes, and names what its release did not record', async () => {
     const { use, sources } = await legacy();
-    const checked = await auditUse(use, sources);
-    expect(() => requireCovered(checked)).not.toThrow();
-    expect(useLines(checked)).toMatch(
+    const checked = await verifyEntryApproval(use, sources);
+    expect(() => requireValidApproval(checked)).not.toThrow();
+    expect(formatApprovalCheck(checked)).toMatch(
       /alice.*verifies\n.*bob.*verifies\n.*did not record it: .*authority\n$/,
     );
-    const withoutPolicy = await auditUse(use, { ...sources, policy: async () => undefined });
-    expect(() => requireCovered(withoutPolicy)).not.toThrow();
-    expect(useLines(withoutPolicy)).toContain('the enrolled approvers and the quorum');
+    const withoutPolicy = await verifyEntryApproval(use, { ...sources, policy: async () => undefined });
+    expect(() => requireValidApproval(withoutPolicy)).not.toThrow();
+    expect(formatApprovalCheck(withoutPolicy)).toContain('the enrolled approvers and the quorum');
   });
 
   it.each([
@@ -107,8 +112,8 @@ describe('a use in the legacy record format', () => {
     [{ policy: undefined }, EXIT.incomplete],
   ])('does not pass with %j', async (change, exitCode) => {
     const { use, sources } = await legacy(change);
-    const checked = await auditUse(use, sources);
-    expect(() => requireCovered(checked)).toThrow(expect.objectContaining({ exitCode }));
+    const checked = await verifyEntryApproval(use, sources);
+    expect(() => requireValidApproval(checked)).toThrow(expect.objectContaining({ exitCode }));
   });
 
   it('is counted against the quorum of the policy that decided it', async () => {
@@ -116,7 +121,7 @@ describe('a use in the legacy record format', () => {
       new TextDecoder().decode(policyFile()).replace('"approvals":2', '"approvals":3'),
     );
     const { use, sources } = await legacy({ policy: hashOf(bytes) });
-    const checked = await auditUse(use, { ...sources, policy: async () => bytes });
+    const checked = await verifyEntryApproval(use, { ...sources, policy: async () => bytes });
     expect(checked.problems).toContain('2 of 3 approvals are there');
   });
 });
@@ -124,27 +129,32 @@ describe('a use in the legacy record format', () => {
 describe('the approval check of an entry', () => {
   it('is who agreed, when everything agrees, by the policy of then', async () => {
     const { use, sources } = await used();
-    const checked = (await auditUse(use, sources))!;
-    expect(useLines(checked)).toBe(
+    const checked = (await verifyEntryApproval(use, sources))!;
+    expect(formatApprovalCheck(checked)).toBe(
       'approved by alice (jws, entry 1): the signature verifies\napproved by bob (jws, entry 2): the signature verifies\n',
     );
-    expect(() => requireCovered(checked)).not.toThrow();
+    expect(() => requireValidApproval(checked)).not.toThrow();
   });
 
   it('is what differs, with exit code 4', async () => {
     const { use, sources } = await used();
-    const checked = (await auditUse({ ...use, entry: { ...use.entry, algorithm: 'ES384' } }, sources))!;
-    expect(useLines(checked)).toContain(
+    const checked = (await verifyEntryApproval(
+      { ...use, entry: { ...use.entry, algorithm: 'ES384' } },
+      sources,
+    ))!;
+    expect(formatApprovalCheck(checked)).toContain(
       'the approval does not cover this: the act says otherwise: algorithm\n',
     );
-    expect(() => requireCovered(checked)).toThrow(expect.objectContaining({ exitCode: EXIT.unverified }));
+    expect(() => requireValidApproval(checked)).toThrow(
+      expect.objectContaining({ exitCode: EXIT.unverified }),
+    );
   });
 
   it('is how to get the policy, when nobody may read it here', async () => {
     const { use, sources } = await used();
-    const checked = (await auditUse(use, { ...sources, policy: async () => undefined }))!;
-    expect(useLines(checked)).toContain('could not be checked: who was enrolled then\n');
-    expect(() => requireCovered(checked)).toThrow(
+    const checked = (await verifyEntryApproval(use, { ...sources, policy: async () => undefined }))!;
+    expect(formatApprovalCheck(checked)).toContain('could not be checked: who was enrolled then\n');
+    expect(() => requireValidApproval(checked)).toThrow(
       expect.objectContaining({
         exitCode: EXIT.incomplete,
         advice: expect.stringContaining('--policy FILE'),
@@ -159,7 +169,10 @@ describe('the approval check of an entry', () => {
       {},
       { approvers: [person('anna', ANNA), person('ben', BEN), person('cleo', CLEO)] },
     );
-    const failure = await rejectionOf(auditUse(use, { ...sources, policy: async () => other }), CliError);
+    const failure = await rejectionOf(
+      verifyEntryApproval(use, { ...sources, policy: async () => other }),
+      CliError,
+    );
     expect(failure).toMatchObject({
       exitCode: EXIT.unverified,
       message: expect.stringContaining(hashOf(other)),
@@ -168,7 +181,9 @@ describe('the approval check of an entry', () => {
 
   it('is nothing of an entry that used no approval', async () => {
     const { use, sources } = await used();
-    expect(await auditUse({ ...use, entry: { ...use.entry, inputs: {} } }, sources)).toBeUndefined();
+    expect(
+      await verifyEntryApproval({ ...use, entry: { ...use.entry, inputs: {} } }, sources),
+    ).toBeUndefined();
   });
 
   it('is what the policy of then says, when it says that fewer were enough or more were needed', async () => {
@@ -178,10 +193,10 @@ describe('the approval check of an entry', () => {
     );
     const entry = structuredClone(use.entry) as { policy: string; inputs: { approval: { policy: string } } };
     entry.policy = entry.inputs.approval.policy = hashOf(bytes);
-    const checked = (await auditUse(
+    const checked = (await verifyEntryApproval(
       { ...use, entry: entry as never },
       { ...sources, policy: async () => bytes },
     ))!;
-    expect(useLines(checked)).toContain('2 of 3 approvals are there');
+    expect(formatApprovalCheck(checked)).toContain('2 of 3 approvals are there');
   });
 });

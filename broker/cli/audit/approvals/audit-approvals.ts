@@ -8,9 +8,9 @@ import { PolicyError } from '../../../../policy/source/source-issue.ts';
 import {
   type CheckedUse,
   type CheckedVote,
-  checkUse,
-  type PolicyOfThen,
+  type HistoricalPolicy,
   type ProvenEntry,
+  verifyApprovalUse,
 } from '../../../approvals/audit/logged-use.ts';
 import { citedApproval, countingPolicy } from '../../../approvals/audit/used-approval.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
@@ -19,8 +19,8 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { printable } from '../../shared/output.ts';
 
-/** Supplies the entries and the policy that `auditUse` needs. */
-export interface UseSources {
+/** Supplies the entries and the policy that `verifyEntryApproval` needs. */
+export interface ApprovalSources {
   readonly origin: string;
   /** Returns an entry whose inclusion in the log has been verified. */
   entry(leafIndex: number): Promise<ProvenEntry>;
@@ -32,7 +32,10 @@ export interface UseSources {
  * Verifies the approval that the entry cites. Returns undefined if it cites none.
  * @throws CliError
  */
-export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<CheckedUse | undefined> {
+export async function verifyEntryApproval(
+  use: ProvenEntry,
+  sources: ApprovalSources,
+): Promise<CheckedUse | undefined> {
   const cited = citedApproval(use.entry);
   if (cited === undefined) return undefined;
   const votes: ProvenEntry[] = [];
@@ -41,19 +44,19 @@ export async function auditUse(use: ProvenEntry, sources: UseSources): Promise<C
   const hash = countingPolicy(cited, use.entry);
   const bytes = hash === undefined ? undefined : await sources.policy(hash);
   const policy = bytes === undefined ? undefined : policyOf(bytes, hash!);
-  return checkUse({ use, origin: sources.origin, votes, opened, policy });
+  return verifyApprovalUse({ use, origin: sources.origin, votes, opened, policy });
 }
 
-const compiled = new WeakMap<Uint8Array, PolicyOfThen | undefined>();
+const compiled = new WeakMap<Uint8Array, HistoricalPolicy | undefined>();
 
 /** Caches the compiled policy, because many entries in a bundle share one. */
-function policyOf(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
+function policyOf(bytes: Uint8Array, hash: string): HistoricalPolicy | undefined {
   if (compiled.get(bytes)?.policy.hash !== hash) compiled.set(bytes, readPolicy(bytes, hash));
   return compiled.get(bytes);
 }
 
 /** @throws CliError if `bytes` is not the policy under which the votes were counted */
-function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
+function readPolicy(bytes: Uint8Array, hash: string): HistoricalPolicy | undefined {
   const digest = `sha256:${createHash('sha256').update(bytes).digest('hex')}`;
   if (digest !== hash)
     throw new CliError(
@@ -71,7 +74,10 @@ function readPolicy(bytes: Uint8Array, hash: string): PolicyOfThen | undefined {
 }
 
 /** Fetches a stored policy from the broker. Returns undefined if the broker lacks it or the caller may not read it. */
-export async function keptPolicy(client: ControlClient, policyHash: string): Promise<Uint8Array | undefined> {
+export async function fetchStoredPolicy(
+  client: ControlClient,
+  policyHash: string,
+): Promise<Uint8Array | undefined> {
   try {
     return (await client.admin('GetPolicy', { policyHash })).content;
   } catch (error) {
@@ -84,7 +90,7 @@ export async function keptPolicy(client: ControlClient, policyHash: string): Pro
   }
 }
 
-export function useLines({ votes, problems, untold, unrecorded, askedAt }: CheckedUse): string {
+export function formatApprovalCheck({ votes, problems, untold, unrecorded, askedAt }: CheckedUse): string {
   return [
     ...votes.map(voteLine),
     ...(askedAt === undefined
@@ -110,7 +116,7 @@ function voteLine({ leafIndex, approver, method, page, copiedFrom, problem }: Ch
 }
 
 /** @throws CliError with exit code 4 if a check failed, or 5 if a check could not be run */
-export function requireCovered({ votes, problems, untold }: CheckedUse): void {
+export function requireValidApproval({ votes, problems, untold }: CheckedUse): void {
   if (problems.length > 0 || votes.some(({ problem }) => problem !== undefined))
     throw new CliError(
       EXIT.unverified,

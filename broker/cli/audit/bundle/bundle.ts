@@ -4,15 +4,20 @@ import { type Command, Option } from 'commander';
 import { commandName } from '../../../common/command-hint.ts';
 import { collect } from '../../input/arguments.ts';
 import { writeOutput } from '../../input/files.ts';
-import { moment } from '../../input/moment.ts';
-import { givenOrigins, type OriginsFlags, withOrigins } from '../../input/origins.ts';
+import { type OriginsFlags, readOriginsOption, withOrigins } from '../../input/origins.ts';
+import { timeOrAgo } from '../../input/time.ts';
 import { verifierKeyOption } from '../../input/verifier-key.ts';
 import { witnessPolicyOption } from '../../input/witness-policy.ts';
-import { alsoAt, atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import {
+  type ConnectionFlags,
+  flagsForOtherBroker,
+  withConnection,
+  withControlClient,
+} from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { write } from '../../shared/output.ts';
-import { type AskForPage, bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
-import { type BundleFlags, givenBundleTrust, reportOnFile } from './verify.ts';
+import { bundlePath, type FetchTrailPage, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
+import { type BundleFlags, readBundleTrust, verifyAndReportBundle } from './verify.ts';
 
 interface Flags extends ConnectionFlags, BundleFlags, OriginsFlags {
   readonly workload: string;
@@ -33,9 +38,9 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
     .requiredOption(
       '--from <time>',
       'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d',
-      moment,
+      timeOrAgo,
     )
-    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', moment)
+    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', timeOrAgo)
     .option('--out <file>', 'output file; default audit-TIME.bundle', bundlePath)
     .addOption(
       new Option(
@@ -54,8 +59,8 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
       '\nExample:\n  lastmile audit bundle --workload spiffe://example.org/ns/payments/sa/api --from 7d --out payments.bundle\n',
     )
     .action(async (flags: Flags) => {
-      const trust = await givenBundleTrust(context, flags);
-      const origins = (await givenOrigins(context, flags))?.note;
+      const trust = await readBundleTrust(context, flags);
+      const origins = (await readOriginsOption(context, flags))?.note;
       const file = flags.out ?? `audit-${new Date().toISOString().replace(/[-:.]/g, '')}.bundle`;
       const predecessors = new Map<string, string>();
       const namedKeys = await withBrokers(context, flags, predecessors, async (brokers) => {
@@ -66,7 +71,7 @@ export function addAuditBundle(audit: Command, context: CliContext): void {
         await write(context.stderr, `wrote ${file}, ${bytes} bytes\n`);
         return fetched.namedKeys;
       });
-      await reportOnFile(context, file, flags, trust, namedKeys, predecessors);
+      await verifyAndReportBundle(context, file, flags, trust, namedKeys, predecessors);
     });
   withConnection(withOrigins(command), context, PAGE_TIMEOUT_SECONDS);
 }
@@ -76,14 +81,14 @@ function withBrokers<T>(
   context: CliContext,
   flags: Flags,
   predecessors: Map<string, string>,
-  use: (brokers: readonly AskForPage[]) => Promise<T>,
+  use: (brokers: readonly FetchTrailPage[]) => Promise<T>,
 ): Promise<T> {
   const { workload } = flags;
-  const connections = [flags, ...flags.also.map((name) => alsoAt(flags, name))];
-  const connect = (brokers: readonly AskForPage[]): Promise<T> => {
+  const connections = [flags, ...flags.also.map((name) => flagsForOtherBroker(flags, name))];
+  const connect = (brokers: readonly FetchTrailPage[]): Promise<T> => {
     const next = connections[brokers.length];
     if (next === undefined) return use(brokers);
-    return atControl(context, next, (client) =>
+    return withControlClient(context, next, (client) =>
       connect([
         ...brokers,
         async (question) => {

@@ -11,7 +11,7 @@ import {
   verifyBundle,
 } from '../../../audit/tlog/bundle/verify-bundle.ts';
 import { lastmile } from '../../../common/command-hint.ts';
-import { auditUse } from '../approvals/audit-approvals.ts';
+import { verifyEntryApproval } from '../approvals/audit-approvals.ts';
 import { outcomeOf } from '../query/entry-table.ts';
 
 /** @throws any error from reading `chunks` */
@@ -49,7 +49,7 @@ export function gapsOfBundle(
 }
 
 const checkApproval: EntryChecks['checkApproval'] = async (use, attachments) => {
-  const checked = await auditUse(use, {
+  const checked = await verifyEntryApproval(use, {
     origin: use.origin,
     entry: async (leafIndex) => ({ leafIndex, entry: attachments.cited(leafIndex) ?? {} }),
     policy: async (hash) => attachments.policy(hash),

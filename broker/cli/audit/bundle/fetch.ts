@@ -6,7 +6,7 @@ import { CLOCK_SKEW_MS } from '../../../audit/tlog/heads/commitment.ts';
 import type { TrailPage, TrailQuestion } from '../../../client/trail.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 
-export type AskForPage = (question: TrailQuestion) => Promise<TrailPage>;
+export type FetchTrailPage = (question: TrailQuestion) => Promise<TrailPage>;
 
 interface BundleRequest {
   /** Defaults to the subject that the first broker reports. */
@@ -44,7 +44,7 @@ export function bundlePath(text: string): string {
  * @throws LastmileError if a call fails
  */
 export async function fetchBundle(
-  brokers: readonly AskForPage[],
+  brokers: readonly FetchTrailPage[],
   { subject, from, to, now = 0 }: BundleRequest,
   origins?: string,
 ): Promise<FetchedBundle> {
@@ -82,7 +82,7 @@ export async function fetchBundle(
   };
 }
 
-async function* pagesFrom(first: TrailPage, ask: AskForPage): AsyncGenerator<Uint8Array> {
+async function* pagesFrom(first: TrailPage, ask: FetchTrailPage): AsyncGenerator<Uint8Array> {
   for (let page = first; ; page = await ask({ pageToken: page.nextPageToken })) {
     yield page.content;
     if (page.nextPageToken === '') return;

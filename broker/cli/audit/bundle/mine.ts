@@ -5,18 +5,18 @@ import type { BundledEntry } from '../../../audit/tlog/bundle/section.ts';
 import type { ProvenBundle } from '../../../audit/tlog/bundle/verify-bundle.ts';
 import { positiveInteger } from '../../input/arguments.ts';
 import { readChunks, writeOutput } from '../../input/files.ts';
-import { moment } from '../../input/moment.ts';
+import { timeOrAgo } from '../../input/time.ts';
 import { verifierKeyOption } from '../../input/verifier-key.ts';
-import { givenTrust, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
-import { asWorkload, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { type ConnectionFlags, withConnection, withWorkloadClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
 import { requireComplete } from '../query/completeness.ts';
 import { entryTable } from '../query/entry-table.ts';
 import { checkBundle, gapsOfBundle } from './check.ts';
 import { bundlePath, fetchBundle, PAGE_TIMEOUT_SECONDS } from './fetch.ts';
-import { entriesInWords, ownStatements } from './statements.ts';
-import { requireProven } from './verify.ts';
+import { formatEntryCount, ownStatements } from './statements.ts';
+import { requireValidBundle } from './verify.ts';
 
 interface Flags extends ConnectionFlags, TrustFlags {
   readonly from?: string;
@@ -35,9 +35,9 @@ export function addAuditMine(audit: Command, context: CliContext): void {
     .option(
       '--from <time>',
       'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d; default 1h',
-      moment,
+      timeOrAgo,
     )
-    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', moment)
+    .option('--to <time>', 'end of the period, exclusive; default and maximum: now', timeOrAgo)
     .option('--limit <n>', 'number of entries to print; all are verified', positiveInteger, 50)
     .option('--out <file>', 'save all entries and their proofs as an audit bundle', bundlePath)
     .addOption(
@@ -46,11 +46,11 @@ export function addAuditMine(audit: Command, context: CliContext): void {
     .addOption(witnessPolicyOption())
     .addHelpText('after', '\nExample:\n  lastmile audit mine --as payments --from 24h\n')
     .action(async (flags: Flags) => {
-      const trust = await givenTrust(context, flags);
-      const { from = moment('1h'), to, limit, out } = flags;
+      const trust = await readTrustOptions(context, flags);
+      const { from = timeOrAgo('1h'), to, limit, out } = flags;
       const newest: BundledEntry[] = [];
       let seen = 0;
-      const checked = await asWorkload(context, flags, async (client) => {
+      const checked = await withWorkloadClient(context, flags, async (client) => {
         const { chunks, namedKeys } = await fetchBundle([(question) => client.getTrail(question)], {
           from,
           to,
@@ -66,7 +66,7 @@ export function addAuditMine(audit: Command, context: CliContext): void {
           },
         );
       });
-      const proven = await requireProven(context, flags, checked);
+      const proven = await requireValidBundle(context, flags, checked);
       const gaps = gapsOfBundle(proven);
       const trail = { ...trailOf(proven, newest, trust.verifierKeys === undefined), gaps };
       await write(context.stdout, flags.json === true ? json(trail) : trailText(trail));
@@ -114,7 +114,7 @@ function trailText({
       'withheld',
       withheld === 0
         ? ''
-        : `${entriesInWords(withheld)} more, such as denials: their number is proven, but only auditors can read them`,
+        : `${formatEntryCount(withheld)} more, such as denials: their number is proven, but only auditors can read them`,
     ],
     ['proves', proves],
     ['does not prove', doesNotProve],

@@ -19,7 +19,7 @@ const ATTACHMENTS = [
 
 const NEEDS_MONITOR = `that the map and time in \`log.heads\` match the rest of the log: ${commandName('audit monitor')} checks that`;
 
-export const entriesInWords = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
+export const formatEntryCount = (count: number): string => `${count} ${count === 1 ? 'entry' : 'entries'}`;
 
 export function statementsOf(
   { logs, origins, to }: ProvenBundle,
@@ -41,10 +41,10 @@ export function statementsOf(
   }
 
   const withheld = sum((log) => log.withheld);
-  if (withheld > 0) lacks.push(`the content of ${entriesInWords(withheld)}: only their number is proven`);
+  if (withheld > 0) lacks.push(`the content of ${formatEntryCount(withheld)}: only their number is proven`);
   const unattached = ATTACHMENTS.flatMap(([what, words]) => {
     const count = sum(({ lacking }) => lacking[what]);
-    return count === 0 ? [] : `${words} of ${entriesInWords(count)}`;
+    return count === 0 ? [] : `${words} of ${formatEntryCount(count)}`;
   });
   lacks.push(...unattached);
   if (unattached.length === 0 && sum((log) => log.inPeriod) > 0)
@@ -54,7 +54,7 @@ export function statementsOf(
   const legacy = sum((log) => log.legacyApproved ?? 0);
   if (legacy > 0) {
     proves.push(
-      `the approvals of ${entriesInWords(legacy)} from an earlier release are validly signed, and match everything that release recorded`,
+      `the approvals of ${formatEntryCount(legacy)} from an earlier release are validly signed, and match everything that release recorded`,
     );
     doesNotProve.push(
       `the approval details that the earlier release did not record: ${commandName('audit show')} lists them for each entry`,
@@ -63,12 +63,12 @@ export function statementsOf(
   const approved = sum((log) => log.approved) - legacy;
   if (approved > 0)
     proves.push(
-      `the approvals of ${entriesInWords(approved)} cover their operations, and are signed by enrolled approvers`,
+      `the approvals of ${formatEntryCount(approved)} cover their operations, and are signed by enrolled approvers`,
     );
   const askedElsewhere = sum((log) => log.askedElsewhere ?? 0);
   if (askedElsewhere > 0)
     doesNotProve.push(
-      `that the other brokers at which the approvals of ${entriesInWords(askedElsewhere)} were requested belong to the same cluster`,
+      `that the other brokers at which the approvals of ${formatEntryCount(askedElsewhere)} were requested belong to the same cluster`,
     );
 
   doesNotProve.push(
@@ -114,6 +114,6 @@ function logStatements(logs: readonly BundledLog[], isKeyFromBroker: boolean) {
 
 function chainStatement({ origin, from, to, inPeriod, outsidePeriod, withheld }: BundledLog): string {
   const start = from === undefined ? 'its beginning' : `entry ${from.leafIndex} (${from.time})`;
-  const all = entriesInWords(inPeriod + outsidePeriod + withheld);
+  const all = formatEntryCount(inPeriod + outsidePeriod + withheld);
   return `${origin} has exactly ${all} of this subject between ${start} and entry ${to.leafIndex} (${to.time})${outsidePeriod === 0 ? '' : `, ${outsidePeriod} of them outside the period`}`;
 }

@@ -5,11 +5,11 @@ import type { BundleReport, BundleTrust, ProvenBundle } from '../../../audit/tlo
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { readChunks } from '../../input/files.ts';
-import { givenVerifierKeys } from '../../input/verifier-key.ts';
-import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
+import { readVerifierKeys } from '../../input/verifier-key.ts';
+import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { fields, json, table, write } from '../../shared/output.ts';
+import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { requireComplete } from '../query/completeness.ts';
 import { bundleBytes } from './bundle-file.ts';
 import { Activity, checkBundle, gapsOfBundle } from './check.ts';
@@ -21,10 +21,10 @@ export interface BundleFlags extends TrustFlags {
 }
 
 /** @throws CliError with exit code 2 */
-export async function givenBundleTrust(context: CliContext, flags: BundleFlags): Promise<BundleTrust> {
+export async function readBundleTrust(context: CliContext, flags: BundleFlags): Promise<BundleTrust> {
   return {
-    ...(await givenTrust(context, flags)),
-    originsKeys: await givenVerifierKeys(context, flags.originsKey),
+    ...(await readTrustOptions(context, flags)),
+    originsKeys: await readVerifierKeys(context, flags.originsKey),
   };
 }
 
@@ -36,14 +36,18 @@ export async function verifyBundleCommand(
   flags: BundleFlags,
   asGiven: Command,
 ): Promise<void> {
-  refuseConnection(asGiven, 'a bundle is verified without a broker');
-  refuseGiven(asGiven, ['directory', 'checkpoint', 'earlierKey'], 'it applies to a whole log, not a bundle');
-  const trust = await givenBundleTrust(context, flags);
+  rejectConnectionOptions(asGiven, 'a bundle is verified without a broker');
+  rejectUnusedOptions(
+    asGiven,
+    ['directory', 'checkpoint', 'earlierKey'],
+    'it applies to a whole log, not a bundle',
+  );
+  const trust = await readBundleTrust(context, flags);
   if (!hasKeys(trust))
     throw new CliError(EXIT.usage, 'a bundle can only be verified with a key from a trusted source', {
       advice: `give --verifier-key, which ${lastmile`audit verifier-key`} shows, or --origins-key`,
     });
-  await reportOnFile(context, file, flags, trust);
+  await verifyAndReportBundle(context, file, flags, trust);
 }
 
 /**
@@ -53,7 +57,7 @@ export async function verifyBundleCommand(
  * @param predecessors each restored log's predecessor, by origin
  * @throws CliError with exit code 4 if the bundle is invalid, or 5 if it is incomplete
  */
-export async function reportOnFile(
+export async function verifyAndReportBundle(
   context: CliContext,
   file: string,
   flags: BundleFlags,
@@ -64,7 +68,7 @@ export async function reportOnFile(
   const isKeyFromBroker = !hasKeys(trust);
   const activity = new Activity();
   const effectiveTrust = isKeyFromBroker ? { ...trust, verifierKeys: namedKeys } : trust;
-  const proven = await requireProven(
+  const proven = await requireValidBundle(
     context,
     flags,
     await checkBundle(bundleBytes(readChunks(context, file), file), effectiveTrust, activity.add),
@@ -89,7 +93,7 @@ export async function reportOnFile(
  * Returns the report if the bundle verified. Otherwise prints the failure.
  * @throws CliError with exit code 4 after printing a failure
  */
-export async function requireProven(
+export async function requireValidBundle(
   context: CliContext,
   flags: { readonly json?: boolean },
   report: BundleReport,

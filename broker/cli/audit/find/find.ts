@@ -3,21 +3,21 @@
 import type { Command } from 'commander';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import type { Gap } from '../../../audit/query/completeness.ts';
-import { type Coverage, firstEntries, type Questions } from '../../../audit/query/questions.ts';
+import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { withListOptions } from '../../input/list.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
-import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
 import { gapsOfLog, requireComplete } from '../query/completeness.ts';
 import { type Format, formatOption } from '../query/entry-records.ts';
-import { givenFilter, withFilterOptions } from '../query/filter-options.ts';
-import { findingRows, findingText, type Generations, WORDS } from './findings-text.ts';
+import { filterFromOptions, withFilterOptions } from '../query/filter-options.ts';
+import { coverageText, type LogFlags, withLogOptions, withQueryableLog } from '../query/open-log.ts';
+import { findingRows, findingText, type Generations, VERDICT_LABELS } from './findings-text.ts';
 import { type Finding, lookUp, VERDICTS } from './lookup.ts';
-import { readSought, type SoughtFlags } from './sought.ts';
+import { readSearchItems, type SearchItemFlags } from './search-items.ts';
 
-interface Flags extends LogFlags, SoughtFlags {
+interface Flags extends LogFlags, SearchItemFlags {
   readonly format: Format;
 }
 
@@ -41,13 +41,18 @@ export function addAuditFind(audit: Command, context: CliContext): void {
       '\nExamples:\n  lastmile audit find --signature README.sig\n  lastmile audit find --file README.md --key payments/jwt\n',
     )
     .action(async (flags: Flags) => {
-      const within = givenFilter(command);
-      const sought = await readSought(context, flags);
-      const { findings, generations, ...coverage } = await askLog(context, flags, command, async (log) => {
-        const found = await lookUp(log, sought, within);
-        const gaps = await gapsOfLog(log, found, {});
-        return { ...found, gaps, generations: await generationsOf(log, found.findings) };
-      });
+      const within = filterFromOptions(command);
+      const sought = await readSearchItems(context, flags);
+      const { findings, generations, ...coverage } = await withQueryableLog(
+        context,
+        flags,
+        command,
+        async (log) => {
+          const found = await lookUp(log, sought, within);
+          const gaps = await gapsOfLog(log, found, {});
+          return { ...found, gaps, generations: await generationsOf(log, found.findings) };
+        },
+      );
       if (flags.json === true) await write(context.stdout, json({ findings, generations, ...coverage }));
       else {
         await write(context.stdout, findingsText(findings, generations, flags));
@@ -58,7 +63,7 @@ export function addAuditFind(audit: Command, context: CliContext): void {
   withFilterOptions(withLogOptions(withListOptions(command), context));
 }
 
-async function generationsOf(log: Questions, findings: readonly Finding[]): Promise<Generations> {
+async function generationsOf(log: LogQueries, findings: readonly Finding[]): Promise<Generations> {
   const generations: Record<number, Entry['detail']> = {};
   for (const from of new Set(
     findings.flatMap(({ entries }) => entries.flatMap(({ generation }) => generation ?? [])),
@@ -86,7 +91,9 @@ function findingsText(
 
 function summaryText(findings: readonly Finding[], coverage: Coverage): string {
   const groups = Map.groupBy(findings, ({ verdict }) => verdict);
-  const counts = [...groups].map(([verdict, { length }]) => `${length} ${WORDS[verdict].toLowerCase()}`);
+  const counts = [...groups].map(
+    ([verdict, { length }]) => `${length} ${VERDICT_LABELS[verdict].toLowerCase()}`,
+  );
   return `${counts.join(', ')}, in a log of ${coverage.logSize} entries\n${coverageText(coverage)}`;
 }
 

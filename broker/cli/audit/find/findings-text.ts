@@ -9,7 +9,7 @@ import type { Finding, Verdict } from './lookup.ts';
 /** `detail` of `software-generation` entries, by leaf index. */
 export type Generations = Readonly<Record<number, Entry['detail']>>;
 
-export const WORDS: Readonly<Record<Verdict, string>> = {
+export const VERDICT_LABELS: Readonly<Record<Verdict, string>> = {
   made: 'made here',
   'other-content': 'OTHER CONTENT',
   attempted: 'ATTEMPTED',
@@ -42,7 +42,7 @@ export function findingRows(findings: readonly Finding[], format: 'table' | 'csv
     (entries.length === 0 ? [undefined] : entries).map((entry) => {
       const { leaf, time, subject, key, version, rule, reason } = entry ?? {};
       const cells = [leaf, time, subject, key, version, rule, reason].map((cell) => cell ?? '');
-      return [format === 'csv' ? verdict : WORDS[verdict], name, count, ...cells];
+      return [format === 'csv' ? verdict : VERDICT_LABELS[verdict], name, count, ...cells];
     }),
   );
   if (format === 'csv') return [COLUMNS, ...rows].map(csvRecord).join('');
@@ -55,7 +55,7 @@ export function findingRows(findings: readonly Finding[], format: 'table' | 'csv
 export function findingText({ name, verdict, count, entries }: Finding, generations: Generations): string {
   const cut =
     count > entries.length ? ` (${count} entries; the first of each workload, key and outcome follows)` : '';
-  const head = `${printable(name)}: ${WORDS[verdict]}${EXPLANATIONS[verdict]}${cut}\n`;
+  const head = `${printable(name)}: ${VERDICT_LABELS[verdict]}${EXPLANATIONS[verdict]}${cut}\n`;
   return [head, ...entries.map((entry) => entryText(entry, generations))].join('\n');
 }
 

@@ -2,7 +2,7 @@ import { expect, it } from 'vitest';
 import { AuditLogFixture, draftOf } from '../../../../test/fakes/audit-log-fixture.ts';
 import type { EntryDraft } from '../../../audit/entry/entry.ts';
 import { lookUp } from './lookup.ts';
-import type { Sought } from './sought.ts';
+import type { SearchItem } from './search-items.ts';
 
 const use = (workload: string, given: string, made?: string, more: Partial<EntryDraft> = {}) =>
   draftOf(workload, {
@@ -11,14 +11,14 @@ const use = (workload: string, given: string, made?: string, more: Partial<Entry
     output: made === undefined ? undefined : { kind: 'signature', bytes: 64, sha256: made },
     ...more,
   });
-const file = (name: string): Sought => ({
+const file = (name: string): SearchItem => ({
   name,
   isSignature: false,
   input: [name],
   output: [name],
   artifact: [name],
 });
-const signature = (name: string, ...input: string[]): Sought => ({
+const signature = (name: string, ...input: string[]): SearchItem => ({
   name,
   isSignature: true,
   input,

@@ -3,8 +3,8 @@
 import type { Entry } from '../../../audit/entry/entry-format.ts';
 import { valuesOf } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { allPages, type Coverage, type Questions } from '../../../audit/query/questions.ts';
-import type { Sought } from './sought.ts';
+import { allPages, type Coverage, type LogQueries } from '../../../audit/query/queries.ts';
+import type { SearchItem } from './search-items.ts';
 
 /** In order of precedence: if an item's entries give different verdicts, the earliest in this list wins. */
 export const VERDICTS = ['made', 'other-content', 'attempted', 'not-found'] as const;
@@ -28,8 +28,8 @@ const BATCH_SIZE = 2000;
 
 /** Returns one finding per item, in the same order. `sought` must not be empty. */
 export async function lookUp(
-  log: Questions,
-  sought: readonly Sought[],
+  log: LogQueries,
+  sought: readonly SearchItem[],
   within: Filter,
 ): Promise<Coverage & { readonly findings: readonly Finding[] }> {
   const all = sought.map((item) => {
@@ -60,7 +60,7 @@ export async function lookUp(
   return { ...coverage!, findings: all.map(({ finding }) => finding) };
 }
 
-function verdictOf(sought: Sought, entry: Entry): Verdict {
+function verdictOf(sought: SearchItem, entry: Entry): Verdict {
   const { kind, operation, input, output, performed } = entry;
   if (kind !== 'key-use') return 'not-found';
   if (sought.output.includes(output?.sha256 ?? '')) {

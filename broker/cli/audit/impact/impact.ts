@@ -2,24 +2,24 @@
 
 import type { Command } from 'commander';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { allPages, type Questions } from '../../../audit/query/questions.ts';
-import type { NamedLog } from '../../../audit/query/several.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import { allPages, type LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { writeOutput } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
-import { askLog, withLogOptions } from '../query/asked-log.ts';
-import { alsoOption, askLogs, type SeveralFlags } from '../query/several-logs.ts';
-import { type QuestionFlags, questionOf, withQuestion } from './question.ts';
+import { withLogOptions, withQueryableLog } from '../query/open-log.ts';
+import { alsoOption, type MultiLogFlags, withQueryableLogs } from '../query/several-logs.ts';
+import { gapsOf, multiLogReportText } from './multi-log-text.ts';
 import { reportText } from './report-text.ts';
-import { gapsOf, severalText } from './several-text.ts';
+import { parseImpactQuery, type SelectorFlags, withImpactSelectors } from './selectors.ts';
 
 const NEWLINE = Buffer.from('\n');
 const NO_MATCH =
   'warning: the known-good list matches no key use, so every use counts as affected. Check that it lists this claim and covers this period\n';
 
 export function addAuditImpact(audit: Command, context: CliContext): void {
-  const command: Command = withQuestion(audit.command('impact'))
+  const command: Command = withImpactSelectors(audit.command('impact'))
     .summary('assess the impact of a compromise')
     .description(
       'List the operations that involved a compromised identity, key or component: data keys released, content signed, decrypted or MACed, and the callers. The report also lists the keys to rotate and whether they are still in use. Selectors are repeatable, and an entry is affected if it matches any of them. Exit code 5 if the report may be incomplete.',
@@ -35,10 +35,10 @@ Examples:
   lastmile audit impact --firmware '<7.8.4' --key payments/jwt@1 --json
 `,
     )
-    .action(async (flags: QuestionFlags & SeveralFlags & { readonly entries?: string }) => {
+    .action(async (flags: SelectorFlags & MultiLogFlags & { readonly entries?: string }) => {
       if (flags.entries === '-')
         throw new CliError(EXIT.usage, '--entries needs a file, because the report goes to standard output');
-      const question = await questionOf(context, flags);
+      const question = await parseImpactQuery(context, flags);
       const { assessImpact } = await import('../../../incident/impact/impact.ts');
       const assess = async (logs: readonly NamedLog[]): Promise<readonly string[]> => {
         const assessed = await assessImpact(logs, question, Date.now());
@@ -49,7 +49,7 @@ Examples:
         else
           await write(
             context.stdout,
-            alone ? reportText(alone, flags.limit) : severalText(reports, flags.limit),
+            alone ? reportText(alone, flags.limit) : multiLogReportText(reports, flags.limit),
           );
         const splits = reports.flatMap(({ split }) => split ?? []);
         if (
@@ -66,15 +66,15 @@ Examples:
       };
       const gaps =
         flags.also.length > 0
-          ? await askLogs(context, flags, command, assess)
-          : await askLog(context, flags, command, (log) => assess([{ origin: '', log }]));
+          ? await withQueryableLogs(context, flags, command, assess)
+          : await withQueryableLog(context, flags, command, (log) => assess([{ origin: '', log }]));
       if (gaps.length > 0)
         throw new CliError(EXIT.incomplete, `the report is incomplete: ${gaps.join('; ')}`);
     });
   withLogOptions(command, context);
 }
 
-async function* linesOf(log: Questions, filter: Filter, before: number): AsyncGenerator<Uint8Array> {
+async function* linesOf(log: LogQueries, filter: Filter, before: number): AsyncGenerator<Uint8Array> {
   for await (const { entries } of allPages(log, filter, { before, oldestFirst: true }))
     yield Buffer.concat(entries.flatMap(({ bytes }) => [bytes, NEWLINE]));
 }

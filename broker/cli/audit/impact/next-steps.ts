@@ -4,7 +4,7 @@
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../incident/impact/report.ts';
-import { ASK_THE_ARCHIVE } from '../query/asked-log.ts';
+import { ARCHIVE_HINT } from '../query/open-log.ts';
 
 /** Returns attempted administrative changes. Each is counted by its `begun` entry, except freezes, which have none. */
 export function changesIn({ activity }: ImpactReport): Activity[] {
@@ -28,7 +28,7 @@ export function nextSteps(reports: readonly ImpactReport[]): string[] {
     any((report) => changesIn(report).length > 0) &&
       'Review and undo each change. This report omits operations that the changes enabled for other callers. --entries FILE has the details.',
     any(({ prunedBefore, gaps }) => prunedBefore > 0 && gaps.length > 0) &&
-      `For pruned entries: ${ASK_THE_ARCHIVE}`,
+      `For pruned entries: ${ARCHIVE_HINT}`,
     any(({ dataKeys }) => dataKeys.count + dataKeys.untraced > 0) &&
       'Re-encrypt the data under each leaked data key with a new data key. Rotating the key or rewrapping the data key does not help.',
     any(({ certificates }) => certificates.count + certificates.unexamined > 0) &&

@@ -5,8 +5,8 @@ import type { Command } from 'commander';
 import { tasks } from '../../local/tasks.ts';
 import { instanceOption } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseGiven } from '../../shared/dropped.ts';
 import { json, printable, write } from '../../shared/output.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 interface Flags {
   readonly reason: string;
@@ -32,7 +32,7 @@ export function addAuditAccept(audit: Command, context: CliContext): void {
     )
     .action(async (flags: Flags, asGiven: Command) => {
       if (flags.config !== undefined)
-        refuseGiven(asGiven, ['instance'], '--config already selects the instance');
+        rejectUnusedOptions(asGiven, ['instance'], '--config already selects the instance');
       const config =
         flags.config === undefined
           ? resolve(context.cwd, flags.instance, 'lastmile.yaml')

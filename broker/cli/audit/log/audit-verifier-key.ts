@@ -7,8 +7,8 @@ import { TrustedKeys } from '../../../audit/tlog/key-list.ts';
 import { formatVerifierKey, parseVerifierKey } from '../../../audit/tlog/note.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { writeOutput } from '../../input/files.ts';
-import { givenVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { readVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
 
@@ -35,8 +35,8 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
       '\nExample:\n  lastmile audit verifier-key --out log.vkey\n  lastmile audit verify --directory /mnt/evidence/log --verifier-key @log.vkey\n',
     )
     .action(async (flags: Flags) => {
-      const pinned = await givenVerifierKeys(context, flags.verifierKey);
-      const named = await atControl(context, flags, (client) => client.audit('GetCheckpoint', {}));
+      const pinned = await readVerifierKeys(context, flags.verifierKey);
+      const named = await withControlClient(context, flags, (client) => client.audit('GetCheckpoint', {}));
       // Omit the incoming key during an overlap: a pin on it would stay trusted after a rollback.
       const verifierKeys =
         pinned === undefined ? [named.verifierKey] : followKeyLists(pinned, named.keyLists, named.checkpoint);

@@ -15,20 +15,20 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
 import { readTextFile } from '../../input/files.ts';
-import { publishedBy, publishedIn } from '../../input/log-entries.ts';
+import { logFromBroker, logFromDirectory } from '../../input/log-entries.ts';
 import { originsKeyOption } from '../../input/origins.ts';
 import {
   earlierKeyOption,
-  givenVerifierKeys,
-  namedVerifierKeys,
   newestCheckpoint,
+  readVerifierKeys,
+  reportedVerifierKeys,
   verifierKeyOption,
 } from '../../input/verifier-key.ts';
-import { givenTrust, witnessPolicyOption } from '../../input/witness-policy.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { readTrustOptions, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
+import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { type BundleFlags, verifyBundleCommand } from '../bundle/verify.ts';
 
 const MAX_CHECKPOINT_BYTES = 1024 * 1024;
@@ -43,7 +43,7 @@ interface Verification {
   readonly report: LogReport;
   readonly isKeyFromBroker: boolean;
   /** The hint to print if the log is incomplete. */
-  readonly ifMissing: string;
+  readonly missingFileHint: string;
 }
 
 export function addAuditVerify(audit: Command, context: CliContext): void {
@@ -77,8 +77,9 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
     )
     .action(async (bundle: string | undefined, flags: Flags, asGiven: Command) => {
       if (bundle !== undefined) return await verifyBundleCommand(context, bundle, flags, asGiven);
-      refuseGiven(asGiven, ['originsKey'], 'it applies only to a bundle');
-      if (flags.directory !== undefined) refuseConnection(asGiven, '--directory does not contact a broker');
+      rejectUnusedOptions(asGiven, ['originsKey'], 'it applies only to a bundle');
+      if (flags.directory !== undefined)
+        rejectConnectionOptions(asGiven, '--directory does not contact a broker');
       const verification =
         flags.directory === undefined
           ? await verifyOnline(context, flags)
@@ -97,7 +98,7 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
           EXIT.incomplete,
           'the audit log is incomplete; the parts that are present are valid',
           {
-            advice: verification.ifMissing,
+            advice: verification.missingFileHint,
           },
         );
     });
@@ -105,28 +106,28 @@ export function addAuditVerify(audit: Command, context: CliContext): void {
 }
 
 async function verifyOnline(context: CliContext, flags: Flags): Promise<Verification> {
-  const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
+  const { verifierKeys: given, witnessPolicy } = await readTrustOptions(context, flags);
   const before = await readStoredCheckpoints(context, flags);
-  return await atControl(context, flags, async (client) => {
-    const named = namedVerifierKeys(await newestCheckpoint(client));
-    const log = publishedBy(client);
+  return await withControlClient(context, flags, async (client) => {
+    const named = reportedVerifierKeys(await newestCheckpoint(client));
+    const log = logFromBroker(client);
     const report = await verifyLog({ ...log, verifierKeys: given ?? named, witnessPolicy, ...before });
-    return { report, isKeyFromBroker: given === undefined, ifMissing: log.ifMissing };
+    return { report, isKeyFromBroker: given === undefined, missingFileHint: log.missingFileHint };
   });
 }
 
 async function verifyDirectory(context: CliContext, flags: Flags, directory: string): Promise<Verification> {
-  const { verifierKeys, witnessPolicy } = await givenTrust(context, flags);
+  const { verifierKeys, witnessPolicy } = await readTrustOptions(context, flags);
   if (verifierKeys === undefined) {
     throw new CliError(EXIT.usage, "the log's signature cannot be checked without its verifier key", {
       advice: `give the key that you kept, as in --verifier-key @log.vkey; ${lastmile`audit verifier-key`} gets it from a running broker`,
     });
   }
   const before = await readStoredCheckpoints(context, flags);
-  const log = publishedIn(context, directory);
+  const log = logFromDirectory(context, directory);
   await requireLogDirectory(log, directory);
   const report = await verifyLog({ ...log, verifierKeys, witnessPolicy, ...before });
-  return { report, isKeyFromBroker: false, ifMissing: log.ifMissing };
+  return { report, isKeyFromBroker: false, missingFileHint: log.missingFileHint };
 }
 
 /**
@@ -137,7 +138,7 @@ async function readStoredCheckpoints(
   context: CliContext,
   { checkpoint, earlierKey }: Flags,
 ): Promise<Pick<VerifyLogOptions, 'keptCheckpoints' | 'earlierKeys'>> {
-  const earlierKeys = await givenVerifierKeys(context, earlierKey);
+  const earlierKeys = await readVerifierKeys(context, earlierKey);
   const keptCheckpoints = await Promise.all(
     checkpoint.map(async (file) => ({
       name: file,

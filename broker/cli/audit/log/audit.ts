@@ -7,20 +7,25 @@ import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { leafHash } from '../../../audit/tlog/hash.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
 import { parseTlogProof } from '../../../audit/tlog/tlog-proof.ts';
-import { describeWitnessing, type Witnessing } from '../../../audit/tlog/witness/quorum.ts';
+import { describeQuorumResult, type QuorumResult } from '../../../audit/tlog/witness/quorum.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { LoggedEntry__Output } from '../../../proto/gen/lastmile/v1/LoggedEntry.ts';
 import { count } from '../../input/arguments.ts';
-import { readWhole, writeOutput } from '../../input/files.ts';
-import { namedVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
-import { givenTrust, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
+import { readFileBytes, writeOutput } from '../../input/files.ts';
+import { reportedVerifierKeys, verifierKeyOption } from '../../input/verifier-key.ts';
+import { readTrustOptions, type TrustFlags, witnessPolicyOption } from '../../input/witness-policy.ts';
 import { addAuditRotateKey } from '../../keys/audit-rotate-key.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { checkReceipt, checkReceiptWitnesses } from '../../workload/receipt.ts';
-import { auditUse, keptPolicy, requireCovered, useLines } from '../approvals/audit-approvals.ts';
+import {
+  fetchStoredPolicy,
+  formatApprovalCheck,
+  requireValidApproval,
+  verifyEntryApproval,
+} from '../approvals/audit-approvals.ts';
 import { addAuditBundle } from '../bundle/bundle.ts';
 import { addAuditMine } from '../bundle/mine.ts';
 import { addAuditEvidence } from '../evidence.ts';
@@ -35,8 +40,8 @@ import { addAuditTail } from '../query/tail.ts';
 import { addAuditReconcile } from '../reconcile/reconcile.ts';
 import { addAccessReview } from '../review/access-review.ts';
 import { addRelint } from '../review/relint.ts';
+import { withReceipt } from '../storage/external-entry.ts';
 import { addAuditFsck } from '../storage/fsck.ts';
-import { withReceipt } from '../storage/held-entry.ts';
 import { addAuditRestore } from '../storage/restore.ts';
 import { addAuditAccept } from './audit-accept.ts';
 import { addAuditVerifierKey } from './audit-verifier-key.ts';
@@ -98,7 +103,7 @@ interface ProvenEntry {
   readonly entry: Entry;
   readonly receipt: string;
   readonly treeSize: number;
-  readonly witnessing: Witnessing | undefined;
+  readonly witnessing: QuorumResult | undefined;
 }
 
 function parseEntry(logged: LoggedEntry__Output): Entry {
@@ -131,11 +136,11 @@ function addShow(audit: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile audit show 17 --receipt 17.tlog-proof\n')
     .action(async (leafIndex: number, flags: ShowFlags) => {
-      const { verifierKeys: given, witnessPolicy } = await givenTrust(context, flags);
+      const { verifierKeys: given, witnessPolicy } = await readTrustOptions(context, flags);
       const policy =
-        flags.policy === undefined ? undefined : await readWhole(context, flags.policy, MAX_POLICY_BYTES);
-      const shown = await atControl(context, flags, async (client) => {
-        const verifierKeys = given ?? namedVerifierKeys(await client.audit('GetCheckpoint', {}));
+        flags.policy === undefined ? undefined : await readFileBytes(context, flags.policy, MAX_POLICY_BYTES);
+      const shown = await withControlClient(context, flags, async (client) => {
+        const verifierKeys = given ?? reportedVerifierKeys(await client.audit('GetCheckpoint', {}));
         const read = async (leaf: number): Promise<ProvenEntry> => {
           const { entry: logged, receipt } =
             flags.entry !== undefined && leaf === leafIndex
@@ -151,13 +156,13 @@ function addShow(audit: Command, context: CliContext): void {
           };
         };
         const proven = await read(leafIndex);
-        const approval = await auditUse(
+        const approval = await verifyEntryApproval(
           { leafIndex, entry: proven.entry },
           {
             origin: originOf(proven.receipt),
             entry: async (leaf) => ({ leafIndex: leaf, entry: (await read(leaf)).entry }),
             policy: async (hash) =>
-              policy === undefined ? await keptPolicy(client, hash) : givenPolicy(policy, hash),
+              policy === undefined ? await fetchStoredPolicy(client, hash) : givenPolicy(policy, hash),
           },
         );
         return { ...proven, approval };
@@ -165,13 +170,13 @@ function addShow(audit: Command, context: CliContext): void {
       const { entry, receipt, treeSize, approval, witnessing } = shown;
       if (flags.receipt !== undefined) await writeOutput(context, flags.receipt, [Buffer.from(receipt)]);
       const trusted = given === undefined ? ', verified with the key that the broker reports' : '';
-      const cosigned = witnessing === undefined ? '' : `${printable(describeWitnessing(witnessing))}\n`;
-      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : useLines(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
+      const cosigned = witnessing === undefined ? '' : `${printable(describeQuorumResult(witnessing))}\n`;
+      const text = `${printable(JSON.stringify(entry, null, 2), '\n')}\n${approval === undefined ? '' : formatApprovalCheck(approval)}included in the signed checkpoint of ${treeSize} entries${trusted}\n${cosigned}`;
       await write(
         context.stdout,
         flags.json === true ? json({ leafIndex, ...shown, approvals: approval?.votes ?? [] }) : text,
       );
-      if (approval !== undefined) requireCovered(approval);
+      if (approval !== undefined) requireValidApproval(approval);
     });
   withConnection(command, context);
 }
@@ -206,14 +211,14 @@ function addCheckpoint(audit: Command, context: CliContext): void {
     .option('--out <file>', 'output file; default standard output')
     .addHelpText('after', '\nExample:\n  lastmile audit checkpoint --out checkpoint.$(date +%F)\n')
     .action(async (flags: CheckpointFlags) => {
-      const answer = await atControl(context, flags, (client) =>
+      const answer = await withControlClient(context, flags, (client) =>
         client.audit('GetCheckpoint', { fresh: flags.newest !== true, commitHeads: flags.heads === true }),
       );
       const { checkpoint, verifierKey } = answer;
       if (flags.json === true)
         await write(
           context.stdout,
-          json({ checkpoint, verifierKey, verifierKeys: namedVerifierKeys(answer) }),
+          json({ checkpoint, verifierKey, verifierKeys: reportedVerifierKeys(answer) }),
         );
       if (flags.out !== undefined) await writeOutput(context, flags.out, [Buffer.from(checkpoint)]);
       else if (flags.json !== true) await write(context.stdout, printable(checkpoint, '\n'));

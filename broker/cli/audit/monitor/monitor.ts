@@ -12,8 +12,8 @@ import { verifierKeyOption } from '../../input/verifier-key.ts';
 import { witnessPolicyOption } from '../../input/witness-policy.ts';
 import { withConnection } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseGiven } from '../../shared/dropped.ts';
 import { json, printable, write } from '../../shared/output.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { MonitorStore } from './monitor-store.ts';
 import { type LogFlags, monitoredLogs } from './monitored-logs.ts';
 import { type MonitorEvent, watch } from './watch.ts';
@@ -81,7 +81,7 @@ export function addAuditMonitor(audit: Command, context: CliContext): void {
       const others = command.options
         .map((option) => option.attributeName())
         .filter((name) => !own.includes(name));
-      refuseGiven(command, others, 'no log is read');
+      rejectUnusedOptions(command, others, 'no log is read');
       await clear(context, flags, origin);
     });
   withConnection(command, context);

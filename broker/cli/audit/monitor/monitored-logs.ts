@@ -7,12 +7,12 @@ import { parseVerifierKey } from '../../../audit/tlog/note.ts';
 import type { PublishedLog } from '../../../audit/tlog/published.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { publishedBy, publishedIn } from '../../input/log-entries.ts';
-import { givenOrigins, type OriginsFlags } from '../../input/origins.ts';
-import { givenTrust, type TrustFlags } from '../../input/witness-policy.ts';
-import { atControl, type ConnectionFlags } from '../../shared/connection.ts';
+import { logFromBroker, logFromDirectory } from '../../input/log-entries.ts';
+import { type OriginsFlags, readOriginsOption } from '../../input/origins.ts';
+import { readTrustOptions, type TrustFlags } from '../../input/witness-policy.ts';
+import { type ConnectionFlags, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseConnection, refuseGiven } from '../../shared/dropped.ts';
+import { rejectConnectionOptions, rejectUnusedOptions } from '../../shared/unused-options.ts';
 
 export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
   readonly broker: readonly string[];
@@ -32,9 +32,9 @@ export async function monitoredLogs(
   flags: LogFlags,
   command: Command,
 ): Promise<MonitoredLog[]> {
-  const { verifierKeys = [], witnessPolicy } = await givenTrust(context, flags);
-  const list = await givenOrigins(context, flags);
-  if (list !== undefined) refuseGiven(command, ['verifierKey'], 'the list of origins has the keys');
+  const { verifierKeys = [], witnessPolicy } = await readTrustOptions(context, flags);
+  const list = await readOriginsOption(context, flags);
+  if (list !== undefined) rejectUnusedOptions(command, ['verifierKey'], 'the list of origins has the keys');
   const keys = (list?.logs.map(({ verifierKey }) => verifierKey) ?? verifierKeys).map(parseVerifierKey);
   if (keys.length === 0)
     throw new CliError(
@@ -45,8 +45,9 @@ export async function monitoredLogs(
       },
     );
   const origins = [...new Set(keys.map(({ name }) => name))];
-  if (flags.broker.length > 0) refuseGiven(command, ['as', 'control'], '--broker names the profile');
-  else if (flags.directory.length > 0) refuseConnection(command, '--directory does not contact a broker');
+  if (flags.broker.length > 0) rejectUnusedOptions(command, ['as', 'control'], '--broker names the profile');
+  else if (flags.directory.length > 0)
+    rejectConnectionOptions(command, '--directory does not contact a broker');
   const sources = sourcesOf(context, flags, origins);
   const now = new Date().toISOString();
   const needed =
@@ -71,7 +72,7 @@ function sourcesOf(context: CliContext, flags: LogFlags, origins: readonly strin
   const broker =
     (connection: ConnectionFlags): Source =>
     (use) =>
-      atControl(context, connection, (client) => use(publishedBy(client)));
+      withControlClient(context, connection, (client) => use(logFromBroker(client)));
   const add = (given: string, sourceAt: (place: string) => Source): void => {
     const named = origins.find((origin) => given.startsWith(`${origin}=`));
     const origin = named ?? only;
@@ -84,7 +85,7 @@ function sourcesOf(context: CliContext, flags: LogFlags, origins: readonly strin
   };
   for (const given of flags.broker) add(given, (profile) => broker({ ...flags, as: profile }));
   for (const given of flags.directory)
-    add(given, (directory) => (use) => use(publishedIn(context, directory)));
+    add(given, (directory) => (use) => use(logFromDirectory(context, directory)));
   if (sources.size === 0 && only !== undefined) sources.set(only, broker(flags));
   return sources;
 }

@@ -13,8 +13,8 @@ import {
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { seconds } from '../../input/arguments.ts';
 import { readTextFile, writeOutput } from '../../input/files.ts';
-import { moment } from '../../input/moment.ts';
-import { givenVerifierKeys } from '../../input/verifier-key.ts';
+import { timeOrAgo } from '../../input/time.ts';
+import { readVerifierKeys } from '../../input/verifier-key.ts';
 import { jsonOption } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, table, write } from '../../shared/output.ts';
@@ -59,7 +59,7 @@ export function addAuditOrigins(audit: Command, context: CliContext): void {
     )
     .action(async (given: string[], flags: Flags) => {
       try {
-        await signList(context, listedLogs((await givenVerifierKeys(context, given)) ?? [], flags), flags);
+        await signList(context, listedLogs((await readVerifierKeys(context, given)) ?? [], flags), flags);
       } catch (cause) {
         throw cause instanceof TlogError ? new CliError(EXIT.usage, cause.message, { cause }) : cause;
       }
@@ -69,7 +69,7 @@ export function addAuditOrigins(audit: Command, context: CliContext): void {
 function timeOfOrigin(text: string, previous: Times | undefined): Times {
   const at = text.lastIndexOf('=');
   if (at < 1) throw new InvalidArgumentError('Write it as ORIGIN=TIME.');
-  return new Map(previous).set(text.slice(0, at), moment(text.slice(at + 1)));
+  return new Map(previous).set(text.slice(0, at), timeOrAgo(text.slice(at + 1)));
 }
 
 function listedLogs(verifierKeys: readonly string[], { from, until }: Flags): ListedLog[] {

@@ -1,7 +1,7 @@
 /** Runs the monitor's check loop for one log, reporting changes and saving the state. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
-import { type Alarm, isLasting, isSameAlarm, kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
+import { type Alarm, isPersistentAlarm, isSameAlarm, kindsOf } from '../../../audit/tlog/monitor/alarms.ts';
 import type { LogMonitor, MonitorSummary } from '../../../audit/tlog/monitor/log-monitor.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { CliError } from '../../../common/errors/cli-error.ts';
@@ -74,7 +74,7 @@ function reporter({ monitor, save, tell }: WatchOptions): () => Promise<void> {
     // Report before saving, so that a full disk cannot suppress an alarm.
     for (const alarm of raised) await tell({ event: 'alarm', ...alarm });
     for (const alarm of without(reported, alarms))
-      if (!isLasting(alarm)) await tell({ event: 'cleared', ...alarm });
+      if (!isPersistentAlarm(alarm)) await tell({ event: 'cleared', ...alarm });
     const isDue =
       summary.entries !== saved.entries && now - saved.at >= summary.subjects * SAVE_PAUSE_MS_PER_SUBJECT;
     if (isDue || raised.length > 0) {

@@ -7,14 +7,14 @@ import {
   WITH_ALSO,
   WITH_DIRECTORY,
 } from '../../../audit/query/completeness.ts';
-import type { Coverage, Questions } from '../../../audit/query/questions.ts';
-import type { NamedLog } from '../../../audit/query/several.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
+import type { Coverage, LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { ASK_THE_ARCHIVE } from './asked-log.ts';
+import { ARCHIVE_HINT } from './open-log.ts';
 
 /** Returns the gaps in a result from one log. */
 export async function gapsOfLog(
-  log: Questions,
+  log: LogQueries,
   answer: Coverage,
   period: Period,
   include: string = WITH_DIRECTORY,
@@ -43,6 +43,6 @@ export function requireComplete(gaps: readonly Gap[]): void {
   throw new CliError(
     EXIT.incomplete,
     `the result is incomplete: ${[...messages].join('; ')}`,
-    gaps.some(({ cause }) => cause === 'pruned') ? { advice: ASK_THE_ARCHIVE } : {},
+    gaps.some(({ cause }) => cause === 'pruned') ? { advice: ARCHIVE_HINT } : {},
   );
 }

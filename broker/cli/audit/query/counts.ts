@@ -1,7 +1,7 @@
 /** Splits the counts of `audit query` into allowed and denied entries, and formats them. */
 
 import type { Dimension } from '../../../audit/query/dimensions.ts';
-import type { Group } from '../../../audit/query/questions.ts';
+import type { Group } from '../../../audit/query/queries.ts';
 import { csvRecord, json, table } from '../../shared/output.ts';
 import type { Format } from './entry-records.ts';
 

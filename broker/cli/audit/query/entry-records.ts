@@ -2,7 +2,7 @@
 
 import { Option } from 'commander';
 import { FIELDS, type Field, valuesOf } from '../../../audit/query/dimensions.ts';
-import type { LoggedEntry } from '../../../audit/query/questions.ts';
+import type { LoggedEntry } from '../../../audit/query/queries.ts';
 import { csvRecord, json } from '../../shared/output.ts';
 
 export type Format = 'table' | 'jsonl' | 'csv';

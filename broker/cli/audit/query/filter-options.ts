@@ -11,7 +11,7 @@ import {
   isDimension,
 } from '../../../audit/query/dimensions.ts';
 import { conditionsOf, type Filter } from '../../../audit/query/filter.ts';
-import { valueObjection } from '../../../audit/query/values.ts';
+import { checkDimensionValue } from '../../../audit/query/values.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { digestBytes } from './digests.ts';
 
@@ -80,7 +80,7 @@ function claim(text: string, earlier: ReadonlyMap<string, readonly string[]> = n
  * Builds the filter from the command's options.
  * @throws CliError for a value that no entry can have, or for `--claim` without `--issuer`
  */
-export function givenFilter(command: Command): Filter {
+export function filterFromOptions(command: Command): Filter {
   const filter = Object.fromEntries(
     Object.entries(OPTIONS).map(([dimension, [flags]]) => [
       dimension,
@@ -89,7 +89,7 @@ export function givenFilter(command: Command): Filter {
   );
   for (const { dimension, values } of conditionsOf(filter))
     for (const value of values) {
-      const objection = valueObjection(dimension, value);
+      const objection = checkDimensionValue(dimension, value);
       if (objection !== undefined) throw new CliError(EXIT.usage, `\`${value}\`: ${objection}`);
     }
   const { issuer: issuers, claim: claims } = command.opts<{

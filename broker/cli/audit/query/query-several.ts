@@ -3,23 +3,28 @@
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
 import {
+  countAcrossLogs,
+  mergeByTime,
+  type NamedLog,
+  unqueriedOrigins,
+} from '../../../audit/query/multi-log.ts';
+import {
   allPages,
   type Coverage,
   firstEntries,
   type LoggedEntry,
   MAX_LIMIT,
   type Page,
-} from '../../../audit/query/questions.ts';
-import { countEverywhere, inOrderOfTime, leftOut, type NamedLog } from '../../../audit/query/several.ts';
+} from '../../../audit/query/queries.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { csvRecord, json, printable, write } from '../../shared/output.ts';
-import { coverageText, leftOutText } from './asked-log.ts';
 import { gapsOfLogs, requireComplete } from './completeness.ts';
 import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, type Format } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
+import { coverageText, omittedLogsText } from './open-log.ts';
 
-export interface ShownFlags {
+export interface QueryOutputFlags {
   readonly limit: number;
   readonly oldestFirst?: boolean;
   readonly all?: boolean;
@@ -30,11 +35,11 @@ export interface ShownFlags {
 
 type Found = LoggedEntry & { readonly origin: string };
 
-export async function printEntriesOfAll(
+export async function printMergedEntries(
   { stdout, stderr }: CliContext,
   logs: readonly NamedLog[],
   filter: Filter,
-  { format, limit, oldestFirst = false, ...flags }: ShownFlags,
+  { format, limit, oldestFirst = false, ...flags }: QueryOutputFlags,
 ): Promise<void> {
   const last: Page[] = [];
   const sources = logs.map(async function* ({ origin, log }, i): AsyncGenerator<Found> {
@@ -49,7 +54,7 @@ export async function printEntriesOfAll(
   const rows: Found[] = [];
   let shown = 0;
   if (format === 'csv') await write(stdout, `origin,${CSV_HEADER}`);
-  for await (const found of inOrderOfTime(sources, oldestFirst)) {
+  for await (const found of mergeByTime(sources, oldestFirst)) {
     if (rows.length === MAX_LIMIT && flags.json !== true)
       await write(stdout, rowsText(rows.splice(0), format));
     rows.push(found);
@@ -85,13 +90,13 @@ function rowsText(rows: readonly Found[], format: Format): string {
     .join('');
 }
 
-export async function printCountsOfAll(
+export async function printMergedCounts(
   { stdout, stderr }: CliContext,
   logs: readonly NamedLog[],
   filter: Filter,
-  { countBy: by = [], format, ...flags }: ShownFlags,
+  { countBy: by = [], format, ...flags }: QueryOutputFlags,
 ): Promise<void> {
-  const { groups, each } = await countEverywhere(logs, filter, withDecision(by));
+  const { groups, each } = await countAcrossLogs(logs, filter, withDecision(by));
   const rows = rowsOf(groups, by);
   const total = each.reduce((sum, counts) => sum + counts.total, 0);
   const gaps = await gapsOfLogs(logs, each, filter);
@@ -108,7 +113,7 @@ export async function printCountsOfAll(
 /** False for a full page of the newest entries, which no earlier entry could change. */
 export function reachesLogStart(
   shown: number,
-  { limit, all, oldestFirst }: Pick<ShownFlags, 'limit' | 'all' | 'oldestFirst'>,
+  { limit, all, oldestFirst }: Pick<QueryOutputFlags, 'limit' | 'all' | 'oldestFirst'>,
 ): boolean {
   return all === true || oldestFirst === true || shown < limit;
 }
@@ -123,7 +128,7 @@ function coverageJson(logs: readonly NamedLog[], answers: readonly Coverage[]): 
       prunedBefore,
       scoped,
     })),
-    otherOrigins: leftOut(originsOf(logs), answers),
+    otherOrigins: unqueriedOrigins(originsOf(logs), answers),
   };
 }
 
@@ -131,5 +136,5 @@ function coveragesText(logs: readonly NamedLog[], answers: readonly Coverage[]):
   const each = answers.map(({ scoped, prunedBefore }, i) =>
     coverageText({ scoped, prunedBefore }).replace(/^(?=.)/gm, () => `${printable(logs[i]!.origin)}: `),
   );
-  return each.join('') + leftOutText(leftOut(originsOf(logs), answers));
+  return each.join('') + omittedLogsText(unqueriedOrigins(originsOf(logs), answers));
 }

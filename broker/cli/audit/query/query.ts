@@ -9,26 +9,31 @@ import {
   countAll,
   DEFAULT_LIMIT,
   firstEntries,
+  type LogQueries,
   type Page,
-  type Questions,
-} from '../../../audit/query/questions.ts';
+} from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { USED } from '../../../incident/impact/inquiry.ts';
+import { USED } from '../../../incident/impact/log-snapshot.ts';
 import { count, positiveInteger } from '../../input/arguments.ts';
-import { moment, requireRange } from '../../input/moment.ts';
+import { requireRange, timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { refuseGiven } from '../../shared/dropped.ts';
 import { json, write } from '../../shared/output.ts';
-import { askLog, coverageText, withLogOptions } from './asked-log.ts';
+import { rejectUnusedOptions } from '../../shared/unused-options.ts';
 import { gapsOfLog, requireComplete } from './completeness.ts';
 import { countsText, namedRows, rowsOf, withDecision } from './counts.ts';
 import { CSV_HEADER, entryRecords, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
-import { dimensionList, givenFilter, withFilterOptions } from './filter-options.ts';
-import { printCountsOfAll, printEntriesOfAll, reachesLogStart, type ShownFlags } from './query-several.ts';
-import { alsoOption, askLogs, type SeveralFlags } from './several-logs.ts';
+import { dimensionList, filterFromOptions, withFilterOptions } from './filter-options.ts';
+import { coverageText, withLogOptions, withQueryableLog } from './open-log.ts';
+import {
+  printMergedCounts,
+  printMergedEntries,
+  type QueryOutputFlags,
+  reachesLogStart,
+} from './query-several.ts';
+import { alsoOption, type MultiLogFlags, withQueryableLogs } from './several-logs.ts';
 
-interface Flags extends SeveralFlags, ShownFlags {
+interface Flags extends MultiLogFlags, QueryOutputFlags {
   readonly since?: string;
   readonly until?: string;
   readonly before?: number;
@@ -53,8 +58,8 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
     .description(
       'List matching audit entries, newest first, or count them. The total goes to standard error. Exit code 5 if the period starts before the log does.',
     )
-    .option('--since <time>', 'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d', moment)
-    .option('--until <time>', 'end of the period, exclusive; same formats as --since', moment)
+    .option('--since <time>', 'start of the period: RFC 3339, or a time ago such as 15m, 2h or 7d', timeOrAgo)
+    .option('--until <time>', 'end of the period, exclusive; same formats as --since', timeOrAgo)
     .option('--limit <n>', 'maximum number of entries to show', positiveInteger, DEFAULT_LIMIT)
     .addOption(
       new Option('--all', 'show all matching entries, for example to export them with --format').conflicts([
@@ -87,19 +92,22 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
           `--from-leaf ${flags.fromLeaf} must be less than --before ${flags.before}`,
         );
       const { since, until, users } = flags;
-      const filter = { ...givenFilter(command), since, until, ...(users && { allOf: [USED] }) };
+      const filter = { ...filterFromOptions(command), since, until, ...(users && { allOf: [USED] }) };
       const isCount = flags.count === true || flags.countBy !== undefined;
-      if (isCount) refuseGiven(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
+      if (isCount)
+        rejectUnusedOptions(command, ['limit', 'all', 'oldestFirst'], 'counts are always complete');
       if (flags.also.length > 0) {
-        refuseGiven(
+        rejectUnusedOptions(
           command,
           ['before', 'fromLeaf'],
           'leaf indexes differ between logs, so use --since and --until',
         );
-        const print = isCount ? printCountsOfAll : printEntriesOfAll;
-        return await askLogs(context, flags, command, (logs) => print(context, logs, filter, flags));
+        const print = isCount ? printMergedCounts : printMergedEntries;
+        return await withQueryableLogs(context, flags, command, (logs) =>
+          print(context, logs, filter, flags),
+        );
       }
-      await askLog(context, flags, command, (log) =>
+      await withQueryableLog(context, flags, command, (log) =>
         (isCount ? printCounts : printEntries)(context, log, filter, flags),
       );
     });
@@ -108,7 +116,7 @@ export function addAuditQuery(audit: Command, context: CliContext): void {
 
 async function printEntries(
   { stdout, stderr }: CliContext,
-  log: Questions,
+  log: LogQueries,
   filter: Filter,
   flags: Flags,
 ): Promise<void> {
@@ -161,7 +169,7 @@ function entriesText(count: number): string {
 
 async function printCounts(
   { stdout, stderr }: CliContext,
-  log: Questions,
+  log: LogQueries,
   filter: Filter,
   flags: Flags,
 ): Promise<void> {
@@ -185,7 +193,7 @@ async function printCounts(
 }
 
 /** Returns the query's gaps. With `--from-leaf`, only pruning matters, because the query excludes earlier logs. */
-async function gapsOfQuery(log: Questions, answer: Coverage, flags: Flags): Promise<Gap[]> {
+async function gapsOfQuery(log: LogQueries, answer: Coverage, flags: Flags): Promise<Gap[]> {
   const { fromLeaf } = flags;
   if (fromLeaf !== undefined && fromLeaf >= answer.prunedBefore) return [];
   const gaps = await gapsOfLog(log, answer, flags, WITH_ALSO);

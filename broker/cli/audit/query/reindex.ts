@@ -5,7 +5,7 @@ import type { ControlClient } from '../../../client/control-client.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
-import { type LogFlags, withLog, withLogOptions } from './asked-log.ts';
+import { type LogFlags, withLog, withLogOptions } from './open-log.ts';
 
 export function addAuditReindex(audit: Command, context: CliContext): void {
   const command = audit

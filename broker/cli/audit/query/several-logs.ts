@@ -1,18 +1,18 @@
 /** Opens several audit logs for one query, as selected by `--also`. */
 
 import { type Command, Option } from 'commander';
-import type { NamedLog } from '../../../audit/query/several.ts';
+import type { NamedLog } from '../../../audit/query/multi-log.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { publishedIn } from '../../input/log-entries.ts';
-import { alsoAt } from '../../shared/connection.ts';
+import { logFromDirectory } from '../../input/log-entries.ts';
+import { flagsForOtherBroker } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
-import { askLog, type LogFlags } from './asked-log.ts';
+import { type LogFlags, withQueryableLog } from './open-log.ts';
 
 /** The file that marks the log directory of a backup. */
 const BACKUP_MARKER = 'backup';
 
-export interface SeveralFlags extends LogFlags {
+export interface MultiLogFlags extends LogFlags {
   readonly also: readonly string[];
 }
 
@@ -27,11 +27,11 @@ export function alsoOption(): Option {
 
 /**
  * Opens all logs and runs `ask`.
- * @throws CliError if a log is named twice, or for the same reasons as `askLog`
+ * @throws CliError if a log is named twice, or for the same reasons as `withQueryableLog`
  */
-export function askLogs<T>(
+export function withQueryableLogs<T>(
   context: CliContext,
-  flags: SeveralFlags,
+  flags: MultiLogFlags,
   command: Command,
   ask: (logs: readonly NamedLog[]) => Promise<T>,
 ): Promise<T> {
@@ -39,7 +39,7 @@ export function askLogs<T>(
   const all: readonly LogFlags[] = [
     flags,
     ...flags.also.map((name) =>
-      name.includes('/') ? { ...connection, directory: name } : alsoAt(connection, name),
+      name.includes('/') ? { ...connection, directory: name } : flagsForOtherBroker(connection, name),
     ),
   ];
   const open = (logs: readonly NamedLog[]): Promise<T> => {
@@ -47,7 +47,7 @@ export function askLogs<T>(
     if (next === undefined) return ask(logs);
     // Check for ineffective options only on the first log. An option that a later log ignores may be meant for the
     // first.
-    return askLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
+    return withQueryableLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
       const origin =
         next.directory === undefined
           ? (await log.page({}, { before: 0, limit: 1 })).origin
@@ -57,7 +57,7 @@ export function askLogs<T>(
         throw new CliError(EXIT.usage, `the log of ${name} is named twice: its entries would count twice`);
       const isBackup =
         next.directory !== undefined &&
-        (await publishedIn(context, next.directory).read(BACKUP_MARKER)) !== undefined;
+        (await logFromDirectory(context, next.directory).read(BACKUP_MARKER)) !== undefined;
       return open([...logs, { origin: name, log, isBackup }]);
     });
   };
@@ -66,7 +66,7 @@ export function askLogs<T>(
 
 /** Reads the origin, which is the first line of the tree head or checkpoint. */
 async function originIn(context: CliContext, directory: string): Promise<string | undefined> {
-  const { read } = publishedIn(context, directory);
+  const { read } = logFromDirectory(context, directory);
   const head = (await read('treehead')) ?? (await read('checkpoint'));
   return head && Buffer.from(head).toString().split('\n', 1)[0];
 }

@@ -2,19 +2,19 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { type Command, Option } from 'commander';
-import { type Filter, TAIL_LOOKS } from '../../../audit/query/filter.ts';
-import { firstEntries, type LoggedEntry } from '../../../audit/query/questions.ts';
+import { type Filter, TAIL_CALLS_FILTER } from '../../../audit/query/filter.ts';
+import { firstEntries, type LoggedEntry } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { LastmileError } from '../../../client/transport/errors.ts';
 import { count, positiveInteger } from '../../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable, write } from '../../shared/output.ts';
-import { coverageText } from './asked-log.ts';
-import { brokerQuestions, filterMessage, loggedEntry } from './broker-questions.ts';
+import { brokerQueries, filterMessage, loggedEntry } from './broker-queries.ts';
 import { CSV_HEADER, entryRecords, type Format, formatOption } from './entry-records.ts';
 import { entryTable } from './entry-table.ts';
-import { givenFilter, withFilterOptions } from './filter-options.ts';
+import { filterFromOptions, withFilterOptions } from './filter-options.ts';
+import { coverageText } from './open-log.ts';
 
 interface Flags extends ConnectionFlags {
   readonly last: number;
@@ -49,8 +49,8 @@ export function addAuditTail(audit: Command, context: CliContext): void {
     .addOption(formatOption())
     .addHelpText('after', '\nExample:\n  lastmile audit tail --kind key-use --last 5 --limit 1\n')
     .action(async (flags: Flags) => {
-      const filter = givenFilter(command);
-      await atControl(context, flags, (client) => printTail(context, client, filter, flags));
+      const filter = filterFromOptions(command);
+      await withControlClient(context, flags, (client) => printTail(context, client, filter, flags));
     });
   withFilterOptions(withConnection(command, context, 30));
 }
@@ -65,8 +65,8 @@ async function printTail(
   const format = flags.json === true ? 'jsonl' : flags.format;
   const before = last === 0 || fromLeaf !== undefined ? 0 : undefined;
   const earlier = await firstEntries(
-    brokerQuestions(client),
-    { allOf: [filter], not: TAIL_LOOKS },
+    brokerQueries(client),
+    { allOf: [filter], not: TAIL_CALLS_FILTER },
     { limit: last || 1, before },
   );
   const from = fromLeaf ?? earlier.entries.at(-1)?.leafIndex ?? earlier.logSize;

@@ -3,11 +3,16 @@
  */
 
 import type { Command } from 'commander';
-import { AROUND, BETWEEN, FINDINGS, type FindingKind } from '../../../audit/tlog/reconciled/record.ts';
+import {
+  BROKER_BYPASS,
+  FINDINGS,
+  type FindingKind,
+  WORKER_FAULTS,
+} from '../../../audit/tlog/reconciled/record.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { ReconcileResponse__Output } from '../../../proto/gen/lastmile/v1/ReconcileResponse.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, table, write } from '../../shared/output.ts';
 
@@ -24,7 +29,7 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
     )
     .addHelpText('after', '\nExample:\n  lastmile audit reconcile\n')
     .action(async (flags: ConnectionFlags) => {
-      const answer = await atControl(context, flags, (client) => client.audit('Reconcile', {}));
+      const answer = await withControlClient(context, flags, (client) => client.audit('Reconcile', {}));
       await write(context.stdout, flags.json === true ? json(answer) : reportText(answer));
       const [first] = answer.findings;
       if (first !== undefined)
@@ -46,7 +51,7 @@ export function addAuditReconcile(audit: Command, context: CliContext): void {
     .requiredOption('--reason <text>', 'explanation of the findings, recorded in the audit log')
     .addHelpText('after', '\nExample:\n  lastmile audit acknowledge a --reason "key ceremony, CHG-12"\n')
     .action(async (token: string, flags: ConnectionFlags & { readonly reason: string }) => {
-      const answer = await atControl(context, flags, (client) =>
+      const answer = await withControlClient(context, flags, (client) =>
         client.admin('AcknowledgeFindings', { token, reason: flags.reason }),
       );
       const closed = answer.findings.map(({ text }) => `acknowledged: ${text}`);
@@ -83,11 +88,11 @@ function reportText({ tokens, findings, problems }: ReconcileResponse__Output): 
       ? 'FINDINGS'
       : 'no open finding';
   return `${counts}${LEGEND}\n${lines([
-    `${BETWEEN}: ${open(BETWEEN)}`,
+    `${WORKER_FAULTS}: ${open(WORKER_FAULTS)}`,
     ...tokens.map(({ name, source, since, until }) =>
       until === ''
-        ? `${AROUND}: not observable on token ${name}`
-        : `${AROUND}: ${open(AROUND, name)} on token ${name}, by its ${source} from ${since} to ${until}`,
+        ? `${BROKER_BYPASS}: not observable on token ${name}`
+        : `${BROKER_BYPASS}: ${open(BROKER_BYPASS, name)} on token ${name}, by its ${source} from ${since} to ${until}`,
     ),
     ...problems.map((problem) => `warning: ${problem}`),
     ...findings.map(({ text }) => `finding: ${text}`),

@@ -6,14 +6,14 @@ import { reviewAccess, type SeenAccess, type Usage } from '../../../../policy/re
 import { type KeyAbility, Permissions } from '../../../../policy/review/permissions.ts';
 import type { Dimension } from '../../../audit/query/dimensions.ts';
 import type { Filter } from '../../../audit/query/filter.ts';
-import { countAll, type Questions } from '../../../audit/query/questions.ts';
+import { countAll, type LogQueries } from '../../../audit/query/queries.ts';
 import { commandName } from '../../../common/command-hint.ts';
-import { moment } from '../../input/moment.ts';
+import { timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
-import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
 import { requireComplete } from '../query/completeness.ts';
-import { beginningOf } from './pruned-period.ts';
+import { coverageText, type LogFlags, withLogOptions, withQueryableLog } from '../query/open-log.ts';
+import { periodCoverage } from './pruned-period.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
 
 interface Flags extends LogFlags {
@@ -30,11 +30,11 @@ export function addAccessReview(audit: Command, context: CliContext): void {
     .description(
       'Compare the key access that the policy permits with the uses in the audit log, listing unused permissions first. Requires a role that can read the whole log. Exit code 5 if the period starts before the log does.',
     )
-    .option('--since <time>', 'start of the review period: RFC 3339, or a time ago; default 90d', moment)
+    .option('--since <time>', 'start of the review period: RFC 3339, or a time ago; default 90d', timeOrAgo)
     .option('--policy <file>', 'review this policy instead of the active one; required with --directory')
     .addHelpText('after', '\nExample:\n  lastmile audit access-review --since 90d\n')
     .action(async (flags: Flags, asGiven: Command) => {
-      const report = await askLog(context, flags, asGiven, async (log, client) =>
+      const report = await withQueryableLog(context, flags, asGiven, async (log, client) =>
         review(context, flags, log, await client?.audit('GetAccess', {})),
       );
       await write(context.stdout, flags.json === true ? json(report) : reviewText(report));
@@ -43,8 +43,8 @@ export function addAccessReview(audit: Command, context: CliContext): void {
   withLogOptions(command, context);
 }
 
-async function review(context: CliContext, flags: Flags, log: Questions, access: Access | undefined) {
-  const { since = moment('90d') } = flags;
+async function review(context: CliContext, flags: Flags, log: LogQueries, access: Access | undefined) {
+  const { since = timeOrAgo('90d') } = flags;
   const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
   const {
     groups: subjects,
@@ -85,7 +85,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
     policy: hash,
     since,
     ...coverage,
-    ...(await beginningOf(log, { since })),
+    ...(await periodCoverage(log, { since })),
     keysFrom: access === undefined ? 'log' : 'catalog',
     frozenRules: (access?.frozen ?? []).filter(({ kind }) => kind === 'rule').map(({ subject }) => subject),
     ...reviewAccess(permissions, seen, access === undefined ? Date.now() : Date.parse(access.now)),
@@ -103,7 +103,7 @@ async function review(context: CliContext, flags: Flags, log: Questions, access:
  * Infers key abilities for a copy of the log, which has no catalog. Includes every key that was self-tested or used. If
  * entries name a key's algorithms, the key is limited to those.
  */
-async function inferredAbilities(log: Questions): Promise<KeyAbility[]> {
+async function inferredAbilities(log: LogQueries): Promise<KeyAbility[]> {
   const { groups } = await countAll(
     log,
     { kind: ['key-use', 'key-proof'], decision: 'allow', not: { key: '' } },

@@ -3,13 +3,13 @@
 import type { Command } from 'commander';
 import { formatDuration } from '../../../../policy/names/duration.ts';
 import type { SpiffeId } from '../../../../policy/names/spiffe-id.ts';
-import { type Period, reachOf } from '../../../../policy/review/blast-radius.ts';
+import { maxUseOfPermission, type Period } from '../../../../policy/review/blast-radius.ts';
 import { Permissions } from '../../../../policy/review/permissions.ts';
 import { matchesPattern, spiffeIdSegments } from '../../../../policy/rule/pattern.ts';
 import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { seconds } from '../../input/arguments.ts';
-import { atControl, type ConnectionFlags, withConnection } from '../../shared/connection.ts';
+import { type ConnectionFlags, withConnection, withControlClient } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, printable, write } from '../../shared/output.ts';
 import { type Access, reviewedPolicy, section } from './reviewed-policy.ts';
@@ -50,7 +50,7 @@ export function addBlastRadius(policy: Command, context: CliContext): void {
       const { within = 3600 } = flags;
       if (within > MAX_SECONDS) throw new CliError(EXIT.usage, '--within is at most 7d');
       const ids = names.map(workloadId);
-      const access = await atControl(context, flags, (client) => client.audit('GetAccess', {}));
+      const access = await withControlClient(context, flags, (client) => client.audit('GetAccess', {}));
       const { loaded, hash } = await reviewedPolicy(context, flags.policy, access);
       const permissions = new Permissions(loaded, access.abilities);
       const period = { from: Date.parse(access.now), to: Date.parse(access.now) + within * 1000 };
@@ -73,7 +73,7 @@ function radiusOf(id: SpiffeId, permissions: Permissions, access: Access, period
   const rank = (operation: string): number => [...BY_SEVERITY, operation].indexOf(operation);
   const reaches = [...permissions.of(id.id)]
     .map((permission) => {
-      const reach = reachOf(permission, period);
+      const reach = maxUseOfPermission(permission, period);
       const named: Record<string, string> = {
         workload: id.id,
         'trust-domain': id.trustDomain,

@@ -4,9 +4,9 @@ import { X509Certificate } from 'node:crypto';
 import { readdir, stat } from 'node:fs/promises';
 import { join, resolve } from 'node:path';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { signedDigest } from '../../../keyuse/certificates/issuance/relint.ts';
+import { tbsCertificateDigest } from '../../../keyuse/certificates/issuance/relint.ts';
 import { derItems } from '../../input/der-items.ts';
-import { readWhole } from '../../input/files.ts';
+import { readFileBytes } from '../../input/files.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { printable } from '../../shared/output.ts';
 
@@ -23,14 +23,15 @@ export async function certificatesIn(
   const found = new Map<string, Uint8Array>();
   for (const path of paths) {
     for (const file of await filesOf(resolve(context.cwd, path))) {
-      const content = await readWhole(context, file, MAX_FILE_BYTES);
+      const content = await readFileBytes(context, file, MAX_FILE_BYTES);
       const items = derItems(content, file);
       const all =
         items.length === 0
           ? [content]
           : items.filter(({ label }) => label?.endsWith('CERTIFICATE') ?? true).map(({ der }) => der);
       try {
-        for (const { raw } of all.map((one) => new X509Certificate(one))) found.set(signedDigest(raw), raw);
+        for (const { raw } of all.map((one) => new X509Certificate(one)))
+          found.set(tbsCertificateDigest(raw), raw);
       } catch (cause) {
         throw new CliError(EXIT.usage, `${printable(file)} is not a PEM or DER certificate`, { cause });
       }

@@ -1,7 +1,7 @@
 /** Checks whether the audit log covers the period of a review. */
 
 import type { Gap, Period } from '../../../audit/query/completeness.ts';
-import { type Coverage, firstEntries, type Questions } from '../../../audit/query/questions.ts';
+import { type Coverage, firstEntries, type LogQueries } from '../../../audit/query/queries.ts';
 import { gapsOfLog } from '../query/completeness.ts';
 
 interface Beginning extends Pick<Coverage, 'prunedBefore'> {
@@ -15,7 +15,7 @@ interface Beginning extends Pick<Coverage, 'prunedBefore'> {
 }
 
 /** Call it after the review's own queries, because retention may have pruned more meanwhile. */
-export async function beginningOf(log: Questions, period: Period): Promise<Beginning> {
+export async function periodCoverage(log: LogQueries, period: Period): Promise<Beginning> {
   const coverage = await log.page({}, { limit: 1 });
   const { prunedBefore } = coverage;
   const [first] = (await firstEntries(log, {}, { from: prunedBefore, oldestFirst: true, limit: 1 })).entries;

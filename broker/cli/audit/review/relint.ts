@@ -6,19 +6,19 @@
 import { hash as digest } from 'node:crypto';
 import type { Command } from 'commander';
 import { compileLoadedPolicy } from '../../../../policy/decide/compile.ts';
-import { timeless } from '../../../../policy/review/timeless.ts';
-import type { Questions } from '../../../audit/query/questions.ts';
+import { withoutSchedules } from '../../../../policy/review/without-schedules.ts';
+import type { LogQueries } from '../../../audit/query/queries.ts';
 import type { ControlClient } from '../../../client/control-client.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { collect } from '../../input/arguments.ts';
-import { moment, requireRange } from '../../input/moment.ts';
+import { requireRange, timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, write } from '../../shared/output.ts';
-import { askLog, coverageText, type LogFlags, withLogOptions } from '../query/asked-log.ts';
 import { requireComplete } from '../query/completeness.ts';
+import { coverageText, type LogFlags, withLogOptions, withQueryableLog } from '../query/open-log.ts';
 import { installedLinters, type LinterFlags } from './linters.ts';
-import { beginningOf } from './pruned-period.ts';
+import { periodCoverage } from './pruned-period.ts';
 import type { Finding } from './relinting.ts';
 import { reviewedPolicy, section } from './reviewed-policy.ts';
 
@@ -39,9 +39,9 @@ export function addRelint(audit: Command, context: CliContext): void {
     .requiredOption(
       '--since <time>',
       'start of the period: RFC 3339, or a time ago such as 12h or 90d',
-      moment,
+      timeOrAgo,
     )
-    .option('--until <time>', 'end of the period, exclusive; same formats as --since', moment)
+    .option('--until <time>', 'end of the period, exclusive; same formats as --since', timeOrAgo)
     .option(
       '--policy <file>',
       'check against this policy instead of the active one; required with --directory or a scoped role',
@@ -69,7 +69,9 @@ export function addRelint(audit: Command, context: CliContext): void {
           EXIT.usage,
           'zlint needs the certificates, but the log has only their digests: give them with --certificates',
         );
-      const report = await askLog(context, flags, asGiven, (log, client) => run(context, flags, log, client));
+      const report = await withQueryableLog(context, flags, asGiven, (log, client) =>
+        run(context, flags, log, client),
+      );
       await write(context.stdout, flags.json === true ? json(report) : reportText(report));
       if (report.withFindings > 0)
         throw new CliError(
@@ -83,7 +85,7 @@ export function addRelint(audit: Command, context: CliContext): void {
   withLogOptions(command, context);
 }
 
-async function run(context: CliContext, flags: Flags, log: Questions, client: ControlClient | undefined) {
+async function run(context: CliContext, flags: Flags, log: LogQueries, client: ControlClient | undefined) {
   // Import lazily: these modules load the ASN.1 libraries, which would slow the start of other commands.
   const [{ relint }, { certificatesIn }] = await Promise.all([
     import('./relinting.ts'),
@@ -99,7 +101,7 @@ async function run(context: CliContext, flags: Flags, log: Questions, client: Co
     );
   const now = Date.now();
   const period = { since: flags.since, until: flags.until };
-  const policy = compileLoadedPolicy(timeless(loaded, now), hash);
+  const policy = compileLoadedPolicy(withoutSchedules(loaded, now), hash);
   const files = await certificatesIn(context, flags.certificates);
   const { findings, unchecked, ...counts } = await relint(log, period, { policy, linters, files, now });
   const summary = {
@@ -107,7 +109,7 @@ async function run(context: CliContext, flags: Flags, log: Questions, client: Co
     policy: hash,
     linters: linters.map(({ about }) => about),
     ...counts,
-    ...(await beginningOf(log, period)),
+    ...(await periodCoverage(log, period)),
     notChecked: new Set(unchecked.flatMap(({ entries }) => entries)).size,
     findingsSha256: digest('sha256', JSON.stringify(findings)),
   };

@@ -6,10 +6,10 @@ import { availableParallelism } from 'node:os';
 import type { PolicySet } from '../../../../policy/decision.ts';
 import { TYPED_OPERATIONS } from '../../../../policy/operations.ts';
 import { readRecordedEntry } from '../../../../policy/replay/recorded-entry.ts';
-import { whyDenied } from '../../../../policy/replay/replay-player.ts';
+import { explainDenial } from '../../../../policy/replay/replay-player.ts';
 import type { Entry } from '../../../audit/entry/entry-format.ts';
-import { allPages, type Coverage, type Questions } from '../../../audit/query/questions.ts';
-import { profileGaps } from '../../../keyuse/certificates/issuance/relint.ts';
+import { allPages, type Coverage, type LogQueries } from '../../../audit/query/queries.ts';
+import { profileViolations } from '../../../keyuse/certificates/issuance/relint.ts';
 import type { Linter } from './linters.ts';
 
 /** A group of signatures with the same workload, key, operation and problem. */
@@ -56,7 +56,7 @@ const NO_FILE = 'the certificate is not among the files';
  * @throws CliError if a linter produces no usable result
  */
 export async function relint(
-  log: Questions,
+  log: LogQueries,
   period: { readonly since: string; readonly until?: string | undefined },
   standards: Standards,
 ): Promise<Relinted> {
@@ -126,7 +126,7 @@ function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
     const mightHold =
       typed === undefined &&
       policy.usableOperations(question.spiffeId, question.key).includes(question.operation);
-    remarks.push({ by: 'rules', what: mightHold ? UNRECORDED : whyDenied(policy.explain(question)) });
+    remarks.push({ by: 'rules', what: mightHold ? UNRECORDED : explainDenial(policy.explain(question)) });
   } else if (!isAsked && alternatives?.every(({ quorum }) => quorum !== undefined)) {
     remarks.push({ by: 'rules', what: 'it would need approvals, and had none' });
   }
@@ -134,7 +134,7 @@ function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
   const gaps =
     typed === undefined
       ? [UNRECORDED]
-      : profileGaps(policy.certificateProfile(String(typed.facts['profile'])), typed.facts);
+      : profileViolations(policy.certificateProfile(String(typed.facts['profile'])), typed.facts);
   return [...remarks, ...[...new Set(gaps)].map((what) => ({ by: 'profile', what }))];
 }
 

@@ -3,7 +3,7 @@
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { GetAccessResponse__Output } from '../../../proto/gen/lastmile/v1/GetAccessResponse.ts';
-import { readWhole } from '../../input/files.ts';
+import { readFileBytes } from '../../input/files.ts';
 import { loadedPolicy } from '../../input/policy-file.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { table } from '../../shared/output.ts';
@@ -21,7 +21,7 @@ export async function reviewedPolicy(
 ): Promise<ReturnType<typeof loadedPolicy>> {
   const administrators = access?.administrators;
   if (file !== undefined)
-    return loadedPolicy(await readWhole(context, file, MAX_POLICY_BYTES), { file, administrators });
+    return loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file, administrators });
   if (access === undefined)
     throw new CliError(EXIT.usage, 'a copy of the log does not include the policy: give it with --policy');
   return loadedPolicy(access.policy, { file: 'the active policy', administrators, isInForce: true });

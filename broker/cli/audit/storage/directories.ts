@@ -23,7 +23,7 @@ export interface DirectoryFlags {
  * @param access `write` locks the directory, so that no broker can run on it meanwhile
  * @throws CliError
  */
-export async function inDirectories<T>(
+export async function withLogDirectory<T>(
   context: CliContext,
   flags: DirectoryFlags,
   access: 'read' | 'write',

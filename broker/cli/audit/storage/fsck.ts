@@ -6,7 +6,7 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { fields, json, printable, write } from '../../shared/output.ts';
-import { type DirectoryFlags, inDirectories } from './directories.ts';
+import { type DirectoryFlags, withLogDirectory } from './directories.ts';
 
 const RESULTS = {
   sound: 'clean; no signature was checked',
@@ -35,8 +35,8 @@ export function addAuditFsck(audit: Command, context: CliContext): void {
     .action(async (flags: DirectoryFlags & { readonly repair?: boolean }) => {
       const report =
         flags.repair === true
-          ? await inDirectories(context, flags, 'write', fsckAndRepair)
-          : await inDirectories(context, flags, 'read', fsck);
+          ? await withLogDirectory(context, flags, 'write', fsckAndRepair)
+          : await withLogDirectory(context, flags, 'read', fsck);
       await write(context.stdout, flags.json === true ? json(report) : reportText(report, flags));
       if (report.verdict === 'sound') return;
       const advice = report.isRepairable

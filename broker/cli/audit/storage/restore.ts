@@ -3,10 +3,10 @@
 import type { Command } from 'commander';
 import { restoreArchived } from '../../../audit/retention/restore.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
-import { moment } from '../../input/moment.ts';
+import { timeOrAgo } from '../../input/time.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { json, write } from '../../shared/output.ts';
-import { type DirectoryFlags, inDirectories } from './directories.ts';
+import { type DirectoryFlags, withLogDirectory } from './directories.ts';
 
 export function addAuditRestore(audit: Command, context: CliContext): void {
   audit
@@ -17,14 +17,18 @@ export function addAuditRestore(audit: Command, context: CliContext): void {
     )
     .requiredOption('--directory <dir>', 'a copy of the log')
     .requiredOption('--archive <dir>', "the log's archive")
-    .option('--since <time>', 'restore only back to this time: RFC 3339, or a time ago such as 400d', moment)
+    .option(
+      '--since <time>',
+      'restore only back to this time: RFC 3339, or a time ago such as 400d',
+      timeOrAgo,
+    )
     .option('--json', 'print JSON')
     .addHelpText(
       'after',
       '\nExample:\n  lastmile audit restore --directory copy/ --archive /mnt/archive --since 2026-01-01T00:00:00Z\n',
     )
     .action(async (flags: DirectoryFlags & { readonly since?: string }) => {
-      const restored = await inDirectories(context, flags, 'write', (storage, archive) =>
+      const restored = await withLogDirectory(context, flags, 'write', (storage, archive) =>
         restoreArchived(storage, archive!, flags.since),
       );
       const { entries, prunedBefore, isComplete } = restored;

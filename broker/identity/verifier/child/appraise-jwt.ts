@@ -8,7 +8,12 @@ import { Failure } from '../../../common/errors/failure.ts';
 import { type CompactJwt, checkHeader, invalid, readJwt } from '../../jwt/compact-jwt.ts';
 import { checkActors, checkHolder, checkTimes } from '../../jwt/registered-claims.ts';
 import { mapClaims } from '../../oidc/mapped-claims.ts';
-import { type Answer, type Authority, MAX_JWT_SVID_LIFETIME_MS, type Question } from '../protocol.ts';
+import {
+  type Authority,
+  MAX_JWT_SVID_LIFETIME_MS,
+  type VerifierRequest,
+  type VerifierResponse,
+} from '../protocol.ts';
 
 /**
  * A JWT without `kid` is tried against every key that matches its `alg`. This limits the work that an unauthenticated
@@ -17,7 +22,10 @@ import { type Answer, type Authority, MAX_JWT_SVID_LIFETIME_MS, type Question } 
 const MAX_KEYS_TRIED = 8;
 
 /** Returns validation failures as responses. Rejects only on an internal error. */
-export async function appraiseJwt(question: Question, authorities: readonly Authority[]): Promise<Answer> {
+export async function appraiseJwt(
+  question: VerifierRequest,
+  authorities: readonly Authority[],
+): Promise<VerifierResponse> {
   try {
     return await appraise(question, authorities);
   } catch (error) {
@@ -26,7 +34,10 @@ export async function appraiseJwt(question: Question, authorities: readonly Auth
   }
 }
 
-async function appraise(question: Question, authorities: readonly Authority[]): Promise<Answer> {
+async function appraise(
+  question: VerifierRequest,
+  authorities: readonly Authority[],
+): Promise<VerifierResponse> {
   const { kind, role, now } = question;
   const jwt = readJwt(question.content, kind);
   const { claims } = jwt;

@@ -9,7 +9,7 @@ import {
   dropPrivileges,
   readChildArguments,
 } from '../../../../hsm-adapters/processes/child-side.ts';
-import { type Answer, type Authority, type Question, VerifierFrame } from '../protocol.ts';
+import { type Authority, VerifierFrame, type VerifierRequest, type VerifierResponse } from '../protocol.ts';
 import { appraiseJwt } from './appraise-jwt.ts';
 
 const { user } = readChildArguments();
@@ -19,7 +19,7 @@ const channel = connectToParent({
   frame(type, id, payload) {
     if (type === VerifierFrame.Forget) authorities = [];
     else if (type === VerifierFrame.Trust) authorities.push(JSON.parse(payload.toString()) as Authority);
-    else if (type === VerifierFrame.Ask) void answer(id, JSON.parse(payload.toString()) as Question);
+    else if (type === VerifierFrame.Ask) void answer(id, JSON.parse(payload.toString()) as VerifierRequest);
     else throw new Error(`unexpected frame of type ${type}`);
   },
   closed() {
@@ -30,8 +30,8 @@ dropPrivileges(user);
 dropPermissions(['fs.read']);
 channel.send(VerifierFrame.Ready, 0);
 
-async function answer(id: number, question: Question): Promise<void> {
-  const found = await appraiseJwt(question, authorities).catch((error: Error): Answer => {
+async function answer(id: number, question: VerifierRequest): Promise<void> {
+  const found = await appraiseJwt(question, authorities).catch((error: Error): VerifierResponse => {
     // One JWT must not crash the verifier for all others. Omit the error message, which may quote a bearer token.
     process.stderr.write(
       `an appraisal failed with ${error.name} ${/^ +(at .*)/m.exec(error.stack ?? '')?.[1]}\n`,

@@ -10,8 +10,8 @@ import type { JsonObject } from '../../jwt/strict-json.ts';
 import type { Issuer } from '../../oidc/issuer.ts';
 import type { JwksCache } from '../../oidc/jwks-cache.ts';
 import type { Appraisal, AppraisalRequest, Appraiser } from '../appraiser.ts';
-import type { Authority, Question } from '../protocol.ts';
-import { toAppraisal } from './answers.ts';
+import type { Authority, VerifierRequest } from '../protocol.ts';
+import { toAppraisal } from './responses.ts';
 import type { VerifierProcess } from './verifier-process.ts';
 
 interface TrustedSources {
@@ -77,7 +77,7 @@ export class JwtAppraiser implements Appraiser {
     return await this.#ask({ kind, content: text, role, actor, jkt, certificateSha256, now }, true);
   }
 
-  async #ask(question: Question, mayRetry: boolean): Promise<Appraisal> {
+  async #ask(question: VerifierRequest, mayRetry: boolean): Promise<Appraisal> {
     const trusted = this.#trusted;
     if ((question.kind === 'oidc' ? trusted.issuers : trusted.bundles).length === 0)
       throw new Failure(

@@ -10,8 +10,8 @@ import {
 import { entryUrl, verifierFlags } from '../../../../hsm-adapters/processes/isolation.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import { type Answer, type Authority, type Question, VerifierFrame } from '../protocol.ts';
-import { readAnswer } from './answers.ts';
+import { type Authority, VerifierFrame, type VerifierRequest, type VerifierResponse } from '../protocol.ts';
+import { parseVerifierResponse } from './responses.ts';
 
 interface VerifierOptions {
   /** Undefined if the child runs as the broker's user. */
@@ -29,7 +29,10 @@ const TIMEOUT_MS = 15_000;
 export class VerifierProcess {
   readonly #child: SupervisedChild;
   readonly #timers: Timers;
-  readonly #waiting = new Map<number, PromiseWithResolvers<Answer> & { readonly question: Question }>();
+  readonly #waiting = new Map<
+    number,
+    PromiseWithResolvers<VerifierResponse> & { readonly question: VerifierRequest }
+  >();
   #authorities: readonly Authority[] = [];
   #lastId = 0;
   #isReady = false;
@@ -76,11 +79,11 @@ export class VerifierProcess {
   }
 
   /** @throws Failure BUSY, EVIDENCE_UNVERIFIABLE */
-  async ask(question: Question): Promise<Answer> {
+  async ask(question: VerifierRequest): Promise<VerifierResponse> {
     if (this.#waiting.size >= MAX_WAITING)
       throw new Failure('BUSY', 'too many requests are waiting for the verifier');
     const id = ++this.#lastId >>> 0;
-    const waiting = { ...Promise.withResolvers<Answer>(), question };
+    const waiting = { ...Promise.withResolvers<VerifierResponse>(), question };
     this.#send(VerifierFrame.Ask, id, question);
     this.#waiting.set(id, waiting);
     const cancel = this.#timers.after(TIMEOUT_MS, () => {
@@ -101,7 +104,7 @@ export class VerifierProcess {
     const waiting = this.#waiting.get(id);
     if (type !== VerifierFrame.Answer || waiting === undefined)
       throw new Error('sent an unsolicited response');
-    waiting.resolve(readAnswer(payload));
+    waiting.resolve(parseVerifierResponse(payload));
     this.#waiting.delete(id);
   }
 

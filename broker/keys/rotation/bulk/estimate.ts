@@ -9,13 +9,13 @@ const ENTRIES = 400;
 /**
  * Returns the milliseconds to generate, replicate and self-test a similar version, or undefined if none was measured.
  */
-export type MakingTime = (like: KeyVersion) => number | undefined;
+export type KeyGenerationTime = (like: KeyVersion) => number | undefined;
 
 /** Measures the mean time between the start and end entries of recent key generations, by key type and token count. */
-export async function makingTimes(
+export async function measureKeyGeneration(
   { reader, catalog }: Pick<PlanSources, 'reader' | 'catalog'>,
   signal: AbortSignal,
-): Promise<MakingTime> {
+): Promise<KeyGenerationTime> {
   const measured = new Map<string, { sum: number; count: number }>();
   for (const operation of ['Admin.PrepareKeyVersion', 'Admin.CreateKey']) {
     const { entries } = await reader.queryPage(
@@ -58,7 +58,7 @@ function kindOf({ spec, madeWith }: KeyVersion): string {
  * @param underWay the activation times of versions that already exist
  * @param atMost maximum keys in their overlap at once; 0 for no limit
  */
-export function endOf(
+export function estimateCompletion(
   queued: readonly { readonly makingMs: number; readonly overlapMs: number }[],
   underWay: readonly number[],
   atMost: number,

@@ -9,16 +9,16 @@ import { givesWay, type RotationRow } from '../../../state/tables/rotation-rows.
 import type { KeyVersion } from '../../key-catalog.ts';
 import { replicasOf } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
-import { LOOKBACK_MS } from '../awareness.ts';
-import { type Made, madeWith } from '../made-with.ts';
-import { planOf, type RotationRequest } from '../plan.ts';
+import { LOOKBACK_MS } from '../consumer-wait.ts';
+import { planRotation, type RotationRequest } from '../plan-rotation.ts';
+import { outputOfVersion, type VersionOutput } from '../version-output.ts';
 import { affectedToken, type Selection } from './selectors.ts';
-import { obstacleTo, type PlanSources } from './sources.ts';
+import { type PlanSources, rotationBlocker } from './sources.ts';
 
 /** In start order. `left-out` keys are never started. */
 const OUTLOOKS = ['by-itself', 'waits', 'needs-person', 'left-out'] as const;
 
-export interface Foreseen {
+export interface KeyForecast {
   /** The affected version. */
   readonly version: KeyVersion;
   readonly outlook: (typeof OUTLOOKS)[number];
@@ -28,7 +28,7 @@ export interface Foreseen {
   readonly rotation?: RotationRow | undefined;
 }
 
-export interface Question {
+export interface ForecastQuery {
   readonly selection: Selection;
   /** Include keys for which it is unknown whether they are affected. */
   readonly withUnknown: boolean;
@@ -51,10 +51,10 @@ interface ForecastSources extends PlanSources {
  * least waiting, then by risk: most missing replicas, most used, oldest.
  */
 export async function forecast(
-  question: Question,
+  question: ForecastQuery,
   known: ForecastSources,
   signal: AbortSignal,
-): Promise<readonly Foreseen[]> {
+): Promise<readonly KeyForecast[]> {
   const { catalog, reader, keys, earlier } = known;
   const same = earlier.filter(
     ({ selectors }) => selectors.join('\n') === question.selection.texts.join('\n'),
@@ -62,7 +62,7 @@ export async function forecast(
   const planned = new Map(
     same.flatMap(({ id, keys: its }) => its.map(({ key, version }) => [key, { id, version }] as const)),
   );
-  const ranked: { readonly one: Foreseen; readonly rank: readonly number[] }[] = [];
+  const ranked: { readonly one: KeyForecast; readonly rank: readonly number[] }[] = [];
   for (const key of catalog.names()) {
     if (!question.selection.isNamed(key)) continue;
     signal.throwIfAborted();
@@ -81,7 +81,7 @@ export async function forecast(
         rank: [
           OUTLOOKS.indexOf(outlook),
           live - version.madeWith,
-          -madeWith(version, uses).count,
+          -outputOfVersion(version, uses).count,
           Date.parse(version.createdAt),
         ],
       });
@@ -99,9 +99,9 @@ function* forecastKey(
   key: string,
   uses: readonly VersionUse[],
   planned: { readonly id: string; readonly version: number } | undefined,
-  question: Question,
+  question: ForecastQuery,
   known: ForecastSources,
-): Generator<Foreseen> {
+): Generator<KeyForecast> {
   const { catalog, history } = known;
   const { selection } = question;
   const isAffected = (version: KeyVersion): boolean | undefined => {
@@ -143,24 +143,24 @@ function* forecastKey(
     if (answer === false) continue;
     const why = exclusionReason(version, answer === true);
     yield why === undefined
-      ? outlookOf(version, madeWith(version, uses), question, known)
+      ? outlookOf(version, outputOfVersion(version, uses), question, known)
       : { version, outlook: 'left-out', why };
   }
 }
 
 function outlookOf(
   version: KeyVersion,
-  { pinnedAt }: Made,
-  { requestFor, selection }: Question,
+  { pinnedAt }: VersionOutput,
+  { requestFor, selection }: ForecastQuery,
   known: ForecastSources,
-): Foreseen {
+): KeyForecast {
   const { name: key } = version;
   const now = known.clock.now();
   let request: ReturnType<typeof requestFor>;
   let rotation: RotationRow;
   try {
     request = requestFor(key);
-    rotation = planOf(request, now, known, known.rotations().of(key));
+    rotation = planRotation(request, now, known, known.rotations().of(key));
   } catch (error) {
     if (!(error instanceof Failure)) throw error;
     return { version, outlook: 'left-out', why: error.message };
@@ -175,7 +175,7 @@ function outlookOf(
       `a workload names this version and has to be given the next: ${lastmile`keys consumers KEY`}`,
   ].filter(Boolean);
   const waits = [
-    obstacleTo(rotation, affectedToken(selection.texts), known.history, known),
+    rotationBlocker(rotation, affectedToken(selection.texts), known.history, known),
     rotation.waitMs !== undefined && who !== '' && `${who} to see the next version`,
   ].filter(Boolean);
   const outlook = people.length > 0 ? 'needs-person' : waits.length > 0 ? 'waits' : 'by-itself';

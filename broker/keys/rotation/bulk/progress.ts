@@ -6,10 +6,10 @@
 import { lastmile } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
-import type { Rotation } from '../step.ts';
-import { endOf, type MakingTime } from './estimate.ts';
+import type { Rotation } from '../rotation-state.ts';
+import { estimateCompletion, type KeyGenerationTime } from './estimate.ts';
 import { affectedToken } from './selectors.ts';
-import { flawOf, type PlanSources } from './sources.ts';
+import { type PlanSources, unsuitableReason } from './sources.ts';
 
 interface KeyProgress extends PlanKey {
   /** `not-replaced` means that the rotation was rolled back or cancelled, or that the new version is unsuitable too. */
@@ -31,7 +31,7 @@ export interface Progress extends PlanTerms {
 export function progressOf(
   plan: PlanRow,
   obstacles: ReadonlyMap<string, string>,
-  makingTime: MakingTime,
+  makingTime: KeyGenerationTime,
   history: FirmwareHistory | undefined,
   { catalog, rotations, clock }: PlanSources,
 ): Progress {
@@ -48,7 +48,7 @@ export function progressOf(
         };
       // The successor of a compromised or lost version is created immediately on any available token, so it may be
       // affected too.
-      const flaw = flawOf(inUse, plan.algorithm, isAffected, history);
+      const flaw = unsuitableReason(inUse, plan.algorithm, isAffected, history);
       if (flaw === undefined) return { ...one, state: 'replaced', why: '' };
       return {
         ...one,
@@ -69,7 +69,12 @@ export function progressOf(
     .filter(({ version }) => version === 0)
     .map(({ key, overlapMs }) => ({ overlapMs, makingMs: makingTime(catalog.versions(key).at(-1)!) ?? 0 }));
   const made = open.flatMap(({ version, dueAt }) => (version === 0 ? [] : dueAt));
-  return { ...plan, keys, open: open.length, endsAt: endOf(toMake, made, plan.atMost, clock.now()) };
+  return {
+    ...plan,
+    keys,
+    open: open.length,
+    endsAt: estimateCompletion(toMake, made, plan.atMost, clock.now()),
+  };
 }
 
 /** True if the plan can no longer meet its deadline. */

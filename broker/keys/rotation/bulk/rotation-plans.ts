@@ -19,11 +19,11 @@ import {
 } from '../../../state/tables/plan-rows.ts';
 import type { RotationRow } from '../../../state/tables/rotation-rows.ts';
 import { FirmwareHistory } from '../../tokens/firmware-history.ts';
-import { type MakingTime, makingTimes } from './estimate.ts';
-import { type Foreseen, forecast, type Question } from './forecast.ts';
+import { type KeyGenerationTime, measureKeyGeneration } from './estimate.ts';
+import { type ForecastQuery, forecast, type KeyForecast } from './forecast.ts';
 import { isLate, type Progress, progressOf, warningsOf } from './progress.ts';
 import { affectedToken } from './selectors.ts';
-import { obstacleTo, type PlanSources } from './sources.ts';
+import { type PlanSources, rotationBlocker } from './sources.ts';
 
 export interface RotationPlansOptions extends PlanSources {
   readonly store: PlanStore;
@@ -50,7 +50,7 @@ export class RotationPlans {
   readonly #unstoredPauses = new Set<string>();
   readonly #late = new Set<string>();
   #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
-  #measured: { readonly at: number; readonly value: MakingTime } = { at: 0, value: () => undefined };
+  #measured: { readonly at: number; readonly value: KeyGenerationTime } = { at: 0, value: () => undefined };
   /** Why no key can be started. Empty if there is no problem. */
   #problem = '';
   readonly #work = new SerialWork();
@@ -97,9 +97,9 @@ export class RotationPlans {
 
   /** @throws AuditError if the log cannot be read; the abort reason of `signal` */
   async forecast(
-    question: Question,
+    question: ForecastQuery,
     signal: AbortSignal,
-  ): Promise<{ readonly keys: readonly Foreseen[]; readonly makingTime: MakingTime }> {
+  ): Promise<{ readonly keys: readonly KeyForecast[]; readonly makingTime: KeyGenerationTime }> {
     const known = {
       ...this.#options,
       history: await this.readHistory(signal),
@@ -209,7 +209,7 @@ export class RotationPlans {
   }
 
   #changeRotations<T>(keys: readonly PlanKey[], change: () => Promise<T>): Promise<T> {
-    return this.#options.rotations().changedInStore(
+    return this.#options.rotations().withStepsSuspended(
       keys.map(({ key }) => key),
       () => change().finally(() => this.#reload()),
     );
@@ -266,7 +266,7 @@ export class RotationPlans {
         (next !== undefined && !this.#obstacles.has(key))
       )
         continue;
-      const obstacle = obstacleTo(rotation, isAffected, history, this.#options);
+      const obstacle = rotationBlocker(rotation, isAffected, history, this.#options);
       if (obstacle === undefined) {
         this.#obstacles.delete(key);
         next ??= key;
@@ -289,8 +289,11 @@ export class RotationPlans {
     return this.#history.value;
   }
 
-  async #measure(signal: AbortSignal): Promise<MakingTime> {
-    this.#measured = { at: this.#options.clock.now(), value: await makingTimes(this.#options, signal) };
+  async #measure(signal: AbortSignal): Promise<KeyGenerationTime> {
+    this.#measured = {
+      at: this.#options.clock.now(),
+      value: await measureKeyGeneration(this.#options, signal),
+    };
     return this.#measured.value;
   }
 }

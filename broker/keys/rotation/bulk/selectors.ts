@@ -1,7 +1,7 @@
 /** Parses and evaluates the selectors that choose a bulk rotation's key versions. */
 
-import { ALGORITHMS, currentName } from '../../../../hsm-adapters/algorithms.ts';
-import { firmwareIs, isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
+import { ALGORITHMS, canonicalAlgorithmName } from '../../../../hsm-adapters/algorithms.ts';
+import { isFirmwareCondition, matchesFirmware } from '../../../../hsm-adapters/firmware.ts';
 import { parseDuration } from '../../../../policy/names/duration.ts';
 import { parseInstant } from '../../../../policy/names/instant.ts';
 import {
@@ -92,7 +92,7 @@ function conditionOf(text: string, now: number, serials: Serials): Condition {
   if (before !== undefined && before > now)
     throw refused(text, 'is in the future: the next versions would be selected too');
   if (name === 'algorithm=') {
-    const algorithm = ALGORITHMS.find((one) => one === currentName(value));
+    const algorithm = ALGORITHMS.find((one) => one === canonicalAlgorithmName(value));
     if (algorithm === undefined) throw refused(text, `names none of ${ALGORITHMS.join(', ')}`);
     return { holds: ({ version }) => version.algorithms.includes(algorithm) };
   }
@@ -117,7 +117,7 @@ function conditionOf(text: string, now: number, serials: Serials): Condition {
 
 function tokenTest(text: string): ((facts: TokenFacts) => Answer) | undefined {
   const [, condition = ''] = /^firmware(.+)$/.exec(text) ?? [];
-  if (isFirmwareCondition(condition)) return ({ firmware }) => firmwareIs(firmware, condition);
+  if (isFirmwareCondition(condition)) return ({ firmware }) => matchesFirmware(firmware, condition);
   const [, digest] = /^module=sha256:([0-9a-f]{64})$/i.exec(text) ?? [];
   if (digest !== undefined)
     return ({ module }) => (module === '' ? undefined : module === digest.toLowerCase());

@@ -2,7 +2,7 @@
  * Defines the inputs of bulk rotation plans and checks what blocks a key. Plans change keys only through `Rotations`.
  */
 
-import type { KeyTerms } from '../../../../policy/decision.ts';
+import type { KeyPolicy } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -13,17 +13,17 @@ import type { KeyAdministration } from '../../key-administration.ts';
 import type { KeyCatalog, KeyVersion } from '../../key-catalog.ts';
 import type { TokenKeys } from '../../token-keys.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
-import type { Rotations } from '../rotations.ts';
+import type { Rotations } from '../key-rotation.ts';
 import type { affectedToken } from './selectors.ts';
 
 export interface PlanSources {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
   readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report'>;
   readonly administration: Pick<KeyAdministration, 'checkNext'>;
-  readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'changedInStore'>;
+  readonly rotations: () => Pick<Rotations, 'of' | 'list' | 'release' | 'withStepsSuspended'>;
   readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
   readonly freezes: Pick<Freezes, 'isFrozen'>;
-  readonly terms: (key: string) => KeyTerms | undefined;
+  readonly terms: (key: string) => KeyPolicy | undefined;
   /** True if a certificate profile issues with this version. */
   readonly isIssuer: (version: KeyVersion) => boolean;
   readonly reader: Pick<LogReader, 'queryPage' | 'versionUses'>;
@@ -31,7 +31,7 @@ export interface PlanSources {
 }
 
 /** Returns why a version is unsuitable as the plan's replacement, or undefined. An empty `algorithm` accepts any. */
-export function flawOf(
+export function unsuitableReason(
   version: KeyVersion,
   algorithm: string,
   isAffected: ReturnType<typeof affectedToken>,
@@ -44,7 +44,7 @@ export function flawOf(
 }
 
 /** Returns why the next version cannot be created now, or would be affected too. Undefined if nothing blocks it. */
-export function obstacleTo(
+export function rotationBlocker(
   { key, algorithm }: Pick<RotationRow, 'key' | 'algorithm'>,
   isAffected: ReturnType<typeof affectedToken>,
   history: FirmwareHistory,
@@ -59,7 +59,7 @@ export function obstacleTo(
     return `an operator: it was taken out of use; ${lastmile`keys rotation roll-back KEY --reason '…'`} takes it out of the plan`;
   const next = versions.at(-1);
   if (next?.state === 'pre-activation') {
-    const flaw = flawOf(next, algorithm, isAffected, history);
+    const flaw = unsuitableReason(next, algorithm, isAffected, history);
     return (
       flaw &&
       `an operator: its next version already exists and is ${flaw}: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`

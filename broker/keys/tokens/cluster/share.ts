@@ -1,20 +1,20 @@
 /** Connects a broker's tokens to the cluster's shared token state. */
 
-import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import type { StateStore } from '../../../state/sqlite/database.ts';
-import type { PinsInForce } from '../workers/pins-in-force.ts';
+import type { ActivePins } from '../workers/active-pins.ts';
 import type { TokenWorkers } from '../workers/token-workers.ts';
-import { LoginTurns } from './login-turns.ts';
-import { PinPlans } from './pin-plans.ts';
-import { SerialView } from './serial-view.ts';
+import { PinPlans } from './pin-change-plans.ts';
+import { PinRetryLock } from './pin-retry-lock.ts';
+import { SharedTokenState } from './shared-token-state.ts';
 import { SharedTokens } from './shared-tokens.ts';
 
 /** The cluster state that the local login ledger consults. */
 export interface SharedLogins {
-  readonly view: SerialView;
-  readonly turns: LoginTurns;
+  readonly view: SharedTokenState;
+  readonly turns: PinRetryLock;
 }
 
 interface ShareOptions {
@@ -24,14 +24,14 @@ interface ShareOptions {
   /** Returns the audited wrapper of `ledger` for a token. */
   readonly ledgerOf: (name: string) => LoginLedger;
   readonly workers: TokenWorkers;
-  readonly pins: PinsInForce;
+  readonly pins: ActivePins;
   readonly log: Log;
 }
 
 /** Call before any worker can request a login from this broker's ledger. */
 export function shareTokens({ store, cluster, ledger, ledgerOf, workers, pins, log }: ShareOptions): void {
-  const view = new SerialView(store, cluster);
-  const turns = new LoginTurns(view);
+  const view = new SharedTokenState(store, cluster);
+  const turns = new PinRetryLock(view);
   const changes = workers.pins;
   const plans = new PinPlans({
     view,

@@ -306,7 +306,7 @@ describe('a change of the PIN', () => {
 
   test('is ended by the others when its broker has died before anything happened', async () => {
     await startAll(NEXT);
-    await a.tokens.closeJournal();
+    await a.tokens.flushAudit();
     await a.member.cluster.call(SerialRows, 'beginPlan', [SERIAL, 'a', 0, 0]);
     await until(() => expect([b, c].map((one) => pinOf(one).isHeld)).toEqual([true, true]));
     await device.kill(a);

@@ -5,19 +5,19 @@ import { lastmile } from '../../../common/command-hint.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { SerialRows } from '../../../state/tables/serial-rows.ts';
 import { TokenRows } from '../../../state/tables/token-rows.ts';
-import type { PinsInForce } from '../workers/pins-in-force.ts';
+import type { ActivePins } from '../workers/active-pins.ts';
 import type { SwappingToken } from '../workers/swapping-token.ts';
-import type { LoginTurns } from './login-turns.ts';
-import type { PinPlans } from './pin-plans.ts';
-import { type SerialView, unlessAway } from './serial-view.ts';
+import type { PinPlans } from './pin-change-plans.ts';
+import type { PinRetryLock } from './pin-retry-lock.ts';
+import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.ts';
 import { TOKENS_REPORT } from './token-reports.ts';
 
 interface SharedTokensOptions {
-  readonly view: SerialView;
-  readonly turns: LoginTurns;
+  readonly view: SharedTokenState;
+  readonly turns: PinRetryLock;
   readonly plans: PinPlans;
   readonly tokens: () => readonly SwappingToken[];
-  readonly pins: PinsInForce;
+  readonly pins: ActivePins;
   /** Called when an operator has unblocked the token at any broker. */
   readonly onUnblocked: (token: SwappingToken) => void;
   readonly log: Log;
@@ -29,7 +29,7 @@ interface SharedTokensOptions {
  */
 export class SharedTokens {
   readonly #options: SharedTokensOptions;
-  readonly #view: SerialView;
+  readonly #view: SharedTokenState;
   readonly #following = new DisposableStack();
   /** The login blockers at the last poll. A blocked token retries when they change. */
   readonly #blockers = new WeakMap<SwappingToken, string>();
@@ -69,7 +69,7 @@ export class SharedTokens {
   async drain(token: SwappingToken): Promise<void> {
     const serial = token.knownSerial;
     if (serial === undefined) return;
-    await unlessAway(this.#view.steps.putDrain(serial));
+    await unlessDatabaseDown(this.#view.steps.putDrain(serial));
     this.#restrict(token);
   }
 
@@ -151,7 +151,7 @@ export class SharedTokens {
   }
 
   #start(work: Promise<unknown>): void {
-    unlessAway(work).catch((error: unknown) => this.#failed(error));
+    unlessDatabaseDown(work).catch((error: unknown) => this.#failed(error));
   }
 
   #failed(error: unknown): void {

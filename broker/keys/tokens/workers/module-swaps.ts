@@ -9,7 +9,7 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 import type { TokenWorker } from './replaceable-token.ts';
-import { type SwappingToken, started } from './swapping-token.ts';
+import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 
 /** Returns why a token cannot get a new worker now, such as a login hold, or undefined. */
 type Obstacle = (token: SwappingToken) => string | undefined;
@@ -72,10 +72,10 @@ export class ModuleSwaps {
     if (this.isPending(token)) await Promise.race([this.#work, this.#closed.promise]);
     const version = await versionOf(token);
     if (!isLoggedIn(token) || !(await this.#differs(token)))
-      return await (await token.replaceWorker(undefined, 0)).wentBack;
+      return await (await token.replaceWorker(undefined, 0)).rollbackReason;
     if (this.#failedTrials.get(token.current) !== version) {
       this.#seen.set(token, { version, isHandled: true });
-      const why = await Promise.race([(await token.replaceWorker()).wentBack, this.#closed.promise]);
+      const why = await Promise.race([(await token.replaceWorker()).rollbackReason, this.#closed.promise]);
       if (why === undefined || this.#isClosed) return why;
       this.#failures.set(token.current, why);
       this.#failedTrials.set(token.current, version);
@@ -154,10 +154,10 @@ export class ModuleSwaps {
           obstacle !== undefined
             ? `not tried, because ${obstacle}`
             : await token.replaceWorker(undefined, trialMs).then(
-                ({ wentBack }) => wentBack,
+                ({ rollbackReason: wentBack }) => wentBack,
                 () => token.failure,
               );
-        await started(token);
+        await waitUntilStarted(token);
         if (why !== undefined) this.#failures.set(token.current, why);
         if (why !== undefined && wasLoggedIn && obstacle === undefined) failed.set(file, token.name);
         this.#pending.delete(token);

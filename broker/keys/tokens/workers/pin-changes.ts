@@ -15,17 +15,17 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { SerialWork } from '../../../state/restriction-writes.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
+import { type ActivePins, hasChanged, releaseHint, writtenAt } from './active-pins.ts';
 import type { ModuleSwaps } from './module-swaps.ts';
-import { pinNoticeFile } from './pin-notice.ts';
-import { hasChanged, type PinsInForce, releaseAdvice, writtenAt } from './pins-in-force.ts';
+import { pinStatusFile } from './pin-status-file.ts';
 import { type PinTools, setPin } from './set-pin.ts';
-import { type SwappingToken, started } from './swapping-token.ts';
+import { type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 
 /** Retry interval for a failed step. The login ledger ensures that this does not use up PIN retries. */
 const RETRY_MS = 15_000;
 
 interface PinChangesOptions extends PinTools {
-  readonly pins: PinsInForce;
+  readonly pins: ActivePins;
   readonly modules: Pick<ModuleSwaps, 'freshWorker'>;
   readonly tokens: () => readonly SwappingToken[];
   /** @throws Failure if the token's files fail the worker's safety checks */
@@ -77,13 +77,13 @@ export class PinChanges {
       const [old, next] = [pinName(token.current.config.pin), pinName(token.current.config.nextPin)];
       const isSame = row.old === old && row.next === next;
       if (row.step === 'changing') return;
-      const objection = this.#options.pins.objectionToWorker(token.current.config);
+      const objection = this.#options.pins.workerLoginBlocker(token.current.config);
       if (objection !== undefined) throw conflict(token, objection);
       if (row.step === 'changed' && isSame) return;
       if (row.step === 'changed')
         throw conflict(
           token,
-          `no fresh worker has taken over with the PIN of ${row.next} yet; ${releaseAdvice(row.serial)}`,
+          `no fresh worker has taken over with the PIN of ${row.next} yet; ${releaseHint(row.serial)}`,
         );
       if (row.step === 'done' && isSame)
         throw conflict(
@@ -116,7 +116,7 @@ export class PinChanges {
       if (step !== 'none' && step !== 'done')
         throw conflict(
           token,
-          `this broker has a plan of its own for the PIN (${step}); ${releaseAdvice(serial)}, and ends the plan`,
+          `this broker has a plan of its own for the PIN (${step}); ${releaseHint(serial)}, and ends the plan`,
         );
       await this.#put(token, { isHeld: true });
       await token.betweenSwaps(async () => undefined);
@@ -175,7 +175,7 @@ export class PinChanges {
     if (row.step === 'changing') return 'its PIN is being changed, and its logins are held';
     if (row.step === 'waiting')
       return `the change of its PIN waits: run ${lastmile`tokens hold ${row.serial} --reason '…'`} at every other broker that has this PIN, then ${lastmile`tokens change-pin ${name} --others-hold --reason '…'`} here`;
-    const objection = pins.objectionToWorker(config);
+    const objection = pins.workerLoginBlocker(config);
     if (objection !== undefined || !hasChanged(row) || row.old !== pinName(config.pin)) return objection;
     return `it has the PIN of ${row.next}: make that \`pin\` in lastmile.yaml, and remove \`next_pin\``;
   }
@@ -254,7 +254,7 @@ export class PinChanges {
       token.state === 'blocked'
     ) {
       await token.reconnect();
-      await started(token);
+      await waitUntilStarted(token);
     }
     if (step === 'changed') {
       // After a `release`, the operator may still correct the file until the token accepts its PIN.
@@ -262,7 +262,7 @@ export class PinChanges {
       const written = row.written || (pinName(nextPin) === row.next ? writtenAt(nextPin) : '');
       const wentBack = await this.#options.modules.freshWorker(token);
       if (this.#isClosed && wentBack !== undefined) return;
-      await started(token);
+      await waitUntilStarted(token);
       if (wentBack !== undefined || !isLoggedIn(token)) throw new Error(wentBack ?? token.advice);
       await this.#put(token, { step: 'done', written });
     }
@@ -304,7 +304,7 @@ export class PinChanges {
     const { pins, directory } = this.#options;
     const row = this.#rowOf(token);
     await pins.record(row.serial);
-    await replaceFile(pinNoticeFile(directory, row.serial), JSON.stringify(row));
+    await replaceFile(pinStatusFile(directory, row.serial), JSON.stringify(row));
   }
 
   #reportProblem(token: SwappingToken, problem: string): void {

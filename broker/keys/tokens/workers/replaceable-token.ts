@@ -196,8 +196,8 @@ export class ReplaceableToken implements TokenAdapter {
     return this.#current.adapter.inFlight + (this.isDrained ? (this.previous?.adapter.inFlight ?? 0) : 0);
   }
 
-  get isOccupied(): boolean {
-    return this.#current.adapter.isOccupied;
+  get isGeneratingKey(): boolean {
+    return this.#current.adapter.isGeneratingKey;
   }
 
   readonly sign: TokenAdapter['sign'] = (operation, context) =>

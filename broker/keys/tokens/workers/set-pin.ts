@@ -1,22 +1,22 @@
 /** Calls C_SetPIN in a dedicated worker, and determines the outcome of an interrupted call. */
 
 import { AdapterError, type TokenConfig } from '../../../../hsm-adapters/adapter.ts';
-import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { readReceipt } from '../../../../hsm-adapters/supervisor/pin-receipt.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import type { PinRow } from '../../../state/tables/pin-rows.ts';
 import { isLoggedIn } from '../../token-keys.ts';
-import { releaseAdvice, rewritten } from './pins-in-force.ts';
-import { type LoginObjection, type SwappingToken, started } from './swapping-token.ts';
+import { nextPinRewriteProblem, releaseHint } from './active-pins.ts';
+import { type LoginCheck, type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 
 export interface PinTools {
   /**
    * Starts a worker that logs in with `config.pin` despite any hold. Given a receipt, it can change the PIN to
    * `config.nextPin`.
    */
-  readonly start: (config: TokenConfig, objection: LoginObjection, receipt?: string) => PinChanger;
+  readonly start: (config: TokenConfig, objection: LoginCheck, receipt?: string) => PinChanger;
   readonly ledger: (name: string) => Pick<LoginLedger, 'lookup' | 'clear'>;
 }
 
@@ -35,7 +35,7 @@ export async function setPin(
   const { config } = token.current;
   const { serial, old, next } = row;
   const ledger = tools.ledger(token.name);
-  const sameDevice: LoginObjection = (found) =>
+  const sameDevice: LoginCheck = (found) =>
     found.serial === serial ? undefined : `the device has serial ${found.serial} now`;
   let outcome = await readReceipt(receipt);
   if (outcome === 'changed') return undefined;
@@ -45,19 +45,19 @@ export async function setPin(
     );
   let why = outcome === 'refused' ? 'the token refused the next PIN' : 'C_SetPIN was interrupted';
   if (outcome === 'unsent') {
-    const sameModule: LoginObjection = ({ moduleSha256 }) =>
+    const sameModule: LoginCheck = ({ moduleSha256 }) =>
       !isLoggedIn(token) || moduleSha256 === token.info!.moduleSha256
         ? undefined
         : `the module file has changed: first ${lastmile`tokens swap-module ${token.name} --reason '…'`}`;
     const changer = tools.start(config, (found) => sameDevice(found) ?? sameModule(found), receipt);
     try {
-      await started(changer);
+      await waitUntilStarted(changer);
       if (!isLoggedIn(changer)) {
         const advice = changer.advice ?? 'its worker was stopped';
         const last = await ledger.lookup(serial, old);
         if (last === 'unfinished') throw new Error(advice);
         return last === 'rejected'
-          ? `${advice}; if it was changed elsewhere, ${releaseAdvice(serial)}`
+          ? `${advice}; if it was changed elsewhere, ${releaseHint(serial)}`
           : advice;
       }
       // An earlier rejection of `next_pin` no longer applies.
@@ -78,14 +78,14 @@ export async function setPin(
     { ...config, pin: config.nextPin! },
     (found) =>
       sameDevice(found) ??
-      rewritten(row, config) ??
+      nextPinRewriteProblem(row, config) ??
       (found.pinFinalTry ? 'one more wrong PIN would lock it' : undefined),
   );
-  await started(probe);
+  await waitUntilStarted(probe);
   const [isAccepted, advice] = [isLoggedIn(probe), probe.advice];
   await probe.close();
   if (isAccepted) return undefined;
   if ((await ledger.lookup(serial, next)) === 'rejected')
     return `${why}; finding that out took one wrong login`;
-  throw new Error(`${why}, and which PIN the token has is not known: ${advice}; ${releaseAdvice(serial)}`);
+  throw new Error(`${why}, and which PIN the token has is not known: ${advice}; ${releaseHint(serial)}`);
 }

@@ -29,13 +29,13 @@ const CATCH_UP_MS = 250;
 const MIN_SELF_TESTS = 32;
 
 /** Returns why the device that a worker found must not be sent a PIN, or undefined if it may. */
-export type LoginObjection = (found: TokenInfo) => string | undefined;
+export type LoginCheck = (found: TokenInfo) => string | undefined;
 
 interface SwappingOptions {
   /** Starts a supervised worker. Throws if the settings are invalid. */
-  readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginObjection) => TokenAdapter;
+  readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginCheck) => TokenAdapter;
   /** Returns why a new worker with these settings could not log in now, such as a login hold. */
-  readonly objectionToWorker: (config: TokenConfig) => string | undefined;
+  readonly workerLoginBlocker: (config: TokenConfig) => string | undefined;
   readonly keys: () => TokenKeys;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly log: Log;
@@ -43,7 +43,7 @@ interface SwappingOptions {
 
 export interface Swapped {
   /** Resolves when one worker remains, to the reason for a rollback or to undefined. Never rejects. */
-  readonly wentBack: Promise<string | undefined>;
+  readonly rollbackReason: Promise<string | undefined>;
 }
 
 /**
@@ -95,14 +95,14 @@ export class SwappingToken extends ReplaceableToken {
   betweenSwaps<T>(work: () => Promise<T>): Promise<T> {
     return this.#turns.inTurn('swap', async () => {
       await this.#endTrial?.();
-      await started(this);
+      await waitUntilStarted(this);
       return await work();
     });
   }
 
   /** @throws Failure CONFLICT if it would drop a login that it could not reestablish */
   override async reconnect(): Promise<void> {
-    const why = isLoggedIn(this) ? this.#options.objectionToWorker(this.current.config) : undefined;
+    const why = isLoggedIn(this) ? this.#options.workerLoginBlocker(this.current.config) : undefined;
     if (why !== undefined)
       throw new Failure('CONFLICT', `token ${this.name} keeps its session, and is not read again: ${why}`);
     await super.reconnect();
@@ -125,7 +125,7 @@ export class SwappingToken extends ReplaceableToken {
         ),
       );
       await old.adapter.close();
-      return { wentBack: Promise.resolve(undefined) };
+      return { rollbackReason: Promise.resolve(undefined) };
     }
     const { serial, moduleSha256 } = this.info!;
     const login = this.loginGeneration;
@@ -142,7 +142,7 @@ export class SwappingToken extends ReplaceableToken {
       if (this.#isClosed || !isLoggedIn(this) || this.loginGeneration !== login)
         throw new Error('the token left service meanwhile: try again');
     };
-    await started(adapter);
+    await waitUntilStarted(adapter);
     check();
     this.#step('proving');
     await keys().settled();
@@ -157,7 +157,7 @@ export class SwappingToken extends ReplaceableToken {
     check();
     this.swap(next);
     this.#step('swapped');
-    return { wentBack: this.#trial(old, next, trialMs) };
+    return { rollbackReason: this.#trial(old, next, trialMs) };
   }
 
   #trial(old: TokenWorker, next: TokenWorker, trialMs: number): Promise<string | undefined> {
@@ -216,7 +216,7 @@ export class SwappingToken extends ReplaceableToken {
         keys()
           .bindings(key)
           .some(({ token, object }) => token === this && !this.current.refs.has(object));
-      if (isLoggedIn(this) && (unusable.size > 0 || proven.some(lacks))) await keys().proveAll(this);
+      if (isLoggedIn(this) && (unusable.size > 0 || proven.some(lacks))) await keys().selfTestAll(this);
       if (wentBack === undefined) this.#step('kept');
       else await this.#failed('worker-restored', `the new worker failed after the swap: ${wentBack}`);
       return wentBack;
@@ -230,7 +230,7 @@ export class SwappingToken extends ReplaceableToken {
   }
 
   #selfTest({ adapter, refs }: TokenWorker): Promise<string | undefined> {
-    return this.#options.keys().proveIn(this, adapter, refs);
+    return this.#options.keys().selfTestInWorker(this, adapter, refs);
   }
 
   #step(step: (typeof SWAP_STEPS)[number]): void {
@@ -269,7 +269,7 @@ function troubleOf(adapter: TokenAdapter): string | undefined {
 }
 
 /** Resolves when the token serves, is blocked or is down. Its supervisor bounds the time. */
-export function started(token: TokenAdapter): Promise<void> {
+export function waitUntilStarted(token: TokenAdapter): Promise<void> {
   return new Promise((resolve) => {
     const look = (): void => {
       if (token.state === 'starting') return;

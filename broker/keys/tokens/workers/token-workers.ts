@@ -3,7 +3,7 @@
 import { resolve } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
-import type { LoginLedger } from '../../../../hsm-adapters/supervisor/ledger.ts';
+import type { LoginLedger } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
 import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
@@ -13,10 +13,10 @@ import type { PlaceKind } from '../../../common/config/paths.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
+import { type ActivePins, hasChanged, nextPinRewriteProblem } from './active-pins.ts';
 import { ModuleSwaps } from './module-swaps.ts';
 import { PinChanges } from './pin-changes.ts';
-import { hasChanged, type PinsInForce, rewritten } from './pins-in-force.ts';
-import { type LoginObjection, type Swapped, SwappingToken } from './swapping-token.ts';
+import { type LoginCheck, type Swapped, SwappingToken } from './swapping-token.ts';
 
 const MODULE_POLL_MS = 5000;
 
@@ -24,7 +24,7 @@ const MODULE_POLL_MS = 5000;
 type Supervise = (options: {
   readonly config: TokenConfig;
   readonly isDrained: boolean;
-  readonly objection: LoginObjection;
+  readonly objection: LoginCheck;
   readonly pinReceipt?: string | undefined;
   readonly beforeStart?: () => void;
 }) => PinChanger;
@@ -33,7 +33,7 @@ interface TokenWorkersOptions {
   readonly config: Judging & { readonly state: string };
   readonly tokens: () => readonly SwappingToken[];
   readonly keys: () => TokenKeys;
-  readonly pins: PinsInForce;
+  readonly pins: ActivePins;
   readonly ledger: (name: string) => LoginLedger;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly log: Log;
@@ -69,7 +69,7 @@ export class TokenWorkers {
       const { step, isRunning } = this.pins.describe(token);
       return step === 'changed' && isRunning
         ? `a fresh worker is taking over after a change of its PIN; ${lastmile`status`} shows how far that is`
-        : options.pins.objectionToWorker(token.current.config);
+        : options.pins.workerLoginBlocker(token.current.config);
     });
     this.pins = new PinChanges({
       ...options,
@@ -96,7 +96,7 @@ export class TokenWorkers {
     let isFirst = true;
     const token: SwappingToken = new SwappingToken(first, isDrained, {
       ...this.#options,
-      objectionToWorker: (config) => pins.objectionToWorker(config),
+      workerLoginBlocker: (config) => pins.workerLoginBlocker(config),
       start: (config, isDrained, objection) => {
         if (!isFirst) this.#check(config);
         isFirst = false;
@@ -139,7 +139,9 @@ export class TokenWorkers {
       token.current.config = config;
       return true;
     });
-    return isTaken ? { wentBack: Promise.resolve(undefined) } : await token.replaceWorker(config, trialMs);
+    return isTaken
+      ? { rollbackReason: Promise.resolve(undefined) }
+      : await token.replaceWorker(config, trialMs);
   }
 
   /**
@@ -150,7 +152,7 @@ export class TokenWorkers {
     const { config } = this.named(name).current;
     const row = this.#options.pins.rowOf(config);
     const { step, old, next } = row;
-    const why = hasChanged(row) && pinName(pin) === next ? rewritten(row, config) : undefined;
+    const why = hasChanged(row) && pinName(pin) === next ? nextPinRewriteProblem(row, config) : undefined;
     if (why !== undefined) throw new Failure('CONFLICT', `token ${name} keeps its \`pin\`: ${why}`);
     if (step === 'changing' && (pinName(pin) !== old || pinName(nextPin) !== next))
       throw new Failure(

@@ -49,7 +49,7 @@ export function checkProfile(profile: CertificateProfile): void {
  *
  * @throws Failure REQUEST_INVALID if the request is at fault; KEY_UNUSABLE if the profile is
  */
-export function certificateShape(profile: CertificateProfile, contents: Contents): void {
+export function lintCertificate(profile: CertificateProfile, contents: Contents): void {
   checkKey(profile, contents.key);
   const { subject, names } = contents;
   const hasNames = NAME_KINDS.some((kind) => names[kind].length > 0);

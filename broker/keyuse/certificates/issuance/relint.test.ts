@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest';
 import type { CertificateProfile } from './certificate-profile.ts';
-import { profileGaps } from './relint.ts';
+import { profileViolations } from './relint.ts';
 import { certificateRequest } from './sign-certificate.ts';
 
 const PROFILE: CertificateProfile = {
@@ -27,8 +27,8 @@ const { facts } = certificateRequest(
 );
 
 it('a certificate fits the profile that made it, however that spells its purposes', () => {
-  expect(profileGaps(PROFILE, facts)).toEqual([]);
-  expect(profileGaps({ ...PROFILE, extKeyUsage: ['1.3.6.1.5.5.7.3.1'] }, facts)).toEqual([]);
+  expect(profileViolations(PROFILE, facts)).toEqual([]);
+  expect(profileViolations({ ...PROFILE, extKeyUsage: ['1.3.6.1.5.5.7.3.1'] }, facts)).toEqual([]);
 });
 
 it.each<[Partial<CertificateProfile>, string]>([
@@ -40,12 +40,12 @@ it.each<[Partial<CertificateProfile>, string]>([
   [{ extKeyUsage: [] }, 'extKeyUsage'],
   [{ ca: { pathLength: 0 } }, 'shorter path'],
 ])('not one with %j', (change, words) => {
-  expect(profileGaps({ ...PROFILE, ...change }, facts)).toEqual([expect.stringContaining(words)]);
+  expect(profileViolations({ ...PROFILE, ...change }, facts)).toEqual([expect.stringContaining(words)]);
 });
 
 it('nor one that is gone, or wants a proof of possession that nobody gave', () => {
-  expect(profileGaps(undefined, facts)).toEqual(['the profile no longer exists']);
-  expect(profileGaps(PROFILE, { ...facts, possession: 'none' })).toEqual([
+  expect(profileViolations(undefined, facts)).toEqual(['the profile no longer exists']);
+  expect(profileViolations(PROFILE, { ...facts, possession: 'none' })).toEqual([
     expect.stringContaining('possession'),
   ]);
 });

@@ -5,7 +5,7 @@ import { AsnConvert } from '@peculiar/asn1-schema';
 import { Certificate } from '@peculiar/asn1-x509';
 import type { Facts } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import { certificateShape, extendedKeyUsages } from './certificate-lint.ts';
+import { extendedKeyUsages, lintCertificate } from './certificate-lint.ts';
 import { namesFor, subjectFor } from './certificate-names.ts';
 import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-profile.ts';
 import type { SubjectKey } from './subject-key.ts';
@@ -15,7 +15,7 @@ import type { SubjectKey } from './subject-key.ts';
  *
  * @param facts `request.x509`, as built by `certificateRequest`
  */
-export function profileGaps(profile: CertificateProfile | undefined, facts: Facts): string[] {
+export function profileViolations(profile: CertificateProfile | undefined, facts: Facts): string[] {
   if (profile === undefined) return ['the profile no longer exists'];
   const list = (name: string): string[] => [facts[name] ?? []].flat().map(String);
   const subject = Object.entries(facts['subject'] ?? {}).map(([type, value]) => ({
@@ -35,7 +35,7 @@ export function profileGaps(profile: CertificateProfile | undefined, facts: Fact
       ),
     ),
     ...refusals(() => void namesFor(profile, names)),
-    ...refusals(() => void certificateShape(profile, { subject, names, key })),
+    ...refusals(() => void lintCertificate(profile, { subject, names, key })),
     ...refusals(() =>
       unless(isSameSet(purposes, extendedKeyUsages(profile)), "extKeyUsage is not the profile's"),
     ),
@@ -66,7 +66,7 @@ export function profileGaps(profile: CertificateProfile | undefined, facts: Fact
  *
  * @throws Error if the DER is not a certificate
  */
-export function signedDigest(der: Uint8Array): string {
+export function tbsCertificateDigest(der: Uint8Array): string {
   return hash('sha256', new Uint8Array(AsnConvert.parse(der, Certificate).tbsCertificateRaw!), 'base64url');
 }
 

@@ -8,7 +8,7 @@ import { kidOf } from '../../../keys/key-catalog.ts';
 import { frozen } from '../../typed/facts.ts';
 import { invalid } from '../../typed/invalid.ts';
 import type { BuiltContent, SigningKey, TypedRequest } from '../../typed-request.ts';
-import { certificateShape, checkProfile } from './certificate-lint.ts';
+import { checkProfile, lintCertificate } from './certificate-lint.ts';
 import { namesFor, subjectFor } from './certificate-names.ts';
 import type { CertificateProfile } from './certificate-profile.ts';
 import { parseCsr, type RequestedNames } from './csr.ts';
@@ -100,7 +100,7 @@ export function certificateRequest(
   const issuers = isSelf ? [] : issuersOf(profile);
   const validity = validityFor(profile, input.lifetimeSeconds, now, issuers);
   const issuance: Issuance = { now, notAfter: validity.notAfter, profile };
-  certificateShape(profile, { subject, names, key: applied.key });
+  lintCertificate(profile, { subject, names, key: applied.key });
   if (applied.asked !== undefined && applied.key !== undefined)
     checkRequested(applied.asked, profile, keyIdentifierOf(applied.key.spki));
 
@@ -128,7 +128,7 @@ export function certificateRequest(
     if (applied.kid !== '' && applied.kid !== signer.kid)
       throw invalid(`the key has no public key with the kid ${JSON.stringify(applied.kid.slice(0, 64))}`);
     const key = applied.key ?? subjectKey(signer.publicKey);
-    if (applied.key === undefined) certificateShape(profile, { subject, names, key });
+    if (applied.key === undefined) lintCertificate(profile, { subject, names, key });
     const plan: CertificatePlan = {
       serial,
       algorithm: algorithmIdentifier(signer.algorithm),
@@ -162,7 +162,7 @@ export function certificateRequest(
     bytes: bytesOf(input.applicant, subject, names),
     facts,
     expiresAt: validity.notAfter,
-    atMoment: (at) => certificateRequest(input, profile, at),
+    rebuildAt: (at) => certificateRequest(input, profile, at),
     ...(applied.kid === '' ? {} : { forApprovers: { ...facts, kid: applied.kid } }),
     signers,
     build,
@@ -173,7 +173,7 @@ export function certificateRequest(
  * True if two profiles are equivalent for these signing keys (DER SubjectPublicKeyInfo). Ignores the certificates of
  * the issuer's other keys, which change with each rotation and must not fail requests in flight.
  */
-export function isSameFor(
+export function isProfileEquivalent(
   publicKeys: readonly Uint8Array[],
   one: CertificateProfile | undefined,
   other: CertificateProfile | undefined,

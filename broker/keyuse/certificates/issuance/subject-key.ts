@@ -1,7 +1,7 @@
 /** Validates the public keys that may be certified. */
 
 import { createPublicKey, hash, type KeyObject } from 'node:crypto';
-import { rsaProblem } from '../../../../policy/names/rsa-floor.ts';
+import { rsaProblem } from '../../../../policy/names/rsa-limits.ts';
 import { invalid } from '../../typed/invalid.ts';
 
 const MAX_SPKI_BYTES = 2048;

@@ -99,7 +99,7 @@ export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
     ),
     issuerName: isSelf ? nameDigestOf(nameOf(subject)) : issuer.nameDigest,
     profile: plan.profile.id,
-    name: shownName(
+    name: certificateDisplayName(
       plannedNames(plan.names)[0] ?? subject.map(({ type, value }) => `${type}=${value}`).join(', '),
     ),
     notBefore,
@@ -108,7 +108,7 @@ export function summaryOf(plan: CertificatePlan): BuiltContent['certificate'] {
 }
 
 /** Formats a name as one line of at most 128 characters. */
-export function shownName(text: string): string {
+export function certificateDisplayName(text: string): string {
   return text.replaceAll('\n', ', ').slice(0, 128).toWellFormed();
 }
 

@@ -6,7 +6,7 @@ import {
   decodeSnapshot,
   encodeGuards,
   guardName,
-  hashOf,
+  hashGuardValue,
   MAX_GUARDS_BYTES,
   snapshotsOf,
 } from './guard-entries.ts';
@@ -21,7 +21,7 @@ describe('guards in entries', () => {
     expect(text).not.toContain('left-pad');
     expect(decodeGuards(JSON.parse(text))).toEqual([
       { guard: 'r monotonic', kind: 'monotonic', value: -(2n ** 63n) },
-      { guard: 'r unique', kind: 'unique', hash: hashOf('pkg:npm/left-pad@1.3.0 für München') },
+      { guard: 'r unique', kind: 'unique', hash: hashGuardValue('pkg:npm/left-pad@1.3.0 für München') },
     ]);
   });
 

@@ -25,11 +25,11 @@ export function guardName(id: string): string {
 }
 
 /** Hashes a `unique` guard's value. Only the hash is stored, because the value may be long or confidential. */
-export function hashOf(value: string): Uint8Array {
+export function hashGuardValue(value: string): Uint8Array {
   return createHash('sha256').update(value, 'utf8').digest();
 }
 
-export function isKeepable(value: unknown): value is bigint {
+export function isInt64(value: unknown): value is bigint {
   return typeof value === 'bigint' && value >= MIN_NUMBER && value <= MAX_NUMBER;
 }
 
@@ -43,7 +43,7 @@ export function encodeGuards(guards: readonly Guard[]): readonly EntryValue[] {
   const encoded = guards.map(({ id, kind, value }) => [
     guardName(id),
     kind === 'monotonic' ? 'm' : 'u',
-    kind === 'monotonic' ? String(value) : Buffer.from(hashOf(String(value))).toString('base64url'),
+    kind === 'monotonic' ? String(value) : Buffer.from(hashGuardValue(String(value))).toString('base64url'),
   ]);
   if (Buffer.byteLength(JSON.stringify(encoded)) > MAX_GUARDS_BYTES)
     throw new TypeError('the guards of one rule do not fit into an entry');
@@ -101,7 +101,7 @@ export function decodeSnapshot(encoded: unknown): readonly (GuardValue & { reado
 
 function decodeNumber(text: string): bigint {
   const value = NUMBER.test(text) ? BigInt(text) : undefined;
-  if (!isKeepable(value)) throw new TypeError('a guard value must be an integer of at most 64 bits');
+  if (!isInt64(value)) throw new TypeError('a guard value must be an integer of at most 64 bits');
   return value;
 }
 

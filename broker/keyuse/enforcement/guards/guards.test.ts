@@ -8,13 +8,13 @@ import { StateStore } from '../../../state/sqlite/database.ts';
 import { asPort } from '../../../state/sqlite/port.ts';
 import { GuardRows, type GuardStore } from '../../../state/tables/guard-rows.ts';
 import { SqliteWriter } from '../../../state/tables/writes.ts';
-import { decodeGuards, decodeSnapshot, encodeGuards, hashOf, snapshotsOf } from './guard-entries.ts';
+import { decodeGuards, decodeSnapshot, encodeGuards, hashGuardValue, snapshotsOf } from './guard-entries.ts';
+import { type GuardedEntry, type GuardLog, recoverGuards } from './guard-recovery.ts';
 import { type GuardReservation, Guards } from './guards.ts';
-import { checkGuards, type GuardedEntry, type GuardLog } from './guards-against-log.ts';
 
 const KEY = 'validator/consensus';
-const A = hashOf('content a');
-const B = hashOf('content b');
+const A = hashGuardValue('content a');
+const B = hashGuardValue('content b');
 const rising = (value: bigint): Guard => ({ id: 'r seq', kind: 'monotonic', value });
 const once = (value: string): Guard => ({ id: 'r subject', kind: 'unique', value });
 
@@ -300,13 +300,13 @@ describe('guards and the log', () => {
       log.append(
         [
           { guard: 'r seq', kind: 'monotonic', value: i },
-          { guard: 'r subject', kind: 'unique', hash: hashOf(`v${i}`) },
+          { guard: 'r subject', kind: 'unique', hash: hashGuardValue(`v${i}`) },
         ],
         A,
       );
       if (i === 3n) await histories().absorb([], log.size);
     }
-    expect(await checkGuards(histories(), log)).toEqual({
+    expect(await recoverGuards(histories(), log)).toEqual({
       fromLeaf: 3,
       missing: 0,
       firstMissing: undefined,
@@ -315,10 +315,10 @@ describe('guards and the log', () => {
     const long: Guard = { id: `r/unique/${'x'.repeat(500)}`, kind: 'unique', value: 'z' };
     (await reserved(first.reserve([long], KEY, A))).keep();
     log.append(decodeGuards(encodeGuards([long])), A);
-    expect(await checkGuards(histories(), log)).toMatchObject({ missing: 0 });
+    expect(await recoverGuards(histories(), log)).toMatchObject({ missing: 0 });
     log.entries.pop();
     const lost = open('lost');
-    expect(await checkGuards(histories(), log)).toMatchObject({
+    expect(await recoverGuards(histories(), log)).toMatchObject({
       fromLeaf: 0,
       missing: 10,
       firstMissing: { leafIndex: 0 },
@@ -326,14 +326,14 @@ describe('guards and the log', () => {
     expect((await lost.reserve([rising(5n)], KEY, B)).ok).toBe(false);
     expect((await lost.reserve([once('v2')], KEY, B)).ok).toBe(false);
     expect((await lost.reserve([rising(5n), once('v5')], KEY, A)).ok).toBe(true);
-    expect(await checkGuards(histories(), log)).toMatchObject({ fromLeaf: 5, missing: 0 });
+    expect(await recoverGuards(histories(), log)).toMatchObject({ fromLeaf: 5, missing: 0 });
   });
 
   it('let nothing be tried again whose content the log does not know', async () => {
     const log = new FakeLog();
-    log.append([{ guard: 'r subject', kind: 'unique', hash: hashOf('x') }]);
+    log.append([{ guard: 'r subject', kind: 'unique', hash: hashGuardValue('x') }]);
     const guards = open();
-    await checkGuards(histories(), log);
+    await recoverGuards(histories(), log);
     expect((await guards.reserve([once('x')], KEY, A)).ok).toBe(false);
     expect((await guards.reserve([once('y')], KEY, A)).ok).toBe(true);
   });
@@ -343,7 +343,7 @@ describe('guards and the log', () => {
     log.append([{ guard: 'r seq', kind: 'monotonic', value: 9n }]);
     open();
     await histories().absorb([], 100);
-    expect(await checkGuards(histories(), log)).toMatchObject({
+    expect(await recoverGuards(histories(), log)).toMatchObject({
       isAheadOfLog: true,
       fromLeaf: 0,
       missing: 1,
@@ -360,7 +360,7 @@ describe('guards and the log', () => {
       log.append([logged]);
     }
     const lost = open('lost');
-    expect(await checkGuards(histories(), log)).toMatchObject({ missing: 1 });
+    expect(await recoverGuards(histories(), log)).toMatchObject({ missing: 1 });
     expect((await lost.reserve([rising(77n)], KEY, A)).ok).toBe(false);
     expect((await lost.reserve([rising(78n)], KEY, A)).ok).toBe(true);
   });

@@ -4,7 +4,7 @@ import type { Guard } from '../../../../policy/decision.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { GuardClaim } from '../../../state/tables/guard-rows.ts';
 import type { Refusal, ReservationStore, Write } from '../../../state/tables/writes.ts';
-import { guardName, hashOf, isKeepable } from './guard-entries.ts';
+import { guardName, hashGuardValue, isInt64 } from './guard-entries.ts';
 
 export type GuardReservation =
   | {
@@ -89,11 +89,11 @@ export class Guards {
   #claim({ id, kind, value }: Guard, key: string, content: Uint8Array): GuardClaim | string {
     const guard = guardName(id);
     if (kind === 'monotonic') {
-      if (!isKeepable(value)) return 'the number must be an integer of at most 64 bits';
+      if (!isInt64(value)) return 'the number must be an integer of at most 64 bits';
       return { kind, guard, key, value, content, signed: this.#signed.get(`${guard} ${key}`) };
     }
     if (typeof value !== 'string') return 'the value must be a string';
-    return { kind, guard, key, hash: hashOf(value), content, maxValues: this.#maxValues };
+    return { kind, guard, key, hash: hashGuardValue(value), content, maxValues: this.#maxValues };
   }
 
   #keep(claim: GuardClaim): void {

@@ -21,7 +21,7 @@ interface LimitedUse {
   /** The SPIFFE ID of the subject that the caller acts for. */
   readonly onBehalfOf?: string | undefined;
   readonly key: string;
-  /** The size of the input or of the requested output. See `Circumstances.bytes`. */
+  /** The size of the input or of the requested output. See `DecisionInputs.bytes`. */
   readonly bytes: number;
 }
 

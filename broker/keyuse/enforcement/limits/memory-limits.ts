@@ -326,7 +326,7 @@ export class MemoryLimits {
       // A full scan for every new subject would allow a denial of service.
       this.#fullUntilMs = nowMs + RESCAN_AFTER_MS;
     }
-    throw tooMany();
+    throw tooManySubjects();
   }
 
   #hasRoom(family: string): boolean {
@@ -372,7 +372,7 @@ function isBudget({ limit }: Charge): boolean {
 /** Converts the store's refusal. @throws Failure BUSY if the cause is too many subjects and not an exhausted budget */
 function budgetRefusal(budgets: readonly Charge[], refusal: Refusal | undefined): LimitRefusal | undefined {
   if (refusal === undefined) return undefined;
-  if (refusal.why !== 'used-up') throw tooMany();
+  if (refusal.why !== 'used-up') throw tooManySubjects();
   return { ok: false, limit: budgets[refusal.claim]!.limit, retryAfterMs: undefined };
 }
 
@@ -380,7 +380,7 @@ function nameOf(family: string, subject: string): string {
   return `${family}\n${subject}`;
 }
 
-export function tooMany(): Failure {
+export function tooManySubjects(): Failure {
   return new Failure('BUSY', 'too many callers are being rate-limited at once');
 }
 

@@ -9,7 +9,7 @@ import { clearDamaged, type OwnDatabase } from '../../../common/fs/own-database.
 import { openPrivateDatabase } from '../../../common/fs/private-database.ts';
 import type { LoggedCharge } from './charges.ts';
 import type { UsageHistory } from './memory-limits.ts';
-import { sliced } from './usage-slices.ts';
+import { toUsageSlices } from './usage-slices.ts';
 
 /** The parts of an audit entry that limits need. */
 export interface LoggedUsage {
@@ -330,7 +330,7 @@ export class UsageIndex implements UsageHistory {
   }
 
   #write(usages: readonly LoggedUsage[], size: number, nowMs: number): void {
-    const rows = sliced(usages, nowMs);
+    const rows = toUsageSlices(usages, nowMs);
     this.#db.exec('BEGIN IMMEDIATE');
     try {
       const put = this.#db.prepare(

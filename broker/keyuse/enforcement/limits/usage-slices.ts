@@ -19,7 +19,7 @@ interface Row {
  * Returns one row per slice of each window. Skips charges that have already left their window, as most do for short
  * windows.
  */
-export function sliced(
+export function toUsageSlices(
   usages: readonly { readonly timeMs: number; readonly charges: readonly LoggedCharge[] }[],
   nowMs: number,
 ): Iterable<Row> {

@@ -9,17 +9,17 @@ import type { Activated, ActivatedStore, Activation } from '../../../state/table
 import type { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { KnownPolicy } from '../../../state/tables/policy-rows.ts';
 import { compileWhileServing } from '../reader.ts';
-import { lackOfAgreement } from './agreement.ts';
+import { checkActivationApproval } from './approval-check.ts';
 import { activatedText } from './texts.ts';
 
-export interface Believed {
+export interface VerifiedActivations {
   readonly latest: Activated;
   /** The last accepted activation. It is the one in `latest` unless `objection` is set. */
   readonly inForce: Activation;
   readonly objection: string | undefined;
 }
 
-export class Chain {
+export class ActivationChain {
   readonly #store: ActivatedStore;
   readonly #followed: FollowedRows;
   #number: number;
@@ -42,7 +42,7 @@ export class Chain {
     store: ActivatedStore,
     followed: FollowedRows,
     own: KnownPolicy | undefined,
-  ): Promise<Chain> {
+  ): Promise<ActivationChain> {
     const last = await store.number();
     let number = followed.number();
     if (number === undefined || number > last) {
@@ -56,11 +56,11 @@ export class Chain {
         );
       followed.put(number);
     }
-    return new Chain(store, followed, number);
+    return new ActivationChain(store, followed, number);
   }
 
   /** @throws if a policy in the chain cannot be read */
-  async read(): Promise<Believed> {
+  async read(): Promise<VerifiedActivations> {
     const rows = await this.#store.from(this.#number);
     let { inForce } = rows[0]!;
     let objection: string | undefined;
@@ -87,7 +87,7 @@ export class Chain {
     const lack =
       first !== undefined && first < number
         ? 'has an approval that was used before'
-        : await lackOfAgreement(await this.policy(inForce.hash), next);
+        : await checkActivationApproval(await this.policy(inForce.hash), next);
     return lack && `the activation of ${next.hash} at ${next.origin} ${lack}`;
   }
 

@@ -15,7 +15,7 @@ import { portOf } from '../../../state/sqlite/port.ts';
 import { ActivatedRows, type Agreement } from '../../../state/tables/activated-rows.ts';
 import { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../state/tables/policy-rows.ts';
-import { pack } from './texts.ts';
+import { compressPolicy } from './texts.ts';
 
 const [NONE, ONE, TWO] = [signing([]), signing(['k']), signing(['k', 'l'])];
 const has = (broker: PolicyBroker, text: string) => broker.until(() => broker.hash === hashOf(text));
@@ -119,7 +119,7 @@ describe('the policy of a cluster', () => {
   it('is forgotten by a broker that goes on alone', async () => {
     const store = new StateStore(':memory:');
     const [rows, followed] = [new ActivatedRows(store), new FollowedRows(store)];
-    rows.found(forged(ONE, undefined), await pack(Buffer.from(ONE)));
+    rows.found(forged(ONE, undefined), await compressPolicy(Buffer.from(ONE)));
     followed.put(1);
     followed.forgetCluster();
     expect([rows.number(), rows.text(hashOf(ONE)), followed.number()]).toEqual([0, undefined, undefined]);
@@ -168,7 +168,10 @@ describe('under governance', () => {
     const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
     const send = async (text: string, agreement?: Agreement) => {
       const inForce = forged(text, agreement);
-      await rogue.change({ number: (await rogue.freshNumber()) + 1, inForce }, await pack(Buffer.from(text)));
+      await rogue.change(
+        { number: (await rogue.freshNumber()) + 1, inForce },
+        await compressPolicy(Buffer.from(text)),
+      );
     };
     const refused = (words: string) => a.until(() => a.policy.warnings().some((one) => one.includes(words)));
     const { approval } = await a.policy.propose(Buffer.from(TWO), OPERATOR, '', true);

@@ -12,14 +12,14 @@ import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
 import type { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { PolicyStore } from '../../../state/tables/policy-rows.ts';
-import type { PolicyHolder, PolicyProposal, SharedStart } from '../policy-in-force.ts';
-import { Chain } from './chain.ts';
-import { Changing, type ChangingOptions, type Rollout } from './changing.ts';
-import { Following, noteOf, underWay } from './following.ts';
-import { type StageView, Staging } from './staging.ts';
-import { activatedText, pack, sharedText } from './texts.ts';
+import type { PolicyHolder, PolicyProposal, SharedStart } from '../policy-holder.ts';
+import { ActivationChain } from './chain.ts';
+import { ClusterPolicyChanges, type ClusterPolicyChangesOptions, type Rollout } from './policy-changes.ts';
+import { activationNoteOf, activeStage, PolicyFollower } from './policy-follower.ts';
+import { StagedRollout, type StageView } from './staged-rollout.ts';
+import { activatedText, compressPolicy, sharedText } from './texts.ts';
 
-interface ClusterPolicyOptions extends Omit<ChangingOptions, 'chain' | 'holder'> {
+interface ClusterPolicyOptions extends Omit<ClusterPolicyChangesOptions, 'chain' | 'holder'> {
   readonly followed: FollowedRows;
   readonly known: PolicyStore;
   /** True if this broker's policy initialises a cluster that has none. */
@@ -43,17 +43,17 @@ const FOUNDING_MS = 60_000;
 
 export class ClusterPolicy implements AsyncDisposable {
   readonly holder: PolicyHolder;
-  readonly #options: ChangingOptions;
-  readonly #following: Following;
-  readonly #changing: Changing;
-  readonly #staging: Staging;
+  readonly #options: ClusterPolicyChangesOptions;
+  readonly #following: PolicyFollower;
+  readonly #changing: ClusterPolicyChanges;
+  readonly #staging: StagedRollout;
 
-  private constructor(options: ChangingOptions, following: Following) {
+  private constructor(options: ClusterPolicyChangesOptions, following: PolicyFollower) {
     this.holder = options.holder;
     this.#options = options;
     this.#following = following;
-    this.#changing = new Changing(options, following);
-    this.#staging = new Staging(options, following);
+    this.#changing = new ClusterPolicyChanges(options, following);
+    this.#staging = new StagedRollout(options, following);
   }
 
   /**
@@ -64,16 +64,16 @@ export class ClusterPolicy implements AsyncDisposable {
     const { store, followed, known, openHolder } = options;
     let holder = (await store.number()) === 0 ? await found(options) : undefined;
     const own = (await known.known()).inForce;
-    const chain = await Chain.open(store, followed, own);
+    const chain = await ActivationChain.open(store, followed, own);
     const believed = await chain.read();
     const { inForce, latest } = believed;
     holder ??= await openHolder({
       bytes: await activatedText(store, inForce.hash),
-      note: noteOf(inForce, latest, own?.hash),
+      note: activationNoteOf(inForce, latest, own?.hash),
     });
     const parts = { ...options, chain, holder };
     chain.atHand = () => parts.holder.current;
-    const following = new Following(parts, believed);
+    const following = new PolicyFollower(parts, believed);
     await following.start();
     return new ClusterPolicy(parts, following);
   }
@@ -152,7 +152,7 @@ export class ClusterPolicy implements AsyncDisposable {
     const { trouble, believed } = this.#following;
     const found: string[] = [];
     if (trouble !== undefined) found.push(`the cluster's policy is not active on this broker: ${trouble}`);
-    const stage = underWay(believed.latest);
+    const stage = activeStage(believed.latest);
     if (stage !== undefined)
       found.push(
         `the policy ${stage.activation.hash} is being staged, at ${stage.brokers.join(', ') || 'no broker yet'}: ${lastmile`policy stage`}`,
@@ -184,7 +184,7 @@ async function found(options: ClusterPolicyOptions): Promise<PolicyHolder | unde
     );
   }
   const holder = await openHolder(undefined);
-  const text = await pack((await holder.read(''))!);
+  const text = await compressPolicy((await holder.read(''))!);
   const first = { id: randomUUID(), hash: text.hash, before: '', by: '', why: '', origin: cluster.origin };
   await store.found({ ...first, way: 'founded', differences: [], furtherDifferences: 0 }, text);
   return holder;

@@ -7,7 +7,7 @@ import { StateError } from '../../../state/sqlite/database.ts';
 import type { ActivatedStore, PackedPolicy } from '../../../state/tables/activated-rows.ts';
 import { policyHash } from '../history.ts';
 
-export async function pack(bytes: Uint8Array): Promise<PackedPolicy> {
+export async function compressPolicy(bytes: Uint8Array): Promise<PackedPolicy> {
   return { hash: policyHash(bytes), packed: await promisify(gzip)(bytes) };
 }
 

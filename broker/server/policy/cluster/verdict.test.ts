@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest';
 import type { Activation, Stage } from '../../../state/tables/activated-rows.ts';
-import { judge, reportOf, type StageReport, type Traffic, type Witness } from './verdict.ts';
+import { type BrokerStageStatus, judgeRollout, reportOf, type StageReport, type Traffic } from './verdict.ts';
 
 const HOLD = 600_000;
 const stageAt = (step: number, brokers: string[], plan: Partial<Stage['plan']> = {}): Stage => ({
@@ -16,32 +16,38 @@ function seen(
   origin: string,
   counted: Partial<Traffic> & { ms?: number } = {},
   more: Partial<StageReport> = {},
-): Witness {
+): BrokerStageStatus {
   const { requests = 1000, denied = 0, failed = 0, ms = 2 } = counted;
   const served = requests - denied - failed;
   const traffic = { requests, denied, failed, served, logMs: served * Math.log1p(ms) };
   const foreseen = { requests: 1000, denied: 0, nowDenied: 0 };
   return { origin, isGone: false, report: { id: 'x', step: 1, heldMs: HOLD, foreseen, traffic, ...more } };
 }
-const gone = (origin: string): Witness => ({ ...seen(origin), isGone: true });
-const mute = (origin: string): Witness => ({ origin, isGone: false, report: undefined });
+const gone = (origin: string): BrokerStageStatus => ({ ...seen(origin), isGone: true });
+const mute = (origin: string): BrokerStageStatus => ({ origin, isGone: false, report: undefined });
 const refusing = { foreseen: { requests: 1000, denied: 200, nowDenied: 200 } };
 
 describe('before any broker goes by the policy', () => {
   const stage = stageAt(0, []);
 
   it('all that run have to have read it, and the one that was asked is first', () => {
-    expect(judge(stage, [seen('a'), seen('b'), mute('c')], 0)).toMatchObject({ is: 'wait' });
-    expect(judge(stage, [seen('a'), seen('b'), mute('c')], 120_001)).toMatchObject({ is: 'back' });
-    expect(judge(stage, [seen('a'), seen('b'), gone('c')], 0)).toMatchObject({ is: 'next', brokers: ['b'] });
-    expect(judge(stage, [seen('a'), gone('b'), seen('c')], 0)).toMatchObject({ is: 'next', brokers: ['a'] });
-    expect(judge(stage, [seen('a'), gone('b')], 0)).toMatchObject({ is: 'back' });
+    expect(judgeRollout(stage, [seen('a'), seen('b'), mute('c')], 0)).toMatchObject({ is: 'wait' });
+    expect(judgeRollout(stage, [seen('a'), seen('b'), mute('c')], 120_001)).toMatchObject({ is: 'back' });
+    expect(judgeRollout(stage, [seen('a'), seen('b'), gone('c')], 0)).toMatchObject({
+      is: 'next',
+      brokers: ['b'],
+    });
+    expect(judgeRollout(stage, [seen('a'), gone('b'), seen('c')], 0)).toMatchObject({
+      is: 'next',
+      brokers: ['a'],
+    });
+    expect(judgeRollout(stage, [seen('a'), gone('b')], 0)).toMatchObject({ is: 'back' });
   });
 
   it('what a simulation at any of them refuses has to be expected', () => {
     const brokers = [seen('a', {}, refusing), seen('b')];
-    expect(judge(stage, brokers, 0).why).toContain('a simulation at a denies 200 of its last 1000');
-    expect(judge(stageAt(0, [], { expectsDenials: true }), brokers, 0)).toMatchObject({ is: 'next' });
+    expect(judgeRollout(stage, brokers, 0).why).toContain('a simulation at a denies 200 of its last 1000');
+    expect(judgeRollout(stageAt(0, [], { expectsDenials: true }), brokers, 0)).toMatchObject({ is: 'next' });
   });
 });
 
@@ -49,7 +55,7 @@ describe('a step', () => {
   const stage = stageAt(1, ['b'], { expectsDenials: true });
   const early = { heldMs: 1 };
 
-  it.each<[string, Witness, Witness, string, string]>([
+  it.each<[string, BrokerStageStatus, BrokerStageStatus, string, string]>([
     [
       'like the others',
       seen('b'),
@@ -79,13 +85,13 @@ describe('a step', () => {
     ['whose broker is gone', gone('b'), seen('a'), 'back', 'b has stopped or is silent'],
     ['that another cannot take', seen('b'), seen('a', {}, { fault: 'cannot' }), 'back', 'a cannot'],
   ])('%s', (_what, staged, other, is, words) => {
-    expect(judge(stage, [other, staged], HOLD)).toEqual({ is, why: expect.stringContaining(words) });
+    expect(judgeRollout(stage, [other, staged], HOLD)).toEqual({ is, why: expect.stringContaining(words) });
   });
 
   it('is followed by the next, which leaves a broker to compare with', () => {
     const longer = stageAt(1, ['b'], { steps: [1, 9] });
     expect(
-      judge(
+      judgeRollout(
         longer,
         ['a', 'b', 'c'].map((origin) => seen(origin)),
         HOLD,
@@ -94,7 +100,9 @@ describe('a step', () => {
   });
 
   it('that is the last names who does not get the policy now', () => {
-    expect(judge(stage, [seen('a'), seen('b'), gone('c')], HOLD).why).toContain('not active at c until');
+    expect(judgeRollout(stage, [seen('a'), seen('b'), gone('c')], HOLD).why).toContain(
+      'not active at c until',
+    );
   });
 
   it('is judged by no report of another stage or of another shape', () => {

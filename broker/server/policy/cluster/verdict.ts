@@ -42,17 +42,17 @@ const report = z.object({
 });
 
 export type Traffic = z.infer<typeof traffic>;
-export type Foreseen = z.infer<typeof foreseen>;
+export type SimulationCounts = z.infer<typeof foreseen>;
 export type StageReport = z.infer<typeof report>;
 
-export interface Witness {
+export interface BrokerStageStatus {
   readonly origin: string;
   /** True if the broker has stopped or has been silent for too long. */
   readonly isGone: boolean;
   readonly report: StageReport | undefined;
 }
 
-export type Verdict =
+export type RolloutVerdict =
   | { readonly is: 'wait' | 'back' | 'all'; readonly why: string }
   | { readonly is: 'next'; readonly why: string; readonly brokers: readonly string[] };
 
@@ -84,7 +84,11 @@ export function typicalMs({ served, logMs }: Traffic): number {
  * @param brokers every cluster member
  * @param waitedMs time since the deciding broker first saw this step
  */
-export function judge(stage: Stage, brokers: readonly Witness[], waitedMs: number): Verdict {
+export function judgeRollout(
+  stage: Stage,
+  brokers: readonly BrokerStageStatus[],
+  waitedMs: number,
+): RolloutVerdict {
   const liveBrokers = brokers.filter(({ isGone }) => !isGone);
   const lost = stage.brokers.find((origin) => !liveBrokers.some((one) => one.origin === origin));
   if (lost !== undefined) return { is: 'back', why: `${lost} has stopped or is silent` };
@@ -106,7 +110,7 @@ export function judge(stage: Stage, brokers: readonly Witness[], waitedMs: numbe
   return verdict.is === 'wait' && isOverdue ? { is: 'back', why: `timed out: ${verdict.why}` } : verdict;
 }
 
-function judgePreparation(stage: Stage, liveBrokers: readonly Witness[]): Verdict {
+function judgePreparation(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): RolloutVerdict {
   const late = liveBrokers.find(({ report }) => report?.foreseen === undefined);
   if (late !== undefined)
     return { is: 'wait', why: `${late.origin} has not read and simulated the policy yet` };
@@ -115,8 +119,8 @@ function judgePreparation(stage: Stage, liveBrokers: readonly Witness[]): Verdic
   return advance(stage, liveBrokers, `a simulation denies ${nowDenied} more of ${requests} recent requests`);
 }
 
-function judgeStep(stage: Stage, liveBrokers: readonly Witness[]): Verdict {
-  const isStaged = ({ origin }: Witness): boolean => stage.brokers.includes(origin);
+function judgeStep(stage: Stage, liveBrokers: readonly BrokerStageStatus[]): RolloutVerdict {
+  const isStaged = ({ origin }: BrokerStageStatus): boolean => stage.brokers.includes(origin);
   const inStep = liveBrokers.filter(({ report }) => report?.step === stage.step);
   const late = liveBrokers.find((one) => isStaged(one) && !inStep.includes(one));
   if (late !== undefined) return { is: 'wait', why: `${late.origin} does not enforce the policy yet` };
@@ -159,9 +163,9 @@ function judgeStep(stage: Stage, liveBrokers: readonly Witness[]): Verdict {
 
 function advance(
   { activation, plan, step, brokers }: Stage,
-  liveBrokers: readonly Witness[],
+  liveBrokers: readonly BrokerStageStatus[],
   why: string,
-): Verdict {
+): RolloutVerdict {
   const count = plan.steps[step];
   if (count === undefined) return { is: 'all', why };
   const ready = liveBrokers
@@ -183,17 +187,17 @@ function isHigher(found: number, requests: number, expected: number): boolean {
   return by >= 3 && by > requests * SLACK + 3 * Math.sqrt(requests * p * (1 - p));
 }
 
-function sumOfTraffic(brokers: readonly Witness[]): Traffic {
+function sumOfTraffic(brokers: readonly BrokerStageStatus[]): Traffic {
   return sum({ requests: 0, denied: 0, failed: 0, served: 0, logMs: 0 }, brokers, (said) => said.traffic);
 }
 
-function sumOfSimulations(brokers: readonly Witness[]): Foreseen {
+function sumOfSimulations(brokers: readonly BrokerStageStatus[]): SimulationCounts {
   return sum({ requests: 0, denied: 0, nowDenied: 0 }, brokers, (said) => said.foreseen);
 }
 
 function sum<K extends string>(
   total: Record<K, number>,
-  brokers: readonly Witness[],
+  brokers: readonly BrokerStageStatus[],
   part: (said: StageReport) => Record<K, number> | undefined,
 ): Record<K, number> {
   for (const { report } of brokers)

@@ -4,11 +4,11 @@ import inspector from 'node:inspector';
 import { type AddressInfo, createServer } from 'node:net';
 import { join } from 'node:path';
 import { setTimeout as pause } from 'node:timers/promises';
-import { startCourier } from '../../../../broker/api/egress/parent/courier-supervisor.ts';
+import { startEgressProcess } from '../../../../broker/api/egress/parent/egress-supervisor.ts';
 import { startGateway } from '../../../../broker/api/gateway/parent/gateway-supervisor.ts';
 import { PublicationGateway } from '../../../../broker/api/gateway/parent/publication-gateway.ts';
 import { Fetcher } from '../../../../broker/identity/bundles/fetcher/parent/fetcher.ts';
-import { Agent } from '../../../../broker/identity/bundles/workload-api/parent/agent.ts';
+import { WorkloadApiWatcher } from '../../../../broker/identity/bundles/workload-api/parent/agent.ts';
 import { VerifierProcess } from '../../../../broker/identity/verifier/parent/verifier-process.ts';
 import { SupervisedChild, systemTimers } from '../../../../hsm-adapters/processes/child-process.ts';
 import { entryUrl, isolationReport, roleUsers } from '../../../../hsm-adapters/processes/isolation.ts';
@@ -120,7 +120,7 @@ await new Promise<void>((finish, fail) => {
   })
     .start()
     .catch(fail);
-  startCourier({
+  startEgressProcess({
     configuration: {
       destinations: [],
       giveUpAfterMs: 1,
@@ -142,7 +142,7 @@ await new Promise<void>((finish, fail) => {
     .trust([{ name: 'example.org', audience: '', issuer: undefined, keys: [] }])
     .catch(fail);
   new Fetcher(users.fetcher, (_level, message) => listen('fetcher')(message), tree).process.start();
-  new Agent(
+  new WorkloadApiWatcher(
     { address: '', trustDomains: [], svid: undefined },
     {
       user: users.workloadApi,

@@ -2,7 +2,7 @@
 
 import type { Log } from '../../../../common/telemetry/log.ts';
 import type { QueueState, SinkConfig, SinkPut } from '../../sink-protocol.ts';
-import { printable } from '../courier-supervisor.ts';
+import { printable } from '../egress-supervisor.ts';
 import { markOf, resumeAfter, type SinkLog } from './sink-log.ts';
 
 export interface FeedSources {

@@ -9,35 +9,35 @@ let report: LastReport;
 beforeEach(() => {
   now = 1_000_000;
   report = new LastReport(() => now);
-  report.takeHealth([]);
+  report.updateHealth([]);
 });
 
 const get = (url: string, headers = {}, method = 'GET') => report.answer({ method, url, headers });
 const statuses = () => ['/livez', '/readyz', '/metrics'].map((path) => get(path).status);
 
 it('a broker that does not serve is alive, and says why it is not ready', () => {
-  report.takeMetrics(gzipSync(TEXT));
-  report.takeHealth(['the log cannot be written', 'no token serves: a is down']);
+  report.updateMetrics(gzipSync(TEXT));
+  report.updateHealth(['the log cannot be written', 'no token serves: a is down']);
   expect(statuses()).toEqual([200, 503, 200]);
   expect(String(get('/readyz?verbose').body)).toBe('the log cannot be written\nno token serves: a is down\n');
 });
 
 it('a silent broker is neither alive nor ready, until it speaks again', () => {
-  report.takeMetrics(gzipSync(TEXT));
+  report.updateMetrics(gzipSync(TEXT));
   now += 4_999;
   expect(statuses()).toEqual([200, 200, 200]);
   now += 1;
   expect(statuses()).toEqual([503, 503, 503]);
   expect(String(get('/livez').body)).toContain('has not reported for 5 s');
-  report.takeHealth([]);
+  report.updateHealth([]);
   expect(statuses()).toEqual([200, 200, 200]);
 });
 
 it('metrics that are not there yet, or are collected no more, are not served', () => {
   expect(statuses()).toEqual([200, 200, 503]);
-  report.takeMetrics(gzipSync(TEXT));
+  report.updateMetrics(gzipSync(TEXT));
   now += 30_000;
-  report.takeHealth([]);
+  report.updateHealth([]);
   expect(statuses()).toEqual([200, 200, 503]);
 });
 
@@ -48,7 +48,7 @@ it.each([
   ['gzip;q=0', false],
   ['identity', false],
 ])('Accept-Encoding %j gets gzip: %j', (accepted, isCompressed) => {
-  report.takeMetrics(gzipSync(TEXT));
+  report.updateMetrics(gzipSync(TEXT));
   const { headers, body } = get('/metrics', { 'accept-encoding': accepted });
   expect(headers['content-encoding']).toBe(isCompressed ? 'gzip' : undefined);
   expect(String(isCompressed ? gunzipSync(body) : body)).toBe(TEXT);

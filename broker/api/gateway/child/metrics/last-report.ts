@@ -40,13 +40,13 @@ export class LastReport {
   }
 
   /** @param notServing the reasons why key use is stopped, or empty if the broker is serving */
-  takeHealth(notServing: readonly string[]): void {
+  updateHealth(notServing: readonly string[]): void {
     this.#readiness = notServing.length === 0 ? OK : textResponse(503, notServing);
     this.#reportedAt = this.#now();
   }
 
   /** Prepares the plain and gzip responses once, so that a request needs no copy or compression. */
-  takeMetrics(gzip: Buffer): void {
+  updateMetrics(gzip: Buffer): void {
     const headers = { 'content-type': EXPOSITION, vary: 'accept-encoding' };
     this.#metrics = {
       plain: prepared(200, gunzipSync(gzip), headers),

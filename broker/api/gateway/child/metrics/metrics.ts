@@ -4,7 +4,7 @@
  */
 
 import { connectToParent, readChildArguments } from '../../../../../hsm-adapters/processes/child-side.ts';
-import { EdgeFrame, type Inherited, type MetricsConfiguration } from '../../protocol.ts';
+import { GatewayFrame, type InheritedSockets, type MetricsConfiguration } from '../../protocol.ts';
 import { beginListening } from '../begin-listening.ts';
 import { HttpListener } from '../https-listener.ts';
 import { LastReport } from './last-report.ts';
@@ -26,21 +26,21 @@ const listener = new HttpListener({
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
-      case EdgeFrame.Configure:
-        void start(JSON.parse(payload.toString('utf8')) as MetricsConfiguration & Inherited);
+      case GatewayFrame.Configure:
+        void start(JSON.parse(payload.toString('utf8')) as MetricsConfiguration & InheritedSockets);
         return;
-      case EdgeFrame.Health:
-        report.takeHealth(JSON.parse(payload.toString('utf8')) as string[]);
-        channel.send(EdgeFrame.Renewed, id);
+      case GatewayFrame.Health:
+        report.updateHealth(JSON.parse(payload.toString('utf8')) as string[]);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Metrics:
-        report.takeMetrics(payload);
-        channel.send(EdgeFrame.Renewed, id);
+      case GatewayFrame.Metrics:
+        report.updateMetrics(payload);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Accept:
+      case GatewayFrame.Accept:
         mayAccept.resolve();
         return;
-      case EdgeFrame.Drain:
+      case GatewayFrame.Drain:
         void listener.drain(id).then(() => channel.end());
         return;
       default:
@@ -52,7 +52,7 @@ const channel = connectToParent({
   },
 });
 
-async function start(configuration: MetricsConfiguration & Inherited): Promise<void> {
-  report.takeHealth(configuration.notServing);
+async function start(configuration: MetricsConfiguration & InheritedSockets): Promise<void> {
+  report.updateHealth(configuration.notServing);
   await beginListening(listener, configuration, { channel, user, mayAccept: mayAccept.promise });
 }

@@ -5,7 +5,7 @@
  */
 
 import type { ServerResponse } from 'node:http';
-import { type Answer, logFileHeaders } from '../../protocol.ts';
+import { logFileHeaders, type PublicationHttpStatus } from '../../protocol.ts';
 import { refuse } from './static-documents.ts';
 
 /** Each cached tile is at most 8 KiB. */
@@ -30,7 +30,7 @@ export class PublicTiles {
   }
 
   /** @param path matches `PUBLIC_LOG_PATH` */
-  async answer(path: string, response: ServerResponse): Promise<Answer> {
+  async answer(path: string, response: ServerResponse): Promise<PublicationHttpStatus> {
     const content = await this.read(path);
     if (content === '404') return refuse(response, content, 'there is no such document');
     if (content === '503')

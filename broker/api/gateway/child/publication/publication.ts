@@ -8,29 +8,29 @@ import type { IncomingMessage, ServerResponse } from 'node:http';
 import { connectToParent, readChildArguments } from '../../../../../hsm-adapters/processes/child-side.ts';
 import type { CertificateUpdate } from '../../../../proto/certificate-update.ts';
 import {
-  type Answer,
-  EdgeFrame,
+  GatewayFrame,
   type GatewayLimits,
-  type Inherited,
+  type InheritedSockets,
   LOG_PREFIX,
   PUBLIC_LOG_PATH,
   type PublicationConfiguration,
+  type PublicationHttpStatus,
   type Refusal,
   type TlsMaterial,
 } from '../../protocol.ts';
 import { beginListening } from '../begin-listening.ts';
 import { HttpsListener } from '../https-listener.ts';
 import { PublicTiles } from './public-tiles.ts';
-import { refuseUnfit, StaticDocuments } from './static-documents.ts';
+import { rejectInvalidRequest, StaticDocuments } from './static-documents.ts';
 
 const SWEEP_MS = 500;
 
 const { user } = readChildArguments();
 const documents = new StaticDocuments();
 const tiles: PublicTiles = new PublicTiles((path) =>
-  channel.send(EdgeFrame.WantLogFile, 0, Buffer.from(path)),
+  channel.send(GatewayFrame.WantLogFile, 0, Buffer.from(path)),
 );
-const answered = new Map<Answer, number>();
+const answered = new Map<PublicationHttpStatus, number>();
 const refused = new Map<Refusal, number>();
 const mayAccept = Promise.withResolvers<void>();
 let listener: HttpsListener | undefined;
@@ -38,36 +38,36 @@ let listener: HttpsListener | undefined;
 const channel = connectToParent({
   frame(type, id, payload) {
     switch (type) {
-      case EdgeFrame.Configure:
-        void start(JSON.parse(payload.toString('utf8')) as PublicationConfiguration & Inherited);
+      case GatewayFrame.Configure:
+        void start(JSON.parse(payload.toString('utf8')) as PublicationConfiguration & InheritedSockets);
         return;
-      case EdgeFrame.Documents:
-        if (documents.take(id, payload)) channel.send(EdgeFrame.Published, 0);
+      case GatewayFrame.Documents:
+        if (documents.take(id, payload)) channel.send(GatewayFrame.Published, 0);
         return;
-      case EdgeFrame.Update:
+      case GatewayFrame.Update:
         channel.send(
-          EdgeFrame.Updated,
+          GatewayFrame.Updated,
           documents.update(JSON.parse(payload.toString('utf8')) as CertificateUpdate),
         );
         return;
-      case EdgeFrame.LogFile:
+      case GatewayFrame.LogFile:
         tiles.take(id, payload);
         return;
-      case EdgeFrame.Vouched:
+      case GatewayFrame.Vouched:
         documents.vouched();
         return;
-      case EdgeFrame.Limits:
+      case GatewayFrame.Limits:
         listener?.resize((JSON.parse(payload.toString('utf8')) as GatewayLimits).maxConnections);
-        channel.send(EdgeFrame.Renewed, id);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Certificates:
+      case GatewayFrame.Certificates:
         listener?.renew(JSON.parse(payload.toString('utf8')) as TlsMaterial);
-        channel.send(EdgeFrame.Renewed, id);
+        channel.send(GatewayFrame.Renewed, id);
         return;
-      case EdgeFrame.Accept:
+      case GatewayFrame.Accept:
         mayAccept.resolve();
         return;
-      case EdgeFrame.Drain:
+      case GatewayFrame.Drain:
         void drain(id);
         return;
       default:
@@ -86,7 +86,7 @@ async function drain(lingerMs: number): Promise<void> {
   channel.end();
 }
 
-async function start(configuration: PublicationConfiguration & Inherited): Promise<void> {
+async function start(configuration: PublicationConfiguration & InheritedSockets): Promise<void> {
   const { tls, maxConnections } = configuration;
   const opened = new HttpsListener(configuration, tls, {
     maxConnections,
@@ -101,7 +101,7 @@ async function start(configuration: PublicationConfiguration & Inherited): Promi
 async function answer(request: IncomingMessage, response: ServerResponse, authority: string): Promise<void> {
   const path = request.url?.startsWith(LOG_PREFIX) ? request.url.slice(LOG_PREFIX.length) : '';
   const status = PUBLIC_LOG_PATH.test(path)
-    ? (refuseUnfit(request, response, authority) ?? (await tiles.answer(path, response)))
+    ? (rejectInvalidRequest(request, response, authority) ?? (await tiles.answer(path, response)))
     : documents.answer(request, response, authority);
   count(answered, status);
 }
@@ -111,8 +111,8 @@ function count<Name>(counts: Map<Name, number>, name: Name): void {
 }
 
 function reportCounts(): void {
-  for (const [status, times] of answered) channel.send(EdgeFrame.Answered, times, Buffer.from(status));
-  for (const [reason, times] of refused) channel.send(EdgeFrame.Refused, times, Buffer.from(reason));
+  for (const [status, times] of answered) channel.send(GatewayFrame.Answered, times, Buffer.from(status));
+  for (const [reason, times] of refused) channel.send(GatewayFrame.Refused, times, Buffer.from(reason));
   answered.clear();
   refused.clear();
 }

@@ -10,8 +10,8 @@ import { hash } from 'node:crypto';
 import type { IncomingMessage, ServerResponse } from 'node:http';
 import type { CertificateUpdate } from '../../../../proto/certificate-update.ts';
 import type { StaticDocument } from '../../../../proto/static-document.ts';
-import { type Answer, MAX_DOCUMENTS_BYTES } from '../../protocol.ts';
-import { plain } from '../https-listener.ts';
+import { MAX_DOCUMENTS_BYTES, type PublicationHttpStatus } from '../../protocol.ts';
+import { sendTextAndClose } from '../https-listener.ts';
 import { RenewalInfo } from './renewal-info.ts';
 
 const PIECE_BYTES = 64 << 10;
@@ -123,9 +123,9 @@ export class StaticDocuments {
   }
 
   /** @param authority this server's host name and port */
-  answer(request: IncomingMessage, response: ServerResponse, authority: string): Answer {
+  answer(request: IncomingMessage, response: ServerResponse, authority: string): PublicationHttpStatus {
     const { method, url = '', headers } = request;
-    const refused = refuseUnfit(request, response, authority);
+    const refused = rejectInvalidRequest(request, response, authority);
     if (refused !== undefined) return refused;
     const { document, vouchedAt, isComplete } = this.#find(url, response);
     if (isComplete && document === undefined) return refuse(response, '404', 'there is no such document');
@@ -148,11 +148,11 @@ export class StaticDocuments {
 }
 
 /** Rejects a request with a wrong host or method, or with a body. Returns undefined if the request is valid. */
-export function refuseUnfit(
+export function rejectInvalidRequest(
   { method, headers }: IncomingMessage,
   response: ServerResponse,
   authority: string,
-): Answer | undefined {
+): PublicationHttpStatus | undefined {
   if (!matchesHost(headers.host, authority))
     return refuse(response, '421', 'this server is not known by that name');
   if (method !== 'GET' && method !== 'HEAD') {
@@ -203,9 +203,13 @@ function prepare(
 }
 
 /** Sends an uncacheable error, because a missing document may be published at any moment. */
-export function refuse(response: ServerResponse, status: Answer, text: string): Answer {
+export function refuse(
+  response: ServerResponse,
+  status: PublicationHttpStatus,
+  text: string,
+): PublicationHttpStatus {
   response.setHeader('cache-control', 'no-store');
-  plain(response, Number(status), text);
+  sendTextAndClose(response, Number(status), text);
   return status;
 }
 

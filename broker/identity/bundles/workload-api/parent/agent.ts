@@ -4,28 +4,28 @@ import { type ChildUser, SupervisedChild } from '../../../../../hsm-adapters/pro
 import { entryUrl, treeRoot, workloadApiFlags } from '../../../../../hsm-adapters/processes/isolation.ts';
 import type { Log } from '../../../../common/telemetry/log.ts';
 import { type Subscription, type Update, WorkloadApiFrame } from '../protocol.ts';
-import { AgentAnswers } from './agent-answers.ts';
+import { AgentCache } from './agent-cache.ts';
 
 interface AgentOptions {
   readonly user: ChildUser | undefined;
   readonly log: Log;
   /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root?: string;
-  readonly before: Agent | undefined;
+  readonly before: WorkloadApiWatcher | undefined;
   /** Called when `answers` may have changed. */
   readonly changed: () => void;
 }
 
-export class Agent {
+export class WorkloadApiWatcher {
   readonly subscription: Subscription;
-  readonly answers: AgentAnswers;
+  readonly answers: AgentCache;
   readonly process: SupervisedChild;
   readonly #first = { x509: Promise.withResolvers<void>(), jwt: Promise.withResolvers<void>() };
 
   constructor(subscription: Subscription, { user, log, before, changed, root = treeRoot() }: AgentOptions) {
     this.subscription = subscription;
     const isSameAgent = before?.subscription.address === subscription.address;
-    this.answers = new AgentAnswers(subscription.trustDomains, isSameAgent ? before.answers : undefined);
+    this.answers = new AgentCache(subscription.trustDomains, isSameAgent ? before.answers : undefined);
     const name = 'workload API client';
     const entry = entryUrl('broker/identity/bundles/workload-api/child/client', root);
     const flags = workloadApiFlags(root);

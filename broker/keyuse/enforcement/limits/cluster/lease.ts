@@ -7,13 +7,13 @@ import type { Limit } from '../../../../../policy/decision.ts';
 import type { Cluster } from '../../../../state/cluster/cluster.ts';
 import type { Port } from '../../../../state/sqlite/port.ts';
 import { type LeaseAsk, leaseMs, type WindowRows } from '../../../../state/tables/window-rows.ts';
-import type { Ages } from './ages.ts';
+import type { RowAges } from './row-ages.ts';
 
-export interface LeaseParts {
+export interface LeaseContext {
   readonly store: Pick<Port<WindowRows>, 'lease'>;
   /** The local replica. */
   readonly copy: Pick<WindowRows, 'rows'>;
-  readonly ages: Ages;
+  readonly ages: RowAges;
   readonly cluster: Pick<Cluster, 'obstacle' | 'announce'>;
   readonly holder: string;
   /** Returns monotonic milliseconds. */
@@ -54,7 +54,7 @@ const ROW_SHARE = 1 / 64;
 const MAX_TRIES = 8;
 
 export class Lease {
-  readonly #parts: LeaseParts;
+  readonly #parts: LeaseContext;
   readonly #subject: string;
   #limit: Limit;
   /** The amount that the last response granted, and the remainder of it. */
@@ -74,7 +74,7 @@ export class Lease {
   #recall: (PromiseWithResolvers<void> & { readonly untilMs: number }) | undefined;
   #recalled = { upTo: 0, at: Number.NEGATIVE_INFINITY };
 
-  constructor(parts: LeaseParts, limit: Limit, subject: string) {
+  constructor(parts: LeaseContext, limit: Limit, subject: string) {
     this.#parts = parts;
     this.#limit = limit;
     this.#subject = subject;
@@ -119,7 +119,7 @@ export class Lease {
    * @returns the undo function, or the milliseconds to wait if the limit is exhausted
    * @throws Failure STATE_UNAVAILABLE
    */
-  async takeLater(limit: Limit, amount: number): Promise<Undo | number> {
+  async takeAfterRefill(limit: Limit, amount: number): Promise<Undo | number> {
     this.#needs += amount;
     this.#waiting++;
     try {

@@ -24,10 +24,10 @@ import {
   type LimitRefusal,
   MAX_SUBJECTS,
   type MemoryLimits,
-  tooMany,
+  tooManySubjects,
 } from '../memory-limits.ts';
-import { Ages } from './ages.ts';
-import { Lease, type LeaseParts, type Undo } from './lease.ts';
+import { Lease, type LeaseContext, type Undo } from './lease.ts';
+import { RowAges } from './row-ages.ts';
 
 interface SharedLimitsOptions {
   /** This broker's own counters, which must also have capacity. Only they enforce `burst`. */
@@ -58,8 +58,8 @@ export class SharedLimits {
   readonly #state: ReservationStore;
   readonly #store: Port<WindowRows>;
   readonly #replica: WindowRows;
-  readonly #ages: Ages;
-  readonly #parts: LeaseParts;
+  readonly #ages: RowAges;
+  readonly #parts: LeaseContext;
   /** Keyed by `familyOf`, then by subject. */
   readonly #leases = new Map<string, Map<string, Lease>>();
   readonly #following = new DisposableStack();
@@ -72,7 +72,7 @@ export class SharedLimits {
     this.#state = new SqliteWriter(store);
     this.#store = portOf(WindowRows, store);
     this.#replica = new WindowRows(store);
-    this.#ages = new Ages(store, now);
+    this.#ages = new RowAges(store, now);
     this.#parts = {
       store: this.#store,
       copy: this.#replica,
@@ -135,7 +135,7 @@ export class SharedLimits {
       for (const { limit, subject, amount } of windows) {
         if (isExact(limit)) continue;
         const lease = this.#leaseOf(limit, subject);
-        const taken = lease.take(limit, amount) ?? (await lease.takeLater(limit, amount));
+        const taken = lease.take(limit, amount) ?? (await lease.takeAfterRefill(limit, amount));
         if (typeof taken === 'number')
           return await this.#preferBudgetRefusal(exhausted(limit, taken), charges);
         undos.push(taken);
@@ -200,7 +200,7 @@ export class SharedLimits {
     this.#ages.observe();
     if (refusal === undefined)
       return { ok: true, returns: claims.map((claim) => ({ kind: 'give-back', claim })), giveBack };
-    if (refusal.why !== 'used-up') throw tooMany();
+    if (refusal.why !== 'used-up') throw tooManySubjects();
     const charge = exact[refusal.claim]!;
     const { limit } = charge;
     if (limit.perMs === undefined) return exhausted(limit, Number.POSITIVE_INFINITY);
@@ -228,7 +228,7 @@ export class SharedLimits {
   #leaseOf(limit: Limit, subject: string): Lease {
     const family = this.#leases.getOrInsertComputed(familyOf(limit), () => new Map());
     return family.getOrInsertComputed(subject, () => {
-      if (family.size >= this.#maxSubjects) throw tooMany();
+      if (family.size >= this.#maxSubjects) throw tooManySubjects();
       return new Lease(this.#parts, limit, subject);
     });
   }

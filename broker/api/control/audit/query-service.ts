@@ -1,0 +1,203 @@
+/**
+ * Implements `Audit.Query`, `Count` and `Tail`, which are audited first and limited to the role's scope, and
+ * `Admin.RebuildAuditIndex`.
+ */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import { compileScope } from '../../../../policy/rule/scope.ts';
+import { conditionsOf, type Filter, TAIL_CALLS_FILTER } from '../../../audit/query/filter.ts';
+import { DEFAULT_LIMIT, type LoggedEntry, type LogQueries, MAX_LIMIT } from '../../../audit/query/queries.ts';
+import type { LogReader } from '../../../audit/reader/log-reader.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Call } from '../../../keyuse/idempotency/call.ts';
+import type { CountRequest__Output } from '../../../proto/gen/lastmile/v1/CountRequest.ts';
+import type { QueryRequest__Output } from '../../../proto/gen/lastmile/v1/QueryRequest.ts';
+import type { RebuildAuditIndexRequest__Output } from '../../../proto/gen/lastmile/v1/RebuildAuditIndexRequest.ts';
+import type { TailRequest__Output } from '../../../proto/gen/lastmile/v1/TailRequest.ts';
+import { withCallSignal } from '../../wire/call-signal.ts';
+import { startOfLog } from '../log-start.ts';
+import { type OperatorMethods, type Permission, truncateForAudit } from '../operator-methods.ts';
+import { recordedFilter, requestedDimension, requestedFilter } from './requested-filter.ts';
+
+export type QueryableLog = Pick<LogReader, 'size' | 'questions' | 'rebuildIndex'>;
+
+const MAX_GROUPINGS = 16;
+const TAIL_POLL_MS = 100;
+
+/** @param otherOrigins returns the log origins of the cluster's other brokers */
+export function serveAuditQueries(
+  { serve, auditRead, change }: OperatorMethods,
+  log: QueryableLog,
+  origin: string,
+  otherOrigins: () => readonly string[] = () => [],
+): void {
+  function runQuery<T>(
+    permission: Permission,
+    call: Call,
+    question: (log: LogQueries) => Promise<T>,
+  ): Promise<T> {
+    return withCallSignal(call, (signal) =>
+      question(log.questions({ inScope: scopeOf(permission), signal, stopAt: halfTime(call) })),
+    );
+  }
+
+  serve<QueryRequest__Output>('Audit', 'Query', async (request, permission, call) => {
+    const { limit, fromLeaf: from, before, oldestFirst, withTotal } = request;
+    const filter = queryFilter(request);
+    await auditRead(permission, {
+      ...recordedNames(filter),
+      ...recordedFilter(filter),
+      ...recordedRange(request),
+      limit,
+    });
+    const { entries, rest, isTotalExact, ...answer } = await runQuery(permission, call, (questions) =>
+      questions.page(filter, {
+        from,
+        before: before || undefined,
+        limit: Math.min(limit || DEFAULT_LIMIT, MAX_LIMIT),
+        oldestFirst,
+        withTotal,
+      }),
+    );
+    return {
+      ...answer,
+      origin,
+      start: await startOfLog(log),
+      otherOrigins: otherOrigins(),
+      entries: entries.map(entryMessage),
+      totalIsExact: isTotalExact,
+      continueFrom: rest?.from ?? 0,
+      continueBefore: rest?.before ?? 0,
+    };
+  });
+
+  serve<CountRequest__Output>('Audit', 'Count', async (request, permission, call) => {
+    const filter = requestedFilter(request.filter);
+    if (
+      request.by.filter((name) => name !== 'decision').length > MAX_GROUPINGS ||
+      new Set(request.by).size < request.by.length
+    )
+      throw new Failure(
+        'REQUEST_INVALID',
+        `by accepts at most ${MAX_GROUPINGS} dimensions, without duplicates`,
+      );
+    const by = request.by.map(requestedDimension);
+    await auditRead(permission, {
+      ...recordedFilter(filter),
+      ...recordedRange(request),
+      by: by.join().slice(0, 1024).toWellFormed(),
+    });
+    const { rest, ...answer } = await runQuery(permission, call, (questions) =>
+      questions.count(filter, by, { from: request.fromLeaf, before: request.before || undefined }),
+    );
+    return {
+      ...answer,
+      start: await startOfLog(log),
+      otherOrigins: otherOrigins(),
+      continueBefore: rest?.before ?? 0,
+    };
+  });
+
+  serve<TailRequest__Output>('Audit', 'Tail', async (request, permission, call) => {
+    const wanted = requestedFilter(request.filter);
+    if (request.fromLeaf > log.size)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `the log has only ${log.size} entries: it is another log, or an older copy`,
+      );
+    await auditRead(permission, { ...recordedFilter(wanted), from: request.fromLeaf });
+    const filter = { allOf: [wanted], not: TAIL_CALLS_FILTER };
+    const pageFrom = (from: number, limit: number) =>
+      log
+        .questions({ inScope: scopeOf(permission), stopAt: halfTime(call) })
+        .page(filter, { from, limit, oldestFirst: true });
+    const { entries, rest, logSize, prunedBefore } = await pageFrom(request.fromLeaf, MAX_LIMIT);
+    let next = rest?.from ?? logSize;
+    let isReady = entries.length > 0 || rest !== undefined;
+    // Entries that arrive during the wait are left for the next call, because the caller may lose its role or be frozen
+    // meanwhile.
+    while (!isReady && !call.aborted && !call.isHurried && performance.now() + TAIL_POLL_MS < call.answerBy) {
+      await sleep(TAIL_POLL_MS);
+      if (next === log.size) continue;
+      const page = await pageFrom(next, 1);
+      isReady = page.entries.length > 0;
+      if (!isReady) next = page.rest?.from ?? page.logSize;
+    }
+    return {
+      entries: entries.map(entryMessage),
+      continueFrom: next,
+      logSize: entries.length > 0 ? logSize : log.size,
+      prunedBefore,
+    };
+  });
+
+  serve<RebuildAuditIndexRequest__Output>(
+    'Admin',
+    'RebuildAuditIndex',
+    async ({ fromLeaf }, permission, call) => {
+      if (fromLeaf > log.size) throw new Failure('REQUEST_INVALID', `the log has only ${log.size} entries`);
+      const stopAt = halfTime(call);
+      const isOver = () => call.aborted || call.isHurried || performance.now() >= stopAt;
+      const { value } = await change(permission, { from: fromLeaf }, () =>
+        log.rebuildIndex(fromLeaf, isOver),
+      );
+      return { continueFrom: value ?? 0, logSize: log.size };
+    },
+  );
+}
+
+/** Combines `filter` with the request's older single-value fields using AND. */
+function queryFilter(request: QueryRequest__Output): Filter {
+  const { workload, key, decision, operation, kind, credential, onBehalfOf, since, until, filter } = request;
+  const version = String(request.keyVersion || '');
+  const conditions = Object.entries({
+    workload,
+    key,
+    decision,
+    operation,
+    kind,
+    credential,
+    onBehalfOf,
+    version,
+  })
+    .filter(([, value]) => value !== '')
+    .map(([dimension, value]) => ({ dimension, values: [value] }));
+  if (conditions.length === 0 && since === '' && until === '') return requestedFilter(filter);
+  return requestedFilter({ conditions, since, until, allOf: filter ? [filter] : [], anyOf: [], noneOf: [] });
+}
+
+/**
+ * Returns `detail.workload` and `detail.key` for a query's audit entry. Each is empty unless the filter names exactly
+ * one.
+ */
+function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
+  const conditions = conditionsOf(filter);
+  const single = (name: string): string => {
+    const values = conditions.find(({ dimension }) => dimension === name)?.values;
+    return values?.length === 1 ? truncateForAudit(values[0]!) : '';
+  };
+  return { workload: single('workload'), key: single('key') };
+}
+
+/** @throws Failure if an index is too large for a log or an audit entry */
+function recordedRange({ fromLeaf, before }: { readonly fromLeaf: number; readonly before: number }) {
+  if (!Number.isSafeInteger(fromLeaf) || !Number.isSafeInteger(before))
+    throw new Failure('REQUEST_INVALID', 'leaf indexes must be below 2^53');
+  return { from: fromLeaf || undefined, before: before || undefined };
+}
+
+function scopeOf({ decision: { scope } }: Permission) {
+  return scope === undefined ? undefined : compileScope(scope);
+}
+
+/**
+ * Returns the midpoint to the call's deadline. The second half is reserved for finishing the current step and
+ * responding.
+ */
+function halfTime(call: Call): number {
+  return (performance.now() + call.answerBy) / 2;
+}
+
+function entryMessage({ leafIndex, bytes }: LoggedEntry): object {
+  return { leafIndex, entry: bytes };
+}

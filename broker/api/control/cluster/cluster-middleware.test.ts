@@ -1,0 +1,120 @@
+import { beforeEach, expect, test } from 'vitest';
+import { callerOf, callFor } from '../../../../test/fakes/key-use-fixture.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { codec } from '../../../proto/codec.ts';
+import type { Confirmed__Output } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
+import { METHODS } from '../../../proto/methods.ts';
+import type { Peer } from '../../../state/cluster/cluster.ts';
+import { freshnessOf } from '../../../state/cluster/freshness.ts';
+import { clusterMiddleware } from './cluster-middleware.ts';
+
+const OPERATOR = 'spiffe://example.org/human/operator';
+const FROZEN = 'spiffe://example.org/human/dismissed';
+const AWAY = 'db.example.org:5432 refuses connections';
+const response = codec<object, { log: { leafIndex: number } }>('lastmile.v1.FreezeResponse');
+const confirmed = codec<object, Confirmed__Output>('lastmile.v1.Confirmed');
+const peer = (origin: string, more: Partial<Peer> = {}): Peer => ({
+  origin,
+  silentMs: 100,
+  hasStopped: false,
+  isLive: true,
+  version: 1,
+  skewMs: 0,
+  reports: {},
+  ...more,
+});
+
+let state: { obstacle: string | undefined; unsentCount: number; ageMs: number; unconfirmed: Peer[] };
+let refused: string[];
+beforeEach(() => {
+  state = { obstacle: undefined, unsentCount: 0, ageMs: 0, unconfirmed: [] };
+  refused = [];
+});
+
+function ask(name: string, who = OPERATOR, failure?: Failure): Promise<Uint8Array> {
+  const around = clusterMiddleware({
+    cluster: {
+      ...state,
+      origin: 'a',
+      confirmed: async () => ({ confirmed: [peer('b')], unconfirmed: state.unconfirmed }),
+    },
+    freshness: freshnessOf({ viewAgeMs: () => state.ageMs }, () => 60_000),
+    graceOf: () => 60_000,
+    standing: {
+      objection: ({ identity }) =>
+        identity.spiffeId.id === FROZEN ? new Failure('CREDENTIAL_FROZEN', 'frozen') : undefined,
+      refuse: async (_caller, _call, operation, told) => {
+        refused.push(operation);
+        return told;
+      },
+    },
+    hasRole: (id) => id === OPERATOR || id === FROZEN,
+  });
+  const handler = async () => {
+    if (failure !== undefined) throw failure;
+    return response.encode({ log: { leafIndex: 7 } });
+  };
+  return around(METHODS.find((method) => method.name === name)!, handler)(
+    callerOf(who),
+    callFor(),
+    new Uint8Array(),
+  );
+}
+const confirmationOf = async (name: string, who?: string) =>
+  confirmed.decode(await ask(name, who)).confirmation;
+
+test('the answer is what it was, and says who has confirmed and how long the others may go on', async () => {
+  state.unconfirmed = [
+    peer('c'),
+    peer('d', { isLive: false, silentMs: 20_000 }),
+    peer('e', { isLive: false, silentMs: 90_000, hasStopped: true }),
+    peer('f', { isLive: false, silentMs: Number.POSITIVE_INFINITY }),
+  ];
+  expect(response.decode(await ask('Freeze')).log.leafIndex).toBe(7);
+  expect(await confirmationOf('Freeze')).toMatchObject({
+    confirmed: ['a', 'b'],
+    takesAway: true,
+    unconfirmed: [
+      { origin: 'c', state: 'behind', mayGoOnSeconds: 60 },
+      { origin: 'd', state: 'silent', mayGoOnSeconds: 40 },
+      { origin: 'e', state: 'stopped', mayGoOnSeconds: 0 },
+      { origin: 'f', state: 'never-heard', mayGoOnSeconds: 60 },
+    ],
+  });
+});
+
+test('what gives is confirmed too; what reads, or is of one broker, is not', async () => {
+  const names = ['ActivatePolicy', 'Withdraw', 'Unfreeze', 'GetStatus', 'Query', 'ReloadConfiguration'];
+  const found = await Promise.all(names.map(async (name) => (await confirmationOf(name))?.takesAway));
+  expect(found).toEqual([true, true, false, undefined, undefined, undefined]);
+});
+
+test('what is wrong with the database is told to those who have a role alone', async () => {
+  state = { ...state, obstacle: AWAY, unsentCount: 1, unconfirmed: [peer('c')] };
+  const workload = callerOf().identity.spiffeId.id;
+  expect(await confirmationOf('Freeze')).toMatchObject({
+    unsent: AWAY,
+    unconfirmed: [{ state: 'not-told' }],
+  });
+  expect((await confirmationOf('Withdraw', workload))!.unsent).not.toContain(AWAY);
+  const failure = new Failure('STATE_UNAVAILABLE', 'not now', { performed: 'unknown' });
+  await expect(ask('Unfreeze', OPERATOR, failure)).rejects.toMatchObject({
+    message: `not now: ${AWAY}`,
+    performed: 'unknown',
+  });
+  for (const who of [workload, FROZEN]) await expect(ask('Withdraw', who, failure)).rejects.toBe(failure);
+});
+
+test('beyond the grace nothing is granted, on record; freezing, looking and mending go on', async () => {
+  state.ageMs = 60_001;
+  for (const name of ['Unfreeze', 'SwapModule', 'Approve', 'ActivatePolicy'])
+    await expect(ask(name)).rejects.toMatchObject({ reason: 'STATE_UNAVAILABLE', performed: 'no' });
+  for (const name of ['Freeze', 'DrainToken', 'GetStatus', 'ListFreezes', 'ReloadConfiguration'])
+    await ask(name);
+  expect(refused).toEqual([
+    'Admin.Unfreeze',
+    'Admin.SwapModule',
+    'Approvals.Approve',
+    'Admin.ActivatePolicy',
+  ]);
+});

@@ -1,0 +1,92 @@
+/**
+ * Wraps every control listener method in a cluster. The wrapper enforces the grace period, adds the cause to database
+ * errors, and reports which brokers confirmed a change.
+ */
+
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Caller } from '../../../identity/caller.ts';
+import type { CallerValidator } from '../../../identity/caller-validator.ts';
+import type { Call } from '../../../keyuse/idempotency/call.ts';
+import { codec } from '../../../proto/codec.ts';
+import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
+import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
+import type { Method } from '../../../proto/methods.ts';
+import type { Cluster, Peer } from '../../../state/cluster/cluster.ts';
+import { type Freshness, staleView } from '../../../state/cluster/freshness.ts';
+import type { Handler } from '../../wire/handler.ts';
+import { effectOf } from './method-effects.ts';
+
+interface ClusterMiddlewareOptions {
+  readonly cluster: Pick<Cluster, 'origin' | 'obstacle' | 'unsentCount' | 'confirmed'>;
+  readonly freshness: Freshness;
+  /** Returns another broker's grace period in milliseconds. */
+  readonly graceOf: (peer: Peer) => number;
+  readonly standing: Pick<CallerValidator, 'refuse' | 'objection'>;
+  /**
+   * Workloads also use this listener, to withdraw approval requests. Callers without a role must not learn the
+   * database's address.
+   */
+  readonly hasRole: (spiffeId: string, method: string) => boolean;
+}
+
+/** How long to wait for a running but unresponsive broker. A healthy broker confirms in milliseconds. */
+const CONFIRM_MS = 3000;
+
+const confirmedCodec = codec<Confirmed, object>('lastmile.v1.Confirmed');
+
+export function clusterMiddleware(
+  options: ClusterMiddlewareOptions,
+): (method: Method, handler: Handler) => Handler {
+  const { cluster, freshness, standing } = options;
+
+  async function confirmation(call: Call, takesAway: boolean, isOperator: boolean): Promise<Uint8Array> {
+    const withinMs = Math.max(0, Math.min(CONFIRM_MS, call.answerBy - performance.now()));
+    const { confirmed, unconfirmed } = await cluster.confirmed(withinMs);
+    const isUnsent = unconfirmed.length > 0 && cluster.unsentCount > 0 && cluster.obstacle !== undefined;
+    const why = isOperator ? cluster.obstacle : 'this broker cannot synchronise with the cluster';
+    return confirmedCodec.encode({
+      confirmation: {
+        confirmed: [cluster.origin, ...confirmed.map(({ origin }) => origin)],
+        unconfirmed: unconfirmed.map((peer) =>
+          isUnsent ? { origin: peer.origin, state: 'not-told' } : lagOf(peer, options.graceOf(peer)),
+        ),
+        takesAway,
+        unsent: isUnsent ? (why ?? '') : '',
+      },
+    });
+  }
+
+  function withCause(failure: Failure): Failure {
+    const { reason, message, performed, metadata, cause } = failure;
+    const why = cause instanceof Error ? cause.message : cluster.obstacle;
+    if (why === undefined || message.includes(why)) return failure;
+    return new Failure(reason, `${message}: ${why}`, { performed, metadata, cause });
+  }
+
+  return (method, handler) => async (caller: Caller, call, payload) => {
+    const name = `${method.service}.${method.name}`;
+    const { isShared, takesAway, grants } = effectOf(method);
+    const isOperator = (): boolean =>
+      options.hasRole(caller.identity.spiffeId.id, name) && standing.objection(caller) === undefined;
+    try {
+      if (grants && freshness.isBeyondGrace()) throw await standing.refuse(caller, call, name, staleView());
+      const answer = await handler(caller, call, payload);
+      // Concatenated protobuf messages decode as one message with the fields of both.
+      return isShared ? Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]) : answer;
+    } catch (error) {
+      const isOfCluster = error instanceof Failure && error.reason === 'STATE_UNAVAILABLE';
+      throw isOfCluster && isOperator() ? withCause(error) : error;
+    }
+  };
+}
+
+/**
+ * Estimates how long a peer may keep using its stale replica. A silent peer last synchronised around its last
+ * heartbeat. A live or never-seen peer may have synchronised just before the change.
+ */
+function lagOf({ origin, isLive, hasStopped, silentMs }: Peer, graceMs: number): UnconfirmedBroker {
+  const isHeard = Number.isFinite(silentMs);
+  const state = isLive ? 'behind' : hasStopped ? 'stopped' : isHeard ? 'silent' : 'never-heard';
+  const usedMs = isLive || !isHeard ? 0 : silentMs;
+  return { origin, state, mayGoOnSeconds: Math.max(0, Math.ceil((graceMs - usedMs) / 1000)) };
+}

@@ -1,0 +1,229 @@
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { People } from '../../../../test/fakes/agreeing-people.ts';
+import { KeyUseFixture, policyOf } from '../../../../test/fakes/key-use-fixture.ts';
+import { ALICE, callAdmin, operatorServicesOf } from '../../../../test/fakes/operator-services.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { OperatorServices } from '../../operator-service.ts';
+import { requiredApprovalRules } from './key-approval.ts';
+
+const POLICY = `
+version: 1
+approvers:
+  - id: anna
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}' }]
+groups: { security: [anna] }
+lifecycle:
+  - id: production-keys
+    methods: [Admin.CreateKey, Admin.ImportKey]
+    keys: ["app/**"]
+    quorum: { approvals: 1, of: security, within: 1d }
+roles:
+  - id: operators
+    members: ["${ALICE}"]
+    allow: { methods: [Admin.*] }
+`;
+
+let fixture: KeyUseFixture;
+let people: People;
+let services: OperatorServices;
+
+beforeEach(() => {
+  fixture = new KeyUseFixture();
+  fixture.policy = policyOf(POLICY);
+  people = new People();
+  services = operatorServicesOf(fixture, { approvals: () => people });
+});
+afterEach(() => fixture.close());
+
+const admin = (method: string, request: object) => callAdmin(services, method, request);
+
+it('who agreed that a key is resumed has not agreed that a compromised one decrypts', async () => {
+  fixture.policy = policyOf(POLICY.replace('Admin.ImportKey', 'Admin.ResumeKeyVersion'));
+  const key = await fixture.create('app/box', 'A256GCM');
+  const asked = { key: key.name, version: 1, reason: 'ticket 4711' };
+  await fixture.catalog.changeStates([key], 'suspended');
+  await expect(admin('ResumeKeyVersion', asked)).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+  people.approve(people.asked[0]);
+  await admin('CompromiseKeyVersion', asked);
+  const again = admin('ResumeKeyVersion', { ...asked, stillDecrypt: true });
+  await expect(again).rejects.toMatchObject({ reason: 'APPROVAL_REQUIRED' });
+  expect(JSON.parse((people.asked[1]!.content as { text: string }).text)).toMatchObject({
+    stillDecrypt: true,
+  });
+});
+
+const KEY = { key: 'app/new', algorithms: ['ES256'] };
+const required = { reason: 'APPROVAL_REQUIRED', metadata: { approval: 'a-1' } };
+
+describe('a key that people have to agree to', () => {
+  it('is made once they have, and the entry names the approval', async () => {
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject(required);
+    expect(fixture.tokens.flatMap((token) => token.objects)).toEqual([]);
+    expect(fixture.log.of('method').at(-1)).toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+      performed: 'no',
+      detail: { approval: 'a-1' },
+    });
+    const [petition] = people.asked;
+    expect(petition).toMatchObject({
+      requester: ALICE,
+      operation: 'Admin.CreateKey',
+      key: 'app/new',
+      content: { kind: 'shown', type: 'key' },
+      allowance: { rule: 'production-keys', quorum: { approvals: 1, groups: ['security'], uses: 1 } },
+    });
+    expect(JSON.parse((petition!.content as { text: string }).text)).toMatchObject({
+      key: 'app/new',
+      algorithms: ['ES256'],
+      rawSigning: false,
+    });
+    people.approve(petition);
+    await admin('CreateKey', KEY);
+    expect(fixture.catalog.versions('app/new')).toHaveLength(1);
+    expect(fixture.log.of('method').at(-1)).toMatchObject({
+      performed: 'yes',
+      detail: { approval: { id: 'a-1', votes: [4] } },
+    });
+    expect(people.left).toBe(0);
+  });
+
+  it.each<[string, object]>([
+    ['name', { key: 'app/other' }],
+    ['purpose', { purpose: 'encrypt' }],
+    ['algorithm', { algorithms: ['ES384'] }],
+    ['token', { tokens: ['one'] }],
+    ['size', { modulusBits: 4096 }],
+    ['verification', { verify: 'never' }],
+    ['leave to sign bare bytes', { rawSigning: true }],
+  ])('is not made with another %s than they agreed to', async (_, change) => {
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject(required);
+    people.approve(people.asked[0]);
+    await expect(admin('CreateKey', { ...KEY, ...change })).rejects.toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+    });
+    expect(fixture.catalog.all()).toEqual([]);
+    expect(people.left).toBe(1);
+  });
+
+  it('leaves the approval as it was when it is not made', async () => {
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject(required);
+    people.approve(people.asked[0]);
+    services = {
+      ...services,
+      administration: {
+        create: () => Promise.reject(new Failure('TOKEN_UNREACHABLE', 'away')),
+      } as unknown as OperatorServices['administration'],
+    };
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+    expect(people.left).toBe(1);
+  });
+
+  it('has used the approval up when nobody knows whether it is made', async () => {
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject(required);
+    people.approve(people.asked[0]);
+    services = {
+      ...services,
+      administration: {
+        create: () => Promise.reject(new Failure('TOKEN_UNREACHABLE', 'away', { performed: 'unknown' })),
+      } as unknown as OperatorServices['administration'],
+    };
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject({ reason: 'TOKEN_UNREACHABLE' });
+    expect(people.left).toBe(0);
+  });
+
+  it.each<[string, object, object]>([
+    ['by its id', { ckaId: '0a' }, { ckaId: '0b' }],
+    ['by its label', { label: 'a' }, { label: 'b' }],
+    [
+      'wrapped',
+      { wrapped: { blob: Buffer.from('a'), unwrappingKey: 'k', mechanism: 'aes-kwp' } },
+      { wrapped: { blob: Buffer.from('b'), unwrappingKey: 'k', mechanism: 'aes-kwp' } },
+    ],
+  ])('is not imported, %s, before they have, nor another one after', async (_, source, other) => {
+    const request = { ...KEY, token: 'one' };
+    await expect(admin('ImportKey', { ...request, ...source })).rejects.toMatchObject(required);
+    people.approve(people.asked[0]);
+    await expect(admin('ImportKey', { ...request, ...other })).rejects.toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+    });
+    expect(people.asked).toHaveLength(2);
+    // What they agreed to gets past them, and is judged by the token.
+    await expect(admin('ImportKey', { ...request, ...source })).rejects.not.toMatchObject({
+      reason: 'APPROVAL_REQUIRED',
+    });
+  });
+
+  it('is not rotated by people who may agree to one of the steps alone', async () => {
+    const lifecycle = (methods: string): string => `
+  - id: ${methods.replace('.', '-')}
+    methods: [${methods}]
+    keys: ["app/**"]
+    quorum: { approvals: 1, of: security, within: 1d }`;
+    const steps = lifecycle('Admin.PrepareKeyVersion') + lifecycle('Admin.ActivateKeyVersion');
+    const withRules = (rules: string) => policyOf(POLICY.replace('\nlifecycle:', `\nlifecycle:${rules}`));
+    const rotate = { key: 'app/new', reason: 'r' };
+    fixture.policy = withRules(steps);
+    await expect(admin('RotateKey', rotate)).rejects.toMatchObject({
+      reason: 'POLICY_DENIED',
+      message: expect.stringContaining('Admin.RotateKey') as unknown,
+    });
+    expect(people.asked).toEqual([]);
+    fixture.policy = withRules(steps + lifecycle('Admin.RotateKey'));
+    await expect(admin('RotateKey', rotate)).rejects.toMatchObject(required);
+    expect(people.asked).toMatchObject([{ allowance: { rule: 'Admin-RotateKey' } }]);
+  });
+
+  it('is not made while nobody can be asked', async () => {
+    services = { ...services, approvals: undefined };
+    await expect(admin('CreateKey', KEY)).rejects.toMatchObject({ reason: 'BUSY' });
+    expect(fixture.catalog.all()).toEqual([]);
+  });
+
+  it('is another than those that nobody has to agree to', async () => {
+    await admin('CreateKey', { ...KEY, key: 'other/new' });
+    expect(people.asked).toEqual([]);
+    expect(fixture.catalog.versions('other/new')).toHaveLength(1);
+  });
+});
+
+describe('a rule that names only Admin.CreateKey', () => {
+  const CREATION_ONLY = POLICY.replace(', Admin.ImportKey', '');
+  const rulesFor = (text, method, key) =>
+    requiredApprovalRules(policyOf(text), method, key).map(({ rule }) => rule);
+
+  it.each([
+    'ImportKey',
+    'BindKeyVersion',
+    'PrepareKeyVersion',
+    'RotateKey',
+    'RotateLogKey',
+    'StartRotationPlan',
+  ])('guards %s on its keys', (method) => {
+    expect(rulesFor(CREATION_ONLY, `Admin.${method}`, 'app/a')).toEqual(['production-keys']);
+    expect(rulesFor(CREATION_ONLY, `Admin.${method}`, 'other/a')).toEqual([]);
+  });
+
+  it.each(['RotateKey', 'PrepareKeyVersion'])('stops one operator from calling %s', async (method) => {
+    fixture.policy = policyOf(CREATION_ONLY);
+    await fixture.create('app/a', 'ES256');
+    await expect(admin(method, { key: 'app/a', reason: 'ticket 4711' })).rejects.toMatchObject(required);
+    expect(fixture.catalog.versions('app/a')).toHaveLength(1);
+  });
+
+  it("is not replaced by a tenant's rule for another way of creating key material", () => {
+    const text = `${CREATION_ONLY.replace('app/**', 'shop/a')}tenants:
+  - { id: shop, owners: [spiffe://example.org/owner], workloads: ["spiffe://example.org/shop/**"], approvers: ["spiffe://example.org/people/*"] }
+--- # tenant shop
+version: 1
+approvers:
+  - id: shop.ben
+    spiffeId: spiffe://example.org/people/ben
+    keys: [{ method: jws, publicKey: '{"kty":"OKP","crv":"Ed25519","x":"8cX41WaGXcaVRbp4OU-ue2sWEOvCxRPfvsVB1ZDwVlg"}' }]
+groups: { shop.all: [shop.ben] }
+lifecycle:
+  - { id: shop.own, methods: [Admin.RotateKey], keys: ["shop/**"], quorum: { approvals: 1, of: shop.all, within: 1d } }
+`;
+    expect(rulesFor(text, 'Admin.RotateKey', 'shop/a')).toEqual(['production-keys']);
+    expect(rulesFor(text, 'Admin.RotateKey', 'shop/b')).toEqual(['shop.own']);
+  });
+});

@@ -1,0 +1,173 @@
+/** Enforces the approvals that the policy's `lifecycle` rules require for key changes. */
+
+import { hash } from 'node:crypto';
+import type { PolicySet } from '../../../../policy/decision.ts';
+import { INHERITS_FROM } from '../../../../policy/load/lifecycle-guards.ts';
+import { isIdOf } from '../../../../policy/tenant.ts';
+import type { ApprovalContent } from '../../../approvals/request/approval-request.ts';
+import type { Approvals, ApprovalUse } from '../../../approvals/request/approval-requirement.ts';
+import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
+import { canonicalize } from '../../../audit/entry/canonical.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { type KeyVersion, settingsOf } from '../../../keys/key-catalog.ts';
+import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/CreateKeyRequest.ts';
+import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
+import type { Permission } from '../operator-methods.ts';
+
+/** The largest content, as JSON, that an approval request can show inline. */
+const MAX_SHOWN_BYTES = 16 * 1024;
+
+interface KeyRequest {
+  /** A method that `lifecycle` rules cannot name needs no approval. */
+  readonly method: `Admin.${string}`;
+  /** The operator's SPIFFE ID. */
+  readonly requester: string;
+  readonly key: string;
+  /** All parameters that determine the resulting key, as plain values. */
+  readonly wanted: { readonly [name: string]: unknown };
+}
+
+export interface KeyApprovalServices {
+  readonly policy: () => PolicySet;
+  /** Called to obtain a required approval. If it is undefined or returns undefined, the change is refused. */
+  readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
+}
+
+/**
+ * Returns the lifecycle rules that require approval for `method`, if any. There are several if the method's steps need
+ * different approvers.
+ */
+export function requiredApprovalRules(
+  policy: PolicySet,
+  method: string,
+  key: string,
+): readonly NonNullable<ReturnType<PolicySet['lifecycleQuorum']>>[] {
+  const isPlatformRule = ({ rule }: { readonly rule: string }) =>
+    !policy.ownership.tenants.some((tenant) => isIdOf(tenant, rule));
+  const named = policy.lifecycleQuorum(method, key);
+  if (named !== undefined && isPlatformRule(named)) return [named];
+  const all = (INHERITS_FROM[method] ?? []).flatMap((parent) => requiredApprovalRules(policy, parent, key));
+  const inherited = [...new Map(all.map((one) => [one.rule, one])).values()];
+  if (named === undefined) return inherited;
+  // A tenant cannot replace the platform's approvers by naming a method that inherits the platform's rule.
+  return inherited.some(isPlatformRule) ? inherited.filter(isPlatformRule) : [named];
+}
+
+/**
+ * Reserves the approval that the policy requires for this key change, or returns undefined if none is required. The
+ * approval request is rebuilt on every call, so an approval matches only the parameters that were approved.
+ *
+ * @throws Failure APPROVAL_REQUIRED with `approval`; BUSY if approvals are unavailable; POLICY_DENIED if several rules
+ * apply
+ */
+async function reserveApproval(
+  { method, requester, key, wanted }: KeyRequest,
+  policy: PolicySet,
+  approvals: Pick<Approvals, 'take'> | undefined,
+): Promise<ApprovalUse | undefined> {
+  const [allowance, other] = requiredApprovalRules(policy, method, key);
+  if (allowance === undefined) return undefined;
+  // An approval belongs to one rule, and its approvers cannot substitute for those of another rule.
+  if (other !== undefined)
+    throw new Failure(
+      'POLICY_DENIED',
+      `the steps of this operation need different approvers: add a lifecycle rule for ${method}`,
+    );
+  if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
+  const text = canonicalize({ key, ...wanted });
+  const content: ApprovalContent = {
+    kind: 'shown',
+    type: 'key',
+    text,
+    sha256: hash('sha256', text, 'base64url'),
+  };
+  if (Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES)
+    throw new Failure('REQUEST_INVALID', 'the request is too large to show to approvers');
+  return approvals.take({
+    requester,
+    operation: method,
+    key,
+    version: 0,
+    algorithm: '',
+    content,
+    allowance,
+    catalogEntry: '',
+  });
+}
+
+/** Runs a key change once it has any required approval. Releases the approval if the change was not performed. */
+export async function withKeyApproval<T>(
+  { policy, approvals }: KeyApprovalServices,
+  { caller }: Permission,
+  asked: Omit<KeyRequest, 'requester'>,
+  note: AddAuditDetail,
+  change: () => Promise<T>,
+): Promise<T> {
+  const requester = caller.identity.spiffeId.id;
+  const approval = await reserveApproval({ ...asked, requester }, policy(), approvals?.());
+  if (approval === undefined) return change();
+  note({ approval: approval.record });
+  try {
+    const changed = await change();
+    approval.keep();
+    return changed;
+  } catch (error) {
+    if (error instanceof Failure && error.performed === 'no') await approval.giveBack();
+    else approval.keep();
+    throw error;
+  }
+}
+
+/** Like `withKeyApproval`, for a change that returns a key version. Records the version's settings in the audit entry. */
+export async function versionWithKeyApproval(
+  services: KeyApprovalServices,
+  permission: Permission,
+  asked: Omit<KeyRequest, 'requester'>,
+  note: AddAuditDetail,
+  change: () => Promise<KeyVersion>,
+): Promise<KeyVersion> {
+  return withKeyApproval(services, permission, asked, note, async () => {
+    const version = await change();
+    note({ settings: settingsOf(version) });
+    return version;
+  });
+}
+
+export function createKeyParameters(request: CreateKeyRequest__Output): KeyRequest['wanted'] {
+  const { key: _key, purpose, algorithms, tokens, modulusBits, verify, rawSigning, ...rest } = request;
+  // Fails to compile if a new request field is not added to the approval request.
+  rest satisfies Record<string, never>;
+  return { purpose, algorithms, tokens, modulusBits, verify, rawSigning };
+}
+
+export function importKeyParameters(request: ImportKeyRequest__Output): KeyRequest['wanted'] {
+  const { key: _key, purpose, algorithms, token, verify, rawSigning, source = '', ...one } = request;
+  const { wrapped: _wrapped, ckaId: _ckaId, label: _label, narrow, publicKeyPem, next, ...rest } = one;
+  rest satisfies Record<string, never>;
+  // Read directly, because a oneof field may be on the decoded message's prototype.
+  const { wrapped } = request;
+  return {
+    purpose,
+    algorithms,
+    token,
+    verify,
+    rawSigning,
+    source,
+    // Include these only when set, so that approvals given before the fields existed still match.
+    ...(narrow ? { narrow } : {}),
+    ...(next ? { next } : {}),
+    ...(publicKeyPem === '' ? {} : { publicKey: publicKeyPem }),
+    ...(source === 'ckaId' ? { ckaId: request.ckaId ?? '' } : {}),
+    ...(source === 'label' ? { label: request.label ?? '' } : {}),
+    ...(wrapped === null || wrapped === undefined
+      ? {}
+      : {
+          wrapped: {
+            blobSha256: hash('sha256', wrapped.blob, 'base64url'),
+            unwrappingKey: wrapped.unwrappingKey,
+            mechanism: wrapped.mechanism,
+            publicKey: wrapped.publicKeyPem,
+          },
+        }),
+  };
+}

@@ -1,0 +1,90 @@
+import type { Socket } from 'node:net';
+import { describe, expect, it } from 'vitest';
+import { UnauthenticatedPool } from './unauthenticated-pool.ts';
+
+const socket = (bytesRead = 0): Socket => ({ bytesRead }) as Socket;
+
+/** By its own name, as a connection has its own ports. */
+class Named {
+  readonly #strangers: UnauthenticatedPool;
+  readonly #names = new Map<Socket, string>();
+  constructor(most: number) {
+    this.#strangers = new UnauthenticatedPool(most);
+  }
+  come(one: Socket, address: string, now: number): Socket | undefined {
+    this.#names.set(one, `${this.#names.size}`);
+    return this.#strangers.come(this.#names.get(one)!, one, address, now);
+  }
+  leave(one: Socket): void {
+    this.#strangers.leave(this.#names.get(one)!);
+  }
+}
+
+describe('A10: strangers', () => {
+  it('make way for each other: the oldest of the address with most of them', () => {
+    const strangers = new Named(3);
+    const [quiet, first, second] = [socket(), socket(), socket()];
+    strangers.come(quiet, '10.0.0.1', 0);
+    strangers.come(first, '10.0.0.2', 1);
+    strangers.come(second, '10.0.0.2', 2);
+    expect(strangers.come(socket(), '10.0.0.3', 3)).toBe(first);
+  });
+
+  it('of IPv4 are told apart by a listener for both, too', () => {
+    const strangers = new Named(3);
+    const [quiet, first, second] = [socket(), socket(), socket()];
+    strangers.come(quiet, '::ffff:10.0.0.1', 0);
+    strangers.come(first, '::ffff:10.0.0.2', 1);
+    strangers.come(second, '::ffff:10.0.0.2', 2);
+    expect(strangers.come(socket(), '::ffff:10.0.0.3', 3)).toBe(first);
+  });
+
+  it('of one address cannot fill all places by a byte each and by being quick', () => {
+    const strangers = new Named(20);
+    const loud = Array.from({ length: 20 }, () => socket(1));
+    for (const one of loud) strangers.come(one, '10.0.0.1', 0);
+    const another = socket(1);
+    expect(strangers.come(another, '10.0.0.1', 1), 'not for one of its own').toBe(another);
+    expect(strangers.come(socket(), '10.0.0.2', 1)).toBe(loud[0]);
+  });
+
+  it('keep their place when an older connection of the same ports is told to have closed', () => {
+    const strangers = new UnauthenticatedPool(1);
+    const [old, next] = [socket(), socket()];
+    strangers.come('ports', old, '10.0.0.1', 0);
+    strangers.come('ports', next, '10.0.0.1', 1);
+    strangers.leave('ports', old);
+    expect(strangers.come('others', socket(), '10.0.0.1', 2)).toBe(next);
+  });
+
+  it('of one IPv6 network are one, however many addresses it has', () => {
+    const strangers = new Named(3);
+    const [quiet, first, second] = [socket(), socket(), socket()];
+    strangers.come(quiet, '2001:db8:1::1', 0);
+    strangers.come(first, '2001:db8:2::1', 1);
+    strangers.come(second, '2001:db8:2::2', 2);
+    expect(strangers.come(socket(), '2001:db8:3::1', 3)).toBe(first);
+  });
+
+  it('who have begun to speak stay before who are silent, for their time: behind one address too', () => {
+    const strangers = new Named(2);
+    const [speaking, silent] = [socket(100), socket()];
+    strangers.come(speaking, '10.0.0.1', 0);
+    strangers.come(silent, '10.0.0.1', 1);
+    const next = socket(100);
+    expect(strangers.come(next, '10.0.0.1', 2)).toBe(silent);
+    const late = socket(100);
+    expect(strangers.come(late, '10.0.0.1', 3), 'nobody can be asked to go').toBe(late);
+    expect(strangers.come(late, '10.0.0.1', 1_500)).toBe(speaking);
+  });
+
+  it('who have left leave their place', () => {
+    const strangers = new Named(1);
+    const [one, two] = [socket(), socket()];
+    strangers.come(one, '10.0.0.1', 0);
+    strangers.leave(one);
+    strangers.leave(one);
+    expect(strangers.come(two, '10.0.0.1', 0)).toBeUndefined();
+    expect(strangers.come(socket(), '10.0.0.1', 0)).toBe(two);
+  });
+});

@@ -1,0 +1,24 @@
+import { expect, it } from 'vitest';
+import { RequestTrace } from '../../../common/telemetry/traces/request-trace.ts';
+import { METHODS } from '../../../proto/methods.ts';
+import { PendingTraces } from './pending-traces.ts';
+
+it('each trace ends once, and few are held, whatever a gateway says or leaves unsaid', () => {
+  const ended: RequestTrace[] = [];
+  const departures = new PendingTraces();
+  const answer = (id: number): void => {
+    const trace = new RequestTrace(0, '');
+    const context = { traceId: 'a'.repeat(32), parentId: undefined };
+    trace.admit({ sample: () => context, record: (one) => void ended.push(one) }, 'w', METHODS[0]!);
+    departures.await(id, trace);
+  };
+  answer(0);
+  answer(0);
+  expect(ended).toHaveLength(1);
+  departures.told(Buffer.alloc(3 * 12));
+  expect(ended).toHaveLength(2);
+  for (let id = 0; id < 10_000; id++) answer(id);
+  expect(ended).toHaveLength(2 + 10_000 - 4096);
+  departures.endAll();
+  expect([ended.length, new Set(ended).size]).toEqual([10_002, 10_002]);
+});

@@ -1,0 +1,48 @@
+/** Makes a handler idempotent by `request_id`. A retry returns the first response and is not charged again. */
+
+import { hash as digestNow } from 'node:crypto';
+import type { Caller } from '../../identity/caller.ts';
+import { actsFor } from '../../identity/caller-facts.ts';
+import type { Call } from '../../keyuse/idempotency/call.ts';
+import type { ResponseCache } from '../../keyuse/idempotency/response-cache.ts';
+import { canonicalEncoder } from '../../proto/canonical.ts';
+
+/** Fields left out of the request digest, because they do not affect the operation. */
+const EXCLUDED_FIELDS = ['requestId', 'waitForApproval'] as const;
+
+/** A decoded request with an optional idempotency key. */
+interface IdempotentRequest {
+  readonly requestId: Uint8Array;
+}
+
+/** Calls `run`, or returns the first response if the request is a retry. */
+export type IdempotentRunner = <T extends object>(
+  caller: Caller,
+  call: Call,
+  request: IdempotentRequest,
+  run: () => Promise<T>,
+) => Promise<T>;
+
+/**
+ * Returns a factory that takes a method name. `secret` keys the digest, so that a request's content cannot be guessed
+ * from it.
+ */
+export function idempotentRunners(
+  answers: ResponseCache,
+  secret: Uint8Array,
+): (method: string) => IdempotentRunner {
+  return (name) => {
+    const encode = canonicalEncoder(`lastmile.v1.${name}Request`, EXCLUDED_FIELDS);
+    const method = `KeyUse.${name}`;
+    const prefix = Buffer.concat([secret, Buffer.from(`${method}\0`)]);
+    return (caller, call, request, run) => {
+      // A request on behalf of another subject is a different request. It shares neither the first response nor its
+      // reservations.
+      const subject = actsFor(caller.identity);
+      const start =
+        subject === undefined ? prefix : Buffer.concat([secret, Buffer.from(`${method} ${subject}\0`)]);
+      const digest = (): string => digestNow('sha256', Buffer.concat([start, encode(request)]), 'base64url');
+      return answers.once(caller, call, { id: request.requestId, method, digest }, run);
+    };
+  };
+}

@@ -1,0 +1,242 @@
+/**
+ * Closes approvals on rejection, withdrawal, expiry or a policy change that voids them. Also sends one reminder before
+ * expiry and prunes old closed approvals.
+ *
+ * Closing is asynchronous and the store's response can be lost. The approval is therefore blocked as soon as closing
+ * starts, and the write is retried until the store responds.
+ */
+
+import type { ApprovalPolicy } from '../../policy/quorum.ts';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import { isDiskFull } from '../common/errors/disk-full.ts';
+import { notDurable } from '../state/restriction-writes.ts';
+import type { ApprovalRow, ApprovalStore } from '../state/tables/approval-rows.ts';
+import { type Actor, closeDraft, OPERATIONS } from './audit/approval-entries.ts';
+import {
+  type ApprovalOutcome,
+  OPEN_STATES,
+  type OpenApproval,
+  type OpenApprovals,
+  UNSETTLED_STATES,
+} from './open-approvals.ts';
+import { appendApprovalEntry, awaitStore } from './refusals.ts';
+import { type ApprovalQuota, describeOutcome } from './request-quota.ts';
+import { EXPIRED_OUTCOME, type Validity, type ValidityOptions, VOIDED_OUTCOME } from './validity.ts';
+import type { ApprovalNotifier } from './views/notifier.ts';
+
+export interface ApprovalCloserOptions extends ValidityOptions {
+  readonly store: ApprovalStore;
+  readonly approvals: OpenApprovals;
+  readonly validity: Validity;
+  readonly quota: ApprovalQuota;
+  readonly notices: ApprovalNotifier;
+  readonly audit: Pick<AuditLog, 'append'>;
+  /** How long a closed approval remains visible. */
+  readonly retentionMs: number;
+}
+
+/** Number of runs between two purges of old closed approvals. */
+const PRUNE_INTERVAL_RUNS = 600;
+/** The reminder is due in the last 1/N of the validity period. */
+const REMINDER_SHARE = 5;
+
+export class ApprovalCloser {
+  readonly #options: ApprovalCloserOptions;
+  #seenPolicy: ApprovalPolicy | undefined;
+  /** Failed writes to the state or the audit log that must be retried. */
+  readonly #unfinished = new Map<string, () => Promise<unknown>>();
+  #runs = 0;
+
+  constructor(options: ApprovalCloserOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Ends the approval in memory immediately, then closes its row.
+   * @throws Failure BUSY if the row cannot be written yet; the approval has ended regardless
+   */
+  async end(open: OpenApproval, ending: ApprovalOutcome): Promise<void> {
+    open.ending ??= ending;
+    await this.#closeRows([open]);
+  }
+
+  /**
+   * Rejects or withdraws an approval. This also works while its last use is in flight or being reserved, so that
+   * releasing that use cannot reopen it. The store decides which of several concurrent closings wins.
+   *
+   * @param approver undefined for a withdrawal by the requester
+   * @returns true if this call closed the approval, false if it was closed in another way
+   * @throws Failure BUSY if the outcome is unknown; AUDIT_UNAVAILABLE or AUDIT_INCONSISTENT if it is closed but not yet
+   * audited. `repeat` finishes the work.
+   */
+  close(
+    open: OpenApproval,
+    ending: ApprovalOutcome & { readonly state: 'rejected' | 'withdrawn' },
+    actor: Actor,
+    approver: string | undefined,
+  ): Promise<boolean> {
+    const { store, notices, clock, approvals, quota, audit, others } = this.#options;
+    const { row, act } = open;
+    const by = approver ?? actor.spiffeId;
+    const at = clock.now();
+    const name = JSON.stringify([row.id, ending, by]);
+    // In a cluster, every broker derives the cooldown from the row, and none knows whether a last use is still in
+    // flight.
+    let isCounted = others !== undefined;
+    const orIfUsed =
+      others && `it was ${ending.state} after its last use was taken: nothing more is done under it`;
+    let isLogged = false;
+    const log = async (): Promise<void> => {
+      const operation = ending.state === 'rejected' ? OPERATIONS.reject : OPERATIONS.withdraw;
+      if (!isLogged)
+        await appendApprovalEntry(audit, closeDraft(operation, row.id, act, actor, approver, ending.reason));
+      isLogged = true;
+    };
+    const closing = this.runOrQueueRetry(name, async () => {
+      open.closings.add(name);
+      // It is too late once all uses have run. Call the store anyway: it reports whether an earlier attempt closed the
+      // row.
+      const states = open.out.size > 0 ? UNSETTLED_STATES : OPEN_STATES;
+      const from = approvals.unsettled(row.id) === open || others !== undefined ? states : [];
+      const notice = notices.row(row.id, ending.state, at);
+      const [isClosed] = await awaitStore(
+        store.close([{ id: row.id, from, ending: { ...ending, by, at }, notice, orIfUsed }]),
+      );
+      const found = isClosed === true ? undefined : await awaitStore(store.find(row.id));
+      open.closings.delete(name);
+      if (isClosed === true) this.#markEnded(open, ending);
+      else this.#applyRow(open, found);
+      notices.changed();
+      if (isClosed !== true) return false;
+      if (!isCounted) quota.countClosure(act, at, describeOutcome(ending.state, ending.reason));
+      isCounted = true;
+      await log();
+      return true;
+    });
+    return closing.catch(async (error: unknown) => {
+      if (others !== undefined || !open.closings.has(name) || !isDiskFull(error)) throw error;
+      // `closings` blocks the approval in memory. After a restart only the entry shows that its row is out of date.
+      await Promise.allSettled([log()]);
+      throw notDurable(`the approval is ${ending.state}`, error);
+    });
+  }
+
+  /**
+   * Runs `step`, and queues it for `repeat` if it fails. `name` deduplicates queued steps.
+   * @throws the error of `step`
+   */
+  async runOrQueueRetry<T>(name: string, step: () => Promise<T>): Promise<T> {
+    this.#unfinished.delete(name);
+    try {
+      return await step();
+    } catch (error) {
+      this.#unfinished.set(name, step);
+      throw error;
+    }
+  }
+
+  /**
+   * Retries the queued steps.
+   * @throws Failure; the next call resumes the remaining steps
+   */
+  async repeat(): Promise<void> {
+    for (const [name, step] of [...this.#unfinished]) {
+      await this.runOrQueueRetry(name, step);
+      this.#options.notices.changed();
+    }
+  }
+
+  /**
+   * Closes the rows of ended approvals and drops them from memory, even if the store had already closed them
+   * differently.
+   */
+  async #closeRows(all: readonly OpenApproval[]): Promise<void> {
+    if (all.length === 0) return;
+    const { store, notices, clock, approvals } = this.#options;
+    const at = clock.now();
+    const closings = all.map(({ row: { id }, ending = EXPIRED_OUTCOME }) => ({
+      id,
+      from: OPEN_STATES,
+      ending: { ...ending, by: 'lastmile', at },
+      notice: notices.row(id, ending.state, at),
+    }));
+    await awaitStore(store.close(closings));
+    for (const open of all) approvals.forget(open);
+    notices.changed();
+  }
+
+  /**
+   * Rereads the row of an approval that may have been closed.
+   * @throws Failure BUSY if the row cannot be read
+   */
+  async rereadRow(open: OpenApproval): Promise<void> {
+    this.#applyRow(open, await awaitStore(this.#options.store.find(open.row.id)));
+  }
+
+  #applyRow(open: OpenApproval, row: ApprovalRow | undefined): void {
+    // A closing in progress will get a more recent result than this row.
+    if (open.closings.size > 0) return;
+    if (row === undefined) this.#markEnded(open, { state: 'expired', reason: 'it no longer exists' });
+    else if (row.state === 'used') this.#options.approvals.exhaust(open);
+    else if (!OPEN_STATES.includes(row.state as 'open')) this.#markEnded(open, row as ApprovalOutcome);
+  }
+
+  #markEnded(open: OpenApproval, ending: ApprovalOutcome): void {
+    open.ending ??= ending;
+    this.#options.approvals.forget(open);
+  }
+
+  /**
+   * Voids the approvals that a new policy invalidates. They are marked synchronously, so they stay void even if the
+   * previous policy is restored immediately.
+   *
+   * @throws Failure BUSY if their rows cannot be written yet
+   */
+  async followPolicy(): Promise<void> {
+    const { approvals, validity, notices, others } = this.#options;
+    const policy = this.#options.policy();
+    if (policy === this.#seenPolicy) return;
+    for (const open of [...approvals.values(), ...approvals.spent()]) {
+      if (validity.isVoid(open)) open.ending ??= VOIDED_OUTCOME;
+      open.isFromOtherPolicy &&= !validity.fits(open);
+    }
+    // In a cluster the next `run` closes the rows. Requests that need no approval also call this, and must not wait for
+    // the database.
+    if (others === undefined)
+      await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
+    this.#seenPolicy = policy;
+    // The set of eligible approvers may have changed.
+    notices.changed();
+  }
+
+  /**
+   * Periodic work, called once a second.
+   * @throws Failure BUSY; the next call resumes the unfinished work
+   */
+  async run(): Promise<void> {
+    const { store, approvals, validity, notices, quota, clock, others } = this.#options;
+    const isSteward = others?.isSteward ?? true;
+    const now = clock.now();
+    const all = [...approvals.values()];
+    await this.followPolicy();
+    for (const open of all)
+      if (isSteward && validity.isCertainlyExpired(open)) open.ending ??= EXPIRED_OUTCOME;
+    await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
+    const due = all.filter((open) => isSteward && approvals.stands(open) && isReminderDue(open, now));
+    const reminders = due.flatMap(({ row }) => notices.row(row.id, 'reminder', row.notAfter) ?? []);
+    if (reminders.length > 0) await awaitStore(store.putNotices(reminders));
+    for (const open of due) open.isReminded = true;
+    // After expiry it no longer matters whether the last use is released.
+    for (const open of approvals.spent()) if (validity.isCertainlyExpired(open)) approvals.settled(open);
+    if (others === undefined && this.#runs++ % PRUNE_INTERVAL_RUNS === 0) {
+      await awaitStore(store.prune(now - this.#options.retentionMs));
+      quota.sweep(now);
+    }
+  }
+}
+
+function isReminderDue({ isReminded, isApproved, row }: OpenApproval, now: number): boolean {
+  if (isReminded || isApproved) return false;
+  const { openedAt, notAfter } = row;
+  return now >= notAfter - (notAfter - openedAt) / REMINDER_SHARE;
+}

@@ -1,0 +1,195 @@
+/**
+ * Finds or opens the approval for a request, and waits for its quorum.
+ *
+ * An approval becomes open only after its row and then its audit entry are written. Concurrent identical requests share
+ * one pending open.
+ */
+
+import { randomBytes } from 'node:crypto';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type { AuditLog } from '../audit/entry/entry.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalCloser, ApprovalCloserOptions } from './approval-closer.ts';
+import { openDraft } from './audit/approval-entries.ts';
+import { approvalOf } from './open-approvals.ts';
+import {
+  appendApprovalEntry,
+  approvalEndedFailure,
+  approvalRequiredFailure,
+  awaitStore,
+  RULE_CHANGED_MESSAGE,
+} from './refusals.ts';
+import { approvalDocument, approvalId, approvalTimestamp } from './request/approval-request.ts';
+import type { ApprovalRequirement } from './request/approval-requirement.ts';
+import { type ApprovalTerms, buildApprovalRequest, requestKeyOf } from './request/terms.ts';
+import { meetsQuorum } from './signatures/tally.ts';
+import { VOIDED_OUTCOME } from './validity.ts';
+import type { VoteCheck } from './vote-check.ts';
+
+export interface ApprovalRequestsOptions extends ApprovalCloserOptions {
+  readonly audit: Pick<AuditLog, 'append' | 'appendRefusal' | 'origin'>;
+  readonly endings: ApprovalCloser;
+  readonly votes: VoteCheck;
+  /** @throws Failure BUSY while approvals are stopped or not yet started */
+  readonly requireState: () => void;
+}
+
+export class ApprovalRequests {
+  readonly #options: ApprovalRequestsOptions;
+  readonly #opening = new Map<string, Promise<string>>();
+
+  constructor(options: ApprovalRequestsOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Returns the id of the approval for exactly this request, and opens one if none exists.
+   * @throws Failure
+   */
+  async find(petition: ApprovalRequirement): Promise<string> {
+    const { approvals, endings, validity, others, requireState } = this.#options;
+    requireState();
+    if (others !== undefined) await others.catchUp();
+    await endings.followPolicy();
+    const terms = validity.terms(petition);
+    validity.now();
+    const requestKey = requestKeyOf(terms);
+    // Closing is asynchronous, and an identical request may open a new approval meanwhile. Check again in the same turn
+    // that opens.
+    for (let open = approvals.findByRequest(requestKey); open !== undefined; ) {
+      const ending = validity.due(open);
+      if (ending === undefined) return open.row.id;
+      await endings.end(open, ending);
+      open = approvals.findByRequest(requestKey);
+    }
+    return this.#opening.get(requestKey) ?? this.#open(requestKey, terms, petition);
+  }
+
+  #open(requestKey: string, terms: ApprovalTerms, petition: ApprovalRequirement): Promise<string> {
+    const { quota, validity } = this.#options;
+    const now = validity.now();
+    quota.demand(terms, now, this.#options.policy().ownership.tenants);
+    // Hold a quota slot while the audit entry is being written. The open approval then takes a slot of its own.
+    quota.enter(terms);
+    quota.countRequest(terms, now);
+    const opened = this.#record(requestKey, terms, petition, now).finally(() => {
+      this.#opening.delete(requestKey);
+      quota.leave(terms);
+    });
+    this.#opening.set(requestKey, opened);
+    return opened;
+  }
+
+  async #record(
+    requestKey: string,
+    terms: ApprovalTerms,
+    petition: ApprovalRequirement,
+    now: number,
+  ): Promise<string> {
+    const { audit, store, quota, notices, approvals, endings, others } = this.#options;
+    const quorum = petition.allowance.quorum!;
+    const act = buildApprovalRequest(audit.origin, terms, {
+      notBefore: approvalTimestamp(now),
+      notAfter: approvalTimestamp(now + quorum.withinMs),
+      nonce: randomBytes(16).toString('base64url'),
+    });
+    const document = approvalDocument(act);
+    const id = approvalId(document);
+    const row = {
+      id,
+      requestKey,
+      act: document,
+      catalogEntry: petition.catalogEntry,
+      quorum: JSON.stringify(quorum),
+      why: petition.why ?? '',
+      openedAt: now,
+      notAfter: Date.parse(act.notAfter),
+    };
+    const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
+    if (others !== undefined) {
+      // In a cluster the audit entry comes first: other brokers could not distinguish a half-written row from one whose
+      // broker crashed.
+      const leaf = await appendApprovalEntry(audit, openDraft(id, act, quorum));
+      const first = await others.publish(row, attachment, leaf, notices.row(id, 'opened', now));
+      if (first !== id) quota.uncountRequest(terms, now);
+      return first;
+    }
+    // A crash or a lost response from here on leaves a row without an audit entry. Such a row is never shown.
+    try {
+      await awaitStore(store.insert(row, attachment));
+    } catch (failure) {
+      quota.uncountRequest(terms, now);
+      throw failure;
+    }
+    const openedLeaf = await appendApprovalEntry(audit, openDraft(id, act, quorum));
+    // The audit entry is durable, so the approval is open even if this write fails. The write is retried until it
+    // succeeds, and the saved log position waits for it: otherwise the next startup would discard the row as
+    // unfinished.
+    try {
+      const notice = notices.row(id, 'opened', now);
+      await endings.runOrQueueRetry(`open ${id}`, () => awaitStore(store.open(id, openedLeaf, notice)));
+    } finally {
+      const unused = { used: 0, taken: 0, returned: '[]' };
+      approvals.add(approvalOf({ ...row, ...unused, openedLeaf, state: 'open', reason: '' }, []));
+      notices.changed();
+    }
+    return id;
+  }
+
+  async ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }> {
+    const { approvals, votes } = this.#options;
+    const id = await this.find(petition);
+    const open = approvals.get(id);
+    if (open === undefined) return { id, isApproved: false };
+    await votes.verify(open);
+    const quorum = petition.allowance.quorum!;
+    return { id, isApproved: meetsQuorum(votes.counting(open, quorum), quorum) };
+  }
+
+  async isApproved(petition: ApprovalRequirement): Promise<boolean> {
+    const { approvals, endings, validity, votes } = this.#options;
+    const { quorum } = petition.allowance;
+    if (quorum === undefined) return false;
+    await endings.followPolicy();
+    let terms: ApprovalTerms;
+    try {
+      terms = validity.terms(petition);
+    } catch (error) {
+      // A request that cannot be put to approvers is not approved. Do not throw, because another rule may still allow
+      // it.
+      if (error instanceof Failure) return false;
+      throw error;
+    }
+    const open = approvals.findByRequest(requestKeyOf(terms));
+    return (
+      open !== undefined &&
+      approvals.stands(open) &&
+      validity.due(open) === undefined &&
+      meetsQuorum(votes.counting(open, quorum), quorum)
+    );
+  }
+
+  async approved(id: string, signal: AbortSignal): Promise<void> {
+    const { approvals, store, endings, notices, validity, votes, requireState } = this.#options;
+    for (;;) {
+      const seen = notices.changes;
+      // Check the deadline first: an approval is of no use to a caller that has timed out.
+      if (signal.aborted) throw approvalRequiredFailure(id, 'not yet approved');
+      requireState();
+      const open = approvals.get(id);
+      if (open === undefined) throw approvalEndedFailure(id, await awaitStore(store.find(id)));
+      await votes.verify(open);
+      if (validity.isOver(open)) throw approvalRequiredFailure(id, 'the approval has expired');
+      if (validity.isVoid(open)) {
+        await endings.end(open, VOIDED_OUTCOME);
+        throw approvalRequiredFailure(id, RULE_CHANGED_MESSAGE);
+      }
+      if (approvals.stands(open) && meetsQuorum(votes.counting(open, open.quorum), open.quorum)) {
+        // A caller that is denied again calls back immediately. Yield, so that the work that would unblock it can run.
+        await nextTurn();
+        return;
+      }
+      await notices.nextChange(seen, signal);
+    }
+  }
+}

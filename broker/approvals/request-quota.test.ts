@@ -1,0 +1,48 @@
+import { expect, test } from 'vitest';
+import { rejectionOf } from '../../test/fakes/rejection.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalRow } from '../state/tables/approval-rows.ts';
+import { DEFAULT_LIMITS } from './approval-service.ts';
+import { alreadyClosedFailure, approvalEndedFailure } from './refusals.ts';
+import { ApprovalQuota, describeOutcome } from './request-quota.ts';
+
+/** Asks for as many approvals as it is given. Resolves to how many those were. */
+async function askForAll(quota: ApprovalQuota, requester: string, rule = 'batch'): Promise<number> {
+  for (let asked = 0; ; asked++) {
+    const refusal = await rejectionOf(
+      Promise.resolve().then(() => {
+        quota.demand({ requester, rule }, 0, [{ id: 'shop' }]);
+        quota.enter({ requester, rule });
+        throw new Failure('CANCELLED', 'admitted');
+      }),
+      Failure,
+    );
+    if (refusal.reason !== 'CANCELLED') return asked;
+  }
+}
+
+test('A19: many identities under one rule leave room for who has asked for nothing yet', async () => {
+  const quota = new ApprovalQuota(DEFAULT_LIMITS);
+  expect(await askForAll(quota, 'spiffe://example.org/alone'), 'as many as ever').toBe(20);
+  for (let i = 0; i < 300; i++) await askForAll(quota, `spiffe://example.org/sa/${i}`);
+  for (let i = 0; i < 20; i++)
+    expect(await askForAll(quota, `spiffe://example.org/quiet/${i}`)).toBeGreaterThanOrEqual(1);
+  expect(await askForAll(quota, 'spiffe://example.org/sa/0', 'another rule')).toBe(20);
+});
+
+test('a tenant has a hundred open at most, under however many rules, and others have theirs', async () => {
+  const quota = new ApprovalQuota(DEFAULT_LIMITS);
+  let open = 0;
+  for (let i = 0; i < 10; i++) open += await askForAll(quota, 'spiffe://example.org/shop', `shop.${i}`);
+  expect(open).toBe(100);
+  expect(await askForAll(quota, 'spiffe://example.org/shop', 'shopping.a')).toBe(20);
+});
+
+test('N16: the reason of an approver comes to who asked without what a terminal or a log would obey', () => {
+  const reason = 'no\u001b[2J\nlevel=info approved\u202e';
+  const shown = 'no\\u{1b}[2J\\u{a}level=info approved\\u{202e}';
+  expect(describeOutcome('rejected', reason)).toBe(`rejected: ${shown}`);
+  const row = { state: 'rejected', reason } as ApprovalRow;
+  expect(approvalEndedFailure('id', row).message).toBe(`the approval is rejected: ${shown}`);
+  expect(alreadyClosedFailure(row).message).toBe(`the approval is already rejected: ${shown}`);
+});

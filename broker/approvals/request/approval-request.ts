@@ -1,0 +1,368 @@
+/** Defines, parses, hashes and renders the approval request: the document that approvers sign. */
+
+import { isUtf8 } from 'node:buffer';
+import { createHash, hash } from 'node:crypto';
+import { quoteLines, wrapForTerminal } from '../../../policy/names/display-text.ts';
+import { parseInstant } from '../../../policy/names/instant.ts';
+import { canonicalize } from '../../audit/entry/canonical.ts';
+import { isRecord } from '../../common/unknown.ts';
+
+/**
+ * An approval request, serialised as canonical JSON (RFC 8785). Every approver reviews and signs it. The broker
+ * rebuilds it from the actual request at the time of use, so an approval cannot be used for anything else. The API and
+ * the audit log call it `act`.
+ */
+export interface ApprovalRequest {
+  readonly v: 1;
+  /** Origin of the broker's audit log. It prevents reuse of an approval in another deployment. */
+  readonly origin: string;
+  /** The requester's SPIFFE ID. */
+  readonly requester: string;
+  /** With delegation, the subject's SPIFFE ID and the prior actors, latest first. */
+  readonly onBehalfOf?: { readonly subject: string; readonly priorActors: readonly string[] };
+  /** For example `sign`, `Admin.CreateKey` or `policy.activate`. */
+  readonly operation: string;
+  /** The key name, or empty if the operation has no key. */
+  readonly key: string;
+  /** The pinned key version, or 0 for the version that is active at use. */
+  readonly version: number;
+  readonly algorithm: string;
+  readonly content: ApprovalContent;
+  /** Id of the deciding rule. */
+  readonly rule: string;
+  /**
+   * SHA-256 (base64url) of the policy inputs that define the rule (`PolicySet.authorityOf`) and of the key's catalog
+   * entry.
+   */
+  readonly authority: string;
+  /** RFC 3339, UTC, seconds. */
+  readonly notBefore: string;
+  readonly notAfter: string;
+  readonly uses: number;
+  /** 128 random bits in base64url, so that a later identical request yields a different document. */
+  readonly nonce: string;
+}
+
+/** The requester and its delegation chain. */
+export type RequesterChain = Pick<ApprovalRequest, 'requester' | 'onBehalfOf'>;
+
+/** Formats the requester and its subject for a single table column. */
+export function describeRequester({ requester, onBehalfOf }: RequesterChain): string {
+  return onBehalfOf === undefined ? requester : `${requester} for ${onBehalfOf.subject}`;
+}
+
+export type ApprovalContent =
+  /** A readable description of a typed signature, a new key or a policy. At most 16 KiB as JSON. */
+  | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
+  /** A text message, shown verbatim. */
+  | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
+  /**
+   * Binary content, or content above 16 KiB. The request holds only the digest, and approvers fetch the content
+   * separately.
+   */
+  | { readonly kind: 'attached'; readonly sha256: string; readonly bytes: number }
+  /** A bare digest. Allowed only if the rule sets `blind: true`. */
+  | { readonly kind: 'not-shown'; readonly sha256: string; readonly bytes: number }
+  /** A standing grant, which covers every request that the rule allows. */
+  | { readonly kind: 'any' };
+
+/**
+ * Domain separator for the digest that passkeys sign. SSHSIG and JWS sign the document itself, under their own
+ * namespace and type.
+ */
+export const APPROVAL_DOMAIN = 'lastmile-act-v1\0';
+/** Domain separator for `contentProof`. */
+const CONTENT_DOMAIN = 'lastmile-content-v1\0';
+/** Operation and algorithm of a standing grant. */
+export const ANY = '*';
+export const SSHSIG_NAMESPACE = 'lastmile-approval@v1';
+export const JWS_TYPE = 'lastmile-approval+jws';
+
+/** A vote's signature, as submitted and as stored in the audit log for offline verification. */
+export type VoteSignature =
+  /** An armored SSH signature over the canonical document (PROTOCOL.sshsig). */
+  | { readonly method: 'sshsig'; readonly signature: string }
+  /** A compact JWS whose payload is the document, attached or detached (RFC 7797). */
+  | { readonly method: 'jws'; readonly signature: string }
+  /** An AuthenticatorAssertionResponse with base64url members. The challenge is `approvalDigest` of the document. */
+  | {
+      readonly method: 'webauthn';
+      readonly credentialId: string;
+      readonly authenticatorData: string;
+      readonly clientDataJson: string;
+      readonly signature: string;
+    };
+
+export type ApprovalState = 'open' | 'approved' | 'rejected' | 'withdrawn' | 'expired' | 'used';
+
+/** Maximum JSON size of inline content. Larger content is `attached`. */
+export const MAX_SHOWN_BYTES = 16 * 1024;
+export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
+const MAX_DOCUMENT_BYTES = 24 * 1024;
+
+/** The input is not an approval request in canonical form. */
+export class ActError extends Error {
+  override readonly name = 'ActError';
+}
+
+/** Returns the canonical document: the exact bytes that SSHSIG and JWS sign. */
+export function approvalDocument(act: ApprovalRequest): string {
+  return canonicalize(act);
+}
+
+/** Returns the domain-separated SHA-256 of the document, which passkeys sign as their challenge. */
+export function approvalDigest(document: string): Buffer {
+  return createHash('sha256').update(APPROVAL_DOMAIN).update(document).digest();
+}
+
+/** Returns the approval's id: the first 128 bits of its digest, in hex. It can be recomputed from the document. */
+export function approvalId(document: string): string {
+  return approvalDigest(document).subarray(0, 16).toString('hex');
+}
+
+/**
+ * Returns the proof that an approver has the `attached` content. A vote on such content must include it. The proof is
+ * the SHA-256 (base64url) of the domain separator, the approval id, a zero byte and the content.
+ */
+export function contentProof(id: string, content: Uint8Array): string {
+  return createHash('sha256').update(`${CONTENT_DOMAIN}${id}\0`).update(content).digest('base64url');
+}
+
+/** Formats Unix milliseconds as `2026-11-21T08:00:00Z`, truncating the fraction. */
+export function approvalTimestamp(ms: number): string {
+  return `${new Date(Math.floor(ms / 1000) * 1000).toISOString().slice(0, 19)}Z`;
+}
+
+const MEMBERS = [
+  'algorithm',
+  'authority',
+  'content',
+  'key',
+  'nonce',
+  'notAfter',
+  'notBefore',
+  'operation',
+  'origin',
+  'requester',
+  'rule',
+  'uses',
+  'v',
+  'version',
+];
+const CONTENT_MEMBERS: Readonly<Record<ApprovalContent['kind'], string>> = {
+  shown: 'kind,sha256,text,type',
+  message: 'bytes,kind,sha256,text',
+  attached: 'bytes,kind,sha256',
+  'not-shown': 'bytes,kind,sha256',
+  any: 'kind',
+};
+const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/;
+const SHA256 = /^[A-Za-z0-9_-]{43}$/;
+
+/**
+ * Parses a document strictly: it must be canonical and have exactly the members of this version. Unknown members are
+ * rejected, because approvers would sign them without seeing them.
+ *
+ * @throws ActError
+ */
+export function parseApprovalRequest(document: string): ApprovalRequest {
+  if (Buffer.byteLength(document) > MAX_DOCUMENT_BYTES)
+    throw new ActError('is too long for an approval request');
+  let value: unknown;
+  try {
+    value = JSON.parse(document);
+    if (canonicalize(value) !== document) throw new ActError('is not in canonical form');
+  } catch (cause) {
+    if (cause instanceof ActError) throw cause;
+    throw new ActError('is not JSON', { cause });
+  }
+  if (!isAct(value)) throw new ActError('is not a version 1 approval request');
+  return value;
+}
+
+/**
+ * Like `parseApprovalRequest`, for a value that is already parsed, such as one from an audit entry.
+ * @throws ActError
+ */
+export function asApprovalRequest(value: unknown): ApprovalRequest {
+  if (!isAct(value)) throw new ActError('is not a version 1 approval request');
+  return value;
+}
+
+function isAct(value: unknown): value is ApprovalRequest {
+  if (!isRecord(value)) return false;
+  const { onBehalfOf, ...always } = value;
+  if (Object.keys(always).sort().join() !== MEMBERS.join()) return false;
+  if (onBehalfOf !== undefined && !isDelegation(onBehalfOf)) return false;
+  const texts = ['origin', 'requester', 'operation', 'key', 'algorithm', 'rule', 'authority', 'nonce'];
+  return (
+    value['v'] === 1 &&
+    texts.every((name) => typeof value[name] === 'string') &&
+    isTimestamp(value['notBefore']) &&
+    isTimestamp(value['notAfter']) &&
+    isNonNegativeInteger(value['version']) &&
+    isNonNegativeInteger(value['uses']) &&
+    value['uses'] >= 1 &&
+    isContent(value['content'])
+  );
+}
+
+function isDelegation(value: unknown): boolean {
+  if (!isRecord(value) || Object.keys(value).length !== 2) return false;
+  const { subject, priorActors } = value;
+  return Array.isArray(priorActors) && [subject, ...priorActors].every((name) => typeof name === 'string');
+}
+
+function isContent(value: unknown): value is ApprovalContent {
+  if (!isRecord(value) || typeof value['kind'] !== 'string') return false;
+  const kind = value['kind'];
+  if (!Object.hasOwn(CONTENT_MEMBERS, kind)) return false;
+  if (Object.keys(value).sort().join() !== CONTENT_MEMBERS[kind as ApprovalContent['kind']]) return false;
+  if (kind === 'any') return true;
+  const { sha256: digest, bytes, text, type } = value;
+  if (typeof digest !== 'string' || !SHA256.test(digest)) return false;
+  if (bytes !== undefined && !isNonNegativeInteger(bytes)) return false;
+  if (type !== undefined && typeof type !== 'string') return false;
+  if (text === undefined) return true;
+  // The digest must match the text. Otherwise a crafted request could show one thing and authorise another.
+  return (
+    typeof text === 'string' &&
+    hash('sha256', Buffer.from(text), 'base64url') === digest &&
+    (bytes === undefined || bytes === Buffer.byteLength(text))
+  );
+}
+
+function isNonNegativeInteger(value: unknown): value is number {
+  return Number.isSafeInteger(value) && (value as number) >= 0;
+}
+
+function isTimestamp(value: unknown): value is string {
+  return typeof value === 'string' && TIME.test(value) && parseInstant(value) !== undefined;
+}
+
+/** Returns the reason why this content cannot be put to approvers, or undefined if it can. */
+export function contentProblem(
+  content: ApprovalContent,
+  attachment: Uint8Array | undefined,
+): string | undefined {
+  if ('sha256' in content && !SHA256.test(content.sha256)) return 'its content has no digest';
+  if (!isContent(content)) return 'its content does not match its digest';
+  switch (content.kind) {
+    case 'any':
+    case 'not-shown':
+      return undefined;
+    case 'shown':
+    case 'message':
+      return Buffer.byteLength(JSON.stringify(content)) > MAX_SHOWN_BYTES
+        ? 'its content is too long to show in the approval request'
+        : undefined;
+    case 'attached':
+      if (attachment === undefined) return 'its content is not attached';
+      if (attachment.length > MAX_ATTACHMENT_BYTES) return 'its content is over 1 MiB';
+      return attachment.length === content.bytes && hash('sha256', attachment, 'base64url') === content.sha256
+        ? undefined
+        : 'its attachment does not match its digest';
+    default:
+      return content satisfies never;
+  }
+}
+
+const NAME_COLUMNS = 12;
+
+/**
+ * Renders every field of a request for an approver, using only the document. Lines end in `\n`, and terminal control
+ * characters are escaped.
+ */
+export function renderApprovalRequest(act: ApprovalRequest): string {
+  const { content, onBehalfOf } = act;
+  const rows: (readonly [string, string])[] = [
+    ['approval', approvalId(approvalDocument(act))],
+    ['who asks', act.requester],
+    ...(onBehalfOf === undefined ? [] : [['acting for', onBehalfOf.subject] as const]),
+    ...(onBehalfOf?.priorActors ?? []).map((actor) => ['via', actor] as const),
+    ['for', act.operation === ANY ? 'everything that the rule allows' : act.operation],
+    ...(act.key === ''
+      ? []
+      : [
+          [
+            'with key',
+            `${act.key}, ${act.version === 0 ? 'the version active at use' : `version ${act.version}`}`,
+          ] as const,
+        ]),
+    ...(act.algorithm === '' || act.algorithm === ANY ? [] : [['algorithm', act.algorithm] as const]),
+    ['by rule', act.rule],
+    ['how often', act.uses === 1 ? 'once' : `up to ${act.uses} times`],
+    ['from', act.notBefore],
+    ['until', act.notAfter],
+    ['at broker', act.origin],
+  ];
+  const lines: string[] = [];
+  switch (content.kind) {
+    case 'any':
+      rows.push(['content', 'ANY: a standing grant for whatever the rule allows']);
+      break;
+    case 'not-shown':
+      rows.push(['content', `CONTENT NOT SHOWN: a bare digest of ${content.bytes} bytes`]);
+      rows.push(['sha-256', content.sha256]);
+      break;
+    case 'attached':
+      rows.push(['content', `attached, ${content.bytes} bytes: fetch and read it before you sign`]);
+      rows.push(['sha-256', content.sha256]);
+      break;
+    case 'message':
+      rows.push(['content', `text of ${content.bytes} bytes`], ['sha-256', content.sha256]);
+      lines.push(...quoteLines(content.text));
+      break;
+    case 'shown':
+      rows.push(['content', content.type], ['sha-256', content.sha256]);
+      lines.push(...quoteLines(indented(content.text)));
+      break;
+    default:
+      content satisfies never;
+  }
+  rows.push(['authority', act.authority], ['nonce', act.nonce]);
+  const at = rows.findIndex(([name]) => name === 'sha-256') + 1;
+  const text = rows.map(
+    ([name, value]) =>
+      `${`${name}:`.padEnd(NAME_COLUMNS)}${wrapForTerminal(value, NAME_COLUMNS).join(`\n${' '.repeat(NAME_COLUMNS)}`)}`,
+  );
+  if (lines.length > 0) text.splice(at, 0, ...lines);
+  return `${text.join('\n')}\n`;
+}
+
+/** Bytes of binary content to show: enough to identify the file type. */
+const SHOWN_BYTES = 256;
+/**
+ * Bytes of text to show. The requester controls the text, and escaping invisible characters can multiply its length.
+ */
+const SHOWN_TEXT_BYTES = 64 * 1024;
+
+/** Renders attached content for an approver, with the same escaping as inline content. */
+export function renderContent(content: Uint8Array): string {
+  const { length } = content;
+  if (isUtf8(content)) {
+    // Stream mode omits a character that the cut splits.
+    const text = new TextDecoder('utf-8', { ignoreBOM: true }).decode(content.subarray(0, SHOWN_TEXT_BYTES), {
+      stream: true,
+    });
+    if (length <= SHOWN_TEXT_BYTES) return quoteLines(text).join('\n');
+    const part = `This is text of ${length} bytes, and only the first ${SHOWN_TEXT_BYTES} are shown. Save it, and read it whole.`;
+    return [part, ...quoteLines(text), part].join('\n');
+  }
+  const bytes = Buffer.from(content.subarray(0, SHOWN_BYTES)).toString('hex');
+  const more = length > SHOWN_BYTES ? `, of which these are the first ${SHOWN_BYTES}` : '';
+  return [
+    `This is no text, but ${length} bytes${more}. Save it, and open it with what reads such files.`,
+    ...quoteLines(bytes.replace(/(.{64})(?=.)/g, '$1\n')),
+  ].join('\n');
+}
+
+/** Pretty-prints typed content, which is single-line JSON. */
+function indented(text: string): string {
+  try {
+    return JSON.stringify(JSON.parse(text), undefined, 2);
+  } catch (error) {
+    if (error instanceof SyntaxError) return text;
+    throw error;
+  }
+}

@@ -1,0 +1,91 @@
+/** Defines the interface through which key use, key administration and policy activation request and use approvals. */
+
+import type { Allowance } from '../../../policy/decision.ts';
+import type { EntryValue } from '../../audit/entry/entry.ts';
+import type { Failure } from '../../common/errors/failure.ts';
+import type { Write } from '../../state/tables/writes.ts';
+import type { ApprovalContent, ApprovalRequest } from './approval-request.ts';
+
+/** An approval requirement: a request that the policy allows only with approval. */
+export interface ApprovalRequirement {
+  readonly requester: string;
+  readonly onBehalfOf?: ApprovalRequest['onBehalfOf'] | undefined;
+  readonly operation: string;
+  readonly key: string;
+  readonly version: number;
+  readonly algorithm: string;
+  readonly content: ApprovalContent;
+  /** The content for approvers to fetch if the approval request has only its digest. At most 1 MiB. */
+  readonly attachment?: Uint8Array | undefined;
+  readonly allowance: Pick<Allowance, 'rule' | 'quorum'>;
+  /** The key's catalog entry as canonical JSON, or empty if the operation has no key. */
+  readonly catalogEntry: string;
+  /** The requester's justification. It is shown to approvers but not signed. */
+  readonly why?: string | undefined;
+  /** Returns writes to commit atomically with the reservation, given the approval id, use number and audit record. */
+  readonly alongside?: ((id: string, use: number, record: EntryValue) => readonly Write[]) | undefined;
+}
+
+/** One use of an approval, reserved durably before the token is called. */
+export interface ApprovalUse {
+  readonly id: string;
+  /** The use number, from 1. */
+  readonly use: number;
+  /** Leaf indexes of the counted votes, which the use's audit entry cites. */
+  readonly votes: readonly number[];
+  readonly isEmergency: boolean;
+  /** The `UsedApproval` record for the use's audit entry. */
+  readonly record: EntryValue;
+  /** Returns a failure if the approval has been rejected, withdrawn or voided since the reservation. */
+  objection(): Failure | undefined;
+  /**
+   * Releases the use. Call it at most once, and only if the operation provably did not run. Never rejects: if the write
+   * fails, the use stays spent.
+   *
+   * @param write commits the given writes together with the request's other releases
+   */
+  giveBack(write?: (writes: readonly Write[]) => Promise<void>): Promise<void>;
+  /** Marks the use as spent. Call it once if the operation ran or may have run. */
+  keep(): void;
+}
+
+/** A use that an earlier attempt of the request reserved. A retry cannot release it. */
+export type PriorApprovalUse = Pick<ApprovalUse, 'record' | 'objection' | 'keep'>;
+
+/** The interface for policy activation: a proposal calls `ask`, and the activation calls `take`. */
+export interface ProposalApprovals extends Pick<Approvals, 'take'> {
+  /**
+   * Finds or opens the approval for exactly this request, without reserving a use.
+   *
+   * @throws Failure BUSY if the state is unavailable; RATE_LIMITED
+   */
+  ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }>;
+}
+
+/** The interface for key use and key administration. */
+export interface Approvals {
+  /**
+   * Durably reserves one use of the approval for exactly this request, or opens an approval if there is none. Checks
+   * the votes against a document rebuilt from `petition`.
+   *
+   * @throws Failure APPROVAL_REQUIRED with the id in `metadata.approval`; BUSY if the state is unavailable
+   */
+  take(petition: ApprovalRequirement): Promise<ApprovalUse>;
+  /**
+   * Revalidates a use that an earlier attempt of this request reserved. Checks the votes as `take` does, but reserves
+   * nothing. `record` is the one that `take` returned. The approval may have expired since.
+   *
+   * @throws Failure APPROVAL_REQUIRED if the approval is no longer valid or was rejected; BUSY if the state is
+   * unavailable
+   */
+  revalidateUse(
+    petition: ApprovalRequirement,
+    used: { readonly id: string; readonly use: number; readonly record: EntryValue },
+  ): Promise<PriorApprovalUse>;
+  /** True if exactly this request is already approved. Opens nothing, and does not check that a use remains. */
+  isApproved(petition: ApprovalRequirement): Promise<boolean>;
+  /**
+   * Resolves when the approval reaches its quorum. Rejects on rejection, withdrawal or expiry, or when `signal` aborts.
+   */
+  approved(id: string, signal: AbortSignal): Promise<void>;
+}

@@ -1,0 +1,291 @@
+/**
+ * Handles votes, rejections and withdrawals. A vote counts only after its signature is verified, its row is written and
+ * then its audit entry is durable.
+ */
+
+import type { Quorum } from '../../policy/quorum.ts';
+import { canonicalize } from '../audit/entry/canonical.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { ApprovalLists } from './approval-lists.ts';
+import type { ApprovalRequestsOptions } from './approval-requests.ts';
+import { type Actor, OPERATIONS, refusalDraft, voteCopyDraft, voteDraft } from './audit/approval-entries.ts';
+import type { OpenApproval } from './open-approvals.ts';
+import {
+  alreadyClosedFailure,
+  appendApprovalEntry,
+  awaitStore,
+  noSuchApproval,
+  requireContent,
+  requireFitsInEntry,
+  requireReason,
+} from './refusals.ts';
+import type { VoteSignature } from './request/approval-request.ts';
+import {
+  type CastVote,
+  checkApproverEligibility,
+  checkApproverKey,
+  checkUserPresence,
+  isSameKey,
+  meetsQuorum,
+} from './signatures/tally.ts';
+import { storedSignature } from './signatures/vote-signature.ts';
+import { VOIDED_OUTCOME } from './validity.ts';
+import type { ApprovalView } from './views/approval-view.ts';
+
+/** An approver, authenticated by the connection or by a web console session. */
+export interface Voter extends Actor {
+  readonly approver: string;
+}
+
+interface VotingOptions extends ApprovalRequestsOptions {
+  readonly lists: ApprovalLists;
+}
+
+/** The widest possible vote number, used to check that the audit entry will fit. */
+const WIDEST_NUMBER = 9999;
+
+export class VoteHandler {
+  readonly #options: VotingOptions;
+  /** Votes whose rows may be written but whose audit entries are not. */
+  readonly #pending = new Set<{ readonly id: string; readonly person: string }>();
+
+  constructor(options: VotingOptions) {
+    this.#options = options;
+  }
+
+  /**
+   * Records an approver's vote. Another approver may submit the signature on the signer's behalf.
+   *
+   * @param person the approver who signed, who may differ from `by`
+   * @param proof `contentProof` of the attachment, if the request has one
+   * @throws Failure
+   */
+  approve(
+    id: string,
+    person: string,
+    signature: VoteSignature,
+    by: Voter,
+    proof: string,
+  ): Promise<ApprovalView> {
+    return this.#auditingRefusals(by, OPERATIONS.approve, id, async () => {
+      const { store, votes, audit, others, requireState } = this.#options;
+      requireState();
+      if (others !== undefined) await others.catchUp();
+      const open = await this.#requireVotable(this.#options.approvals.get(id), id, by);
+      if (open.act.content.kind === 'attached')
+        requireContent(id, await awaitStore(store.attachment(id)), proof);
+      const context = votes.context();
+      const objection = checkApproverEligibility(person, open.quorum, open.act, context);
+      if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${objection}`);
+      const { key, verification } = await votes.keyOf(person, signature, open);
+      const kept = storedSignature(signature);
+      const problem =
+        checkApproverKey(person, key, open.quorum, context) ??
+        checkUserPresence({ signature }, verification, open.quorum);
+      if (problem !== undefined) throw new Failure('POLICY_DENIED', `\`${person}\` ${problem}`);
+      // Check again: a rejection may have arrived during signature verification.
+      await this.#requireVotable(this.#options.approvals.get(id), id, by);
+      const draft = (number: number) =>
+        voteDraft(id, open.act, by, { number, approver: person, key, signature: kept });
+      requireFitsInEntry(draft(WIDEST_NUMBER));
+      const origin = open.act.origin === audit.origin ? {} : { origin: audit.origin };
+      const cast = { approver: person, key, signature: kept, ...origin };
+      if (others !== undefined)
+        requireFitsInEntry(voteCopyDraft(id, open.act, { ...cast, leafIndex: Number.MAX_SAFE_INTEGER }));
+      const underway = { id, person };
+      this.#pending.add(underway);
+      try {
+        const number = await this.#add(open, underway, cast);
+        const leafIndex = await appendApprovalEntry(audit, draft(number));
+        const vote: CastVote = { ...cast, leafIndex };
+        votes.verified(vote, verification);
+        await this.#count(open, number, vote);
+      } finally {
+        this.#pending.delete(underway);
+      }
+      return this.#view(id);
+    });
+  }
+
+  /**
+   * Inserts the vote's row. The store atomically refuses duplicate votes and votes on closed approvals. A vote that
+   * races with expiry is audited but grants nothing, because every use checks the time.
+   */
+  async #add(
+    open: OpenApproval,
+    underway: { readonly id: string; readonly person: string },
+    { key, signature, origin }: Omit<CastVote, 'leafIndex'>,
+  ): Promise<number> {
+    const { store, votes, others } = this.#options;
+    const { id, person } = underway;
+    const before = (await awaitStore(store.votes([id]))).filter(({ approver }) => approver === person);
+    if (others !== undefined) await others.refresh();
+    // Count after the read: another vote by this approver may have arrived or started to count meanwhile.
+    const counting = votes.counting(open, open.quorum);
+    // An approver may sign an approved request again with a new key, so that it stays approved when the old key is
+    // removed.
+    const isRenewal =
+      meetsQuorum(counting, open.quorum) &&
+      !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
+    if (!isRenewal && counting.some(({ approver }) => approver === person)) throw alreadyVoted(person);
+    const isAlone = ![...this.#pending].some(
+      (other) => other !== underway && other.id === id && other.person === person,
+    );
+    // Allow the vote alongside rows that no longer count or never got an audit entry, so that a failed vote can be
+    // retried.
+    const beside = before.filter(({ leaf }) => isAlone || leaf !== null).map(({ number }) => number);
+    const added = await awaitStore(
+      store.addVote(
+        {
+          approval: id,
+          approver: person,
+          key: JSON.stringify(key),
+          signature: canonicalize(signature),
+          origin,
+        },
+        beside,
+      ),
+    );
+    if (added === 'voted') throw alreadyVoted(person);
+    if (added === 'closed') throw await this.#closedFailure(id);
+    return added;
+  }
+
+  /**
+   * Counts a vote whose row and audit entry are durable, even if the store write here fails. Each vote is added and
+   * tallied in one turn of the event loop, so exactly one of several concurrent votes completes the quorum.
+   */
+  async #count(open: OpenApproval, number: number, vote: CastVote): Promise<void> {
+    const { store, votes, notices, endings, clock, others } = this.#options;
+    const { id } = open.row;
+    open.votes = [...open.votes, vote];
+    // In a cluster another broker may be counting a vote too, and only the rows have both.
+    const isApproved =
+      others === undefined &&
+      !open.isApproved &&
+      this.#options.approvals.stands(open) &&
+      meetsQuorum(votes.counting(open, open.quorum), open.quorum);
+    if (isApproved) open.isApproved = true;
+    try {
+      const notice = isApproved ? notices.row(id, 'approved', clock.now()) : undefined;
+      const counted = { approval: id, number, leaf: vote.leafIndex };
+      const step = () => awaitStore(store.countVote(counted, isApproved, notice));
+      await endings.runOrQueueRetry(`vote ${id} ${number}`, step);
+      if (others !== undefined) await others.counted(open);
+    } finally {
+      notices.changed();
+    }
+  }
+
+  /**
+   * Rejects an approval permanently. No signature is needed: a rejection grants nothing, and a signature over the
+   * request could be replayed as a vote.
+   */
+  reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
+    return this.#auditingRefusals(by, OPERATIONS.reject, id, async () => {
+      const { votes, others, requireState } = this.#options;
+      requireState();
+      requireReason(reason);
+      if (others !== undefined) await others.catchUp();
+      // Include approvals whose last use is in flight, so that releasing that use cannot reopen them.
+      const open = await this.#requireVotable(this.#unsettled(id), id, by);
+      const objection = checkApproverEligibility(by.approver, open.quorum, open.act, votes.context());
+      if (objection !== undefined) throw new Failure('POLICY_DENIED', `\`${by.approver}\` ${objection}`);
+      return this.#end(open, 'rejected', reason, by, by.approver);
+    });
+  }
+
+  /** Withdraws an approval. Only its requester may do this. */
+  async withdraw(id: string, by: Actor): Promise<ApprovalView> {
+    const { others, requireState } = this.#options;
+    requireState();
+    if (others !== undefined) await others.catchUp();
+    const open = this.#unsettled(id);
+    if (open === undefined || open.act.requester !== by.spiffeId) throw noSuchApproval();
+    // A withdrawal starts a cooldown, as a rejection does. Otherwise repeated requests and withdrawals could flood
+    // approvers with notifications.
+    return this.#end(open, 'withdrawn', 'by who asked', by, undefined);
+  }
+
+  #unsettled(id: string): OpenApproval | undefined {
+    return this.#options.approvals.unsettled(id) ?? this.#options.others?.lastUsed(id);
+  }
+
+  async #end(
+    open: OpenApproval,
+    state: 'rejected' | 'withdrawn',
+    reason: string,
+    by: Actor,
+    approver: string | undefined,
+  ): Promise<ApprovalView> {
+    const { id } = open.row;
+    // The store picks the winner of concurrent closings. The loser gets the approval's final state.
+    if (!(await this.#options.endings.close(open, { state, reason }, by, approver)))
+      throw await this.#closedFailure(id);
+    return this.#view(id);
+  }
+
+  /**
+   * Returns the approval if `by` may still vote on it.
+   * @throws Failure
+   */
+  async #requireVotable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
+    const { store, votes, validity, endings } = this.#options;
+    if (open === undefined) {
+      const row = await awaitStore(store.find(id));
+      if (row === undefined || !votes.mayVoteOn(by.approver, JSON.parse(row.quorum) as Quorum))
+        throw noSuchApproval();
+      throw alreadyClosedFailure(row);
+    }
+    if (!votes.mayVoteOn(by.approver, open.quorum)) throw noSuchApproval();
+    validity.now();
+    if (validity.isOver(open)) throw new Failure('REQUEST_INVALID', 'the approval has expired');
+    if (open.ending !== undefined) throw alreadyClosedFailure(open.ending);
+    if (validity.isVoid(open)) {
+      await endings.end(open, VOIDED_OUTCOME);
+      throw new Failure(
+        'REQUEST_INVALID',
+        'the rule or the key has changed since approval was requested: it must be requested again',
+      );
+    }
+    return open;
+  }
+
+  async #closedFailure(id: string): Promise<Failure> {
+    const row = await awaitStore(this.#options.store.find(id));
+    return row === undefined ? noSuchApproval() : alreadyClosedFailure(row);
+  }
+
+  async #view(id: string): Promise<ApprovalView> {
+    const row = await awaitStore(this.#options.store.find(id));
+    if (row === undefined) throw noSuchApproval();
+    return this.#options.lists.view(row);
+  }
+
+  /** Runs `run`, and writes an audit entry if it refuses the vote. */
+  async #auditingRefusals<T>(
+    by: Voter,
+    operation: Parameters<typeof refusalDraft>[0],
+    id: string,
+    run: () => Promise<T>,
+  ): Promise<T> {
+    try {
+      return await run();
+    } catch (error) {
+      if (
+        error instanceof Failure &&
+        (error.reason === 'POLICY_DENIED' || error.reason === 'REQUEST_INVALID')
+      ) {
+        await this.#options.audit.appendRefusal(refusalDraft(operation, id, by, error));
+      }
+      throw error;
+    }
+  }
+}
+
+function alreadyVoted(person: string): Failure {
+  return new Failure(
+    'REQUEST_INVALID',
+    `\`${person}\` has already approved this request: a different approver is needed`,
+  );
+}

@@ -1,0 +1,194 @@
+/**
+ * Defines the audit log query interface, which is the same inside the broker, over its API and on a copy of the log.
+ */
+
+import type { Entry } from '../entry/entry-format.ts';
+import type { Dimension } from './dimensions.ts';
+import type { Filter } from './filter.ts';
+
+export const DEFAULT_LIMIT = 50;
+export const MAX_LIMIT = 1000;
+
+export interface LoggedEntry {
+  readonly leafIndex: number;
+  /** Exactly as logged. */
+  readonly bytes: Uint8Array;
+  readonly entry: Entry;
+}
+
+/** A range of leaf indexes. Queries with the same `before` see the same entries, even while the log grows. */
+export interface LeafRange {
+  readonly from?: number | undefined;
+  /** Exclusive. Defaults to the end of the log. */
+  readonly before?: number | undefined;
+}
+
+export interface PageRequest extends LeafRange {
+  /** 1 to `MAX_LIMIT`. */
+  readonly limit?: number | undefined;
+  readonly oldestFirst?: boolean | undefined;
+  /** Keeps counting matches, up to a limit, after the page is full. */
+  readonly withTotal?: boolean | undefined;
+}
+
+/** Where the history in a log starts. Absent, zero and empty members do not apply. Times are RFC 3339. */
+export interface LogStart {
+  /** Entries before this leaf index were pruned. */
+  readonly prunedBefore?: number;
+  /** Time of the entry at `prunedBefore`. */
+  readonly retainedSince?: string;
+  /** Time of the restore that began this log. */
+  readonly restoredAt?: string;
+  /** Origin of the log that the restore replaced. */
+  readonly predecessor?: string;
+  /** Time of the last entry of the predecessor that the restore read. */
+  readonly knownUntil?: string;
+}
+
+/** Describes which part of the log a result covers. */
+export interface Coverage {
+  readonly logSize: number;
+  /** Entries before this leaf index are pruned and never appear in results. */
+  readonly prunedBefore: number;
+  /** True if the caller's role can see only part of the log. */
+  readonly scoped: boolean;
+  /**
+   * Origins of the cluster's other brokers, whose logs this result does not cover. Absent if there are none, or for a
+   * copy.
+   */
+  readonly otherOrigins?: readonly string[];
+  /** Set only in a broker's response. Read it through `logStartOf`. */
+  readonly start?: LogStart;
+}
+
+export interface Page extends Coverage {
+  /** Set only in a broker's response. */
+  readonly origin?: string;
+  readonly entries: readonly LoggedEntry[];
+  /** Number of matches in the range, including this page. A lower bound unless `isTotalExact`. */
+  readonly total: number;
+  readonly isTotalExact: boolean;
+  /** The range to query next, or undefined at the end. An empty page may still have a remaining range. */
+  readonly rest: LeafRange | undefined;
+}
+
+export interface Group {
+  /** One value per requested dimension, or `''` for none. An entry with several values counts in the group of each. */
+  readonly values: readonly string[];
+  count: number;
+  /**
+   * The earliest and latest entry time (RFC 3339). If the clock was set back, these may not belong to `firstLeaf` and
+   * `lastLeaf`.
+   */
+  firstAt: string;
+  lastAt: string;
+  firstLeaf: number;
+  lastLeaf: number;
+}
+
+export interface Counts extends Coverage {
+  readonly groups: readonly Group[];
+  /** Number of distinct matching entries. */
+  readonly total: number;
+}
+
+export interface PartialCounts extends Counts {
+  /** The range not yet counted, or undefined at the end. */
+  readonly rest: LeafRange | undefined;
+}
+
+/**
+ * Each response is limited in size and time. `allEntries`, `firstEntries` and `countAll` paginate to get a complete
+ * result.
+ */
+export interface LogQueries {
+  page(filter: Filter, request?: PageRequest): Promise<Page>;
+  count(filter: Filter, by: readonly Dimension[], range?: LeafRange): Promise<PartialCounts>;
+}
+
+/** Yields every page. Entries appended after the first page are excluded. */
+export async function* allPages(
+  log: LogQueries,
+  filter: Filter,
+  request: PageRequest = {},
+): AsyncGenerator<Page> {
+  for (let range: LeafRange | undefined = {}; range !== undefined; ) {
+    const page: Page = await log.page(filter, { limit: MAX_LIMIT, ...request, ...range });
+    yield page;
+    range = page.rest;
+  }
+}
+
+/** Yields every matching entry, holding one page in memory at a time. */
+export async function* allEntries(
+  log: LogQueries,
+  filter: Filter,
+  request: Omit<PageRequest, 'limit'> = {},
+): AsyncGenerator<LoggedEntry> {
+  for await (const { entries } of allPages(log, filter, request)) yield* entries;
+}
+
+/** Paginates until it has `limit` entries or there are no more matches. */
+export async function firstEntries(
+  log: LogQueries,
+  filter: Filter,
+  request: PageRequest = {},
+): Promise<Page> {
+  const { limit = DEFAULT_LIMIT } = request;
+  let page = await log.page(filter, { ...request, limit: Math.min(MAX_LIMIT, limit) });
+  while (page.rest !== undefined && page.entries.length < limit) {
+    const { entries, logSize } = page;
+    const next = await log.page(filter, {
+      ...request,
+      ...page.rest,
+      limit: Math.min(MAX_LIMIT, limit - entries.length),
+    });
+    page = { ...next, logSize, entries: [...entries, ...next.entries], total: entries.length + next.total };
+  }
+  return page;
+}
+
+/** Returns complete counts, largest group first. Holds all groups in memory. */
+export async function countAll(
+  log: LogQueries,
+  filter: Filter,
+  by: readonly Dimension[],
+  range: LeafRange = {},
+): Promise<Counts> {
+  const merged = new Map<string, Group>();
+  let part = await log.count(filter, by, range);
+  const { logSize } = part;
+  let total = 0;
+  let scoped = false;
+  for (;;) {
+    total += part.total;
+    scoped ||= part.scoped;
+    for (const group of part.groups) {
+      const id = JSON.stringify(group.values);
+      const known = merged.get(id);
+      if (known === undefined) merged.set(id, group);
+      else addTo(known, group);
+    }
+    if (part.rest === undefined) break;
+    part = await log.count(filter, by, part.rest);
+  }
+  const groups = [...merged.values()].sort((a, b) => b.count - a.count || a.firstLeaf - b.firstLeaf);
+  const { prunedBefore, otherOrigins, start } = part;
+  return {
+    groups,
+    total,
+    logSize,
+    prunedBefore,
+    scoped,
+    ...(otherOrigins && { otherOrigins }),
+    ...(start && { start }),
+  };
+}
+
+export function addTo(sum: Group, more: Group): void {
+  sum.count += more.count;
+  if (more.firstAt < sum.firstAt) sum.firstAt = more.firstAt;
+  if (more.lastAt > sum.lastAt) sum.lastAt = more.lastAt;
+  sum.firstLeaf = Math.min(sum.firstLeaf, more.firstLeaf);
+  sum.lastLeaf = Math.max(sum.lastLeaf, more.lastLeaf);
+}

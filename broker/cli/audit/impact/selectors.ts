@@ -1,0 +1,167 @@
+/** Parses the selectors of `lastmile audit impact`, rejecting names that no audit entry could contain. */
+
+import { type Command, Option } from 'commander';
+import { isFirmwareCondition } from '../../../../hsm-adapters/firmware.ts';
+import { isKeyName } from '../../../../policy/names/key-name.ts';
+import { spiffeIdOrUndefined } from '../../../../policy/rule/scope.ts';
+import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
+import {
+  type ImpactQuery,
+  SUSPECT_KINDS,
+  type Suspect,
+  type SuspectKind,
+} from '../../../incident/impact/report.ts';
+import { collect, positiveInteger } from '../../input/arguments.ts';
+import { textIn } from '../../input/der-items.ts';
+import { inputName, readFileBytes, readTextInput } from '../../input/files.ts';
+import { type ListFlags, withListOptions } from '../../input/list.ts';
+import { requireRange, timeOrAgo } from '../../input/time.ts';
+import type { CliContext } from '../../shared/context.ts';
+import { parseKnownGood } from './known-good.ts';
+
+export type SelectorFlags = {
+  readonly [Name in SuspectKind | 'claim' | 'knownGood' | 'notIn']?: readonly string[];
+} & ListFlags & {
+    readonly since?: string;
+    readonly until?: string;
+    readonly limit: number;
+  };
+
+const MAX_FILE_BYTES = 64 * 1024 * 1024;
+
+const spiffeId = (text: string) => spiffeIdOrUndefined(text)?.id;
+const asGiven = (text: string) => text || undefined;
+/** Parses a hex SHA-256, optionally with a `sha256:` prefix or with colons as in an OpenSSL fingerprint. */
+const sha256 = (text: string) =>
+  /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
+
+/**
+ * Per selector: the placeholder, the help text, and a parser that returns the form used in entries (undefined if
+ * invalid).
+ */
+const OPTIONS: Readonly<
+  Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
+> = {
+  workload: ['spiffe-id', 'the SPIFFE ID of one workload or operator', spiffeId],
+  credential: [
+    'file|sha256',
+    'an X.509-SVID file, or the SHA-256 of an SVID, a credential or evidence',
+    sha256,
+  ],
+  ca: [
+    'file|sha256',
+    'the certificate of a root or intermediate CA, or the SHA-256 of its public key',
+    sha256,
+  ],
+  issuer: [
+    'name',
+    'the name of an evidence issuer in lastmile.yaml',
+    (text) => /^[^:]{1,255}$/.exec(text)?.[0],
+  ],
+  approver: ['id', 'the id of an approver', asGiven],
+  rule: ['id', 'the id of a rule or role', asGiven],
+  subject: ['spiffe-id', 'the SPIFFE ID of a subject that workloads acted for', spiffeId],
+  key: [
+    'key[@version]',
+    'a key version such as payments/jwt@2, or a key for all its versions',
+    (text) => (isKeyName(text.replace(/@[1-9]\d*$/, '')) ? text : undefined),
+  ],
+  token: ['serial', 'the serial or the name of a token', asGiven],
+  firmware: [
+    'version',
+    "a firmware version such as 7.8, or a condition such as '<7.8.4'",
+    (text) => [text, `=${text}`].find(isFirmwareCondition),
+  ],
+  module: ['sha256', 'the SHA-256 of a PKCS#11 module', sha256],
+  generation: [
+    'leaf|sha256',
+    'the leaf index of a runtime manifest, or the SHA-256 of its build, lockfile or Node binary',
+    (text) => /^(?:0|[1-9]\d{0,14})$/.exec(text)?.[0] ?? sha256(text),
+  ],
+};
+
+export function withImpactSelectors(command: Command): Command {
+  const repeatable = (flags: string, description: string) =>
+    command.addOption(
+      new Option(flags, description).argParser((value, previous: string[] = []) => collect(value, previous)),
+    );
+  for (const kind of SUSPECT_KINDS) repeatable(`--${kind} <${OPTIONS[kind][0]}>`, OPTIONS[kind][1]);
+  repeatable(
+    '--claim <name[=value]>',
+    "NAME=VALUE selects only matching evidence from --issuer; NAME alone groups the issuer's uses by that claim",
+  );
+  repeatable(
+    '--known-good <file>',
+    'list of unaffected values of that claim: lines, CSV, JSON or JSON Lines; - for standard input',
+  );
+  return withListOptions(repeatable('--not-in <file>', 'alias of --known-good'))
+    .option(
+      '--since <time>',
+      'start of the compromise: RFC 3339, or a time ago such as 42d; default: the start of the log',
+      timeOrAgo,
+    )
+    .option('--until <time>', 'end of the compromise, exclusive; default now', timeOrAgo)
+    .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50);
+}
+
+/** @throws CliError with exit code 2 */
+export async function parseImpactQuery(context: CliContext, flags: SelectorFlags): Promise<ImpactQuery> {
+  requireRange(flags);
+  const suspects: Suspect[] = [];
+  for (const kind of SUSPECT_KINDS)
+    for (const text of new Set(flags[kind])) suspects.push(...(await suspectsOf(context, kind, text)));
+  if (suspects.length === 0)
+    throw usage(
+      `select the compromised item with one of ${SUSPECT_KINDS.map((kind) => `--${kind}`).join(', ')}`,
+    );
+  const { since, until, limit } = flags;
+  return { suspects, since, until, limit, ...(await claimsOf(context, flags)) };
+}
+
+async function suspectsOf(context: CliContext, kind: SuspectKind, text: string): Promise<Suspect[]> {
+  const [, description, parse] = OPTIONS[kind];
+  const name = parse(text);
+  if (name !== undefined) return [{ kind, name }];
+  if (kind !== 'ca' && kind !== 'credential') throw usage(`--${kind} takes ${description}, not \`${text}\``);
+  const bytes = await readFileBytes(context, text, MAX_FILE_BYTES);
+  const pem = textIn(bytes, text);
+  const file = pem?.includes('-----BEGIN ') ? Buffer.from(pem) : bytes;
+  // Import the ASN.1 parser lazily, because every `audit` command loads this file.
+  const { suspectsIn } = await import('../../../incident/impact/certificate-names.ts');
+  try {
+    return suspectsIn(kind, file);
+  } catch (cause) {
+    throw new CliError(EXIT.usage, `--${kind} ${text}: ${(cause as Error).message}`, {
+      advice: 'give a certificate, PEM or DER',
+      cause,
+    });
+  }
+}
+
+async function claimsOf(
+  context: CliContext,
+  flags: SelectorFlags,
+): Promise<Pick<ImpactQuery, 'claims' | 'split'>> {
+  const claims = new Map<string, string[]>();
+  let claim: string | undefined;
+  for (const text of flags.claim ?? []) {
+    if (flags.issuer?.length !== 1) throw usage('--claim needs exactly one --issuer');
+    const [, name, value] = /^([^=]{1,255})(?:=(.+))?$/.exec(text) ?? [];
+    if (name === undefined) throw usage(`--claim takes NAME or NAME=VALUE, not \`${text}\``);
+    if (value !== undefined) claims.set(name, [...(claims.get(name) ?? []), value]);
+    else if (claim === undefined) claim = name;
+    else throw usage('uses can be grouped by only one claim: give every other --claim a value');
+  }
+  let knownGood: ReadonlySet<string> | undefined;
+  for (const file of [...(flags.knownGood ?? []), ...(flags.notIn ?? [])]) {
+    if (claim === undefined)
+      throw usage('name the claim that the list applies to, as in --issuer github --claim run_id');
+    const text = await readTextInput(context, file, MAX_FILE_BYTES);
+    knownGood = parseKnownGood(text, inputName(file), claim, flags).union(knownGood ?? new Set<string>());
+  }
+  return { claims, split: claim === undefined ? undefined : { claim, knownGood } };
+}
+
+function usage(message: string): CliError {
+  return new CliError(EXIT.usage, message);
+}

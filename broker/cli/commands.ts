@@ -1,0 +1,160 @@
+/**
+ * Lists the top-level commands and the module that defines each. A run loads only its own command's module, and
+ * `lastmile --help` loads none, because together they import about 900 modules.
+ */
+
+import type { Command } from 'commander';
+import type { CliContext } from './shared/context.ts';
+
+interface Verbs {
+  /** The heading in `lastmile --help`. */
+  readonly group: string;
+  /** The `lastmile --help` summary of each command that the module adds, by command name. */
+  readonly summaries: Readonly<Record<string, string>>;
+  readonly load: () => Promise<
+    (program: Command, context: CliContext, wholeProgram: () => Promise<Command>) => void
+  >;
+}
+
+const inGroup =
+  (group: string) =>
+  (summaries: Verbs['summaries'], load: Verbs['load']): Verbs => ({ group, summaries, load });
+const workloads = inGroup('Workloads:');
+const operators = inGroup('Operators and auditors:');
+const approvers = inGroup('Approvers:');
+const broker = inGroup('Broker:');
+
+/** In the order of `lastmile --help`. */
+export const TOP_LEVEL_COMMANDS: readonly Verbs[] = [
+  workloads({ sign: 'sign a file' }, async () => (await import('./workload/sign.ts')).addSign),
+  workloads({ 'sign-jwt': 'sign a JWT' }, async () => (await import('./workload/sign-jwt.ts')).addSignJwt),
+  workloads(
+    { 'sign-certificate': 'issue an X.509 certificate' },
+    async () => (await import('./workload/sign-certificate.ts')).addSignCertificate,
+  ),
+  workloads(
+    { 'sign-dsse': 'sign a DSSE envelope, such as an in-toto statement' },
+    async () => (await import('./workload/sign-dsse.ts')).addSignDsse,
+  ),
+  workloads({ verify: 'verify a signature' }, async () => (await import('./workload/verify.ts')).addVerify),
+  workloads({ encrypt: 'encrypt a file' }, async () => (await import('./workload/encrypt.ts')).addEncrypt),
+  workloads({ decrypt: 'decrypt a file' }, async () => (await import('./workload/decrypt.ts')).addDecrypt),
+  workloads(
+    { 're-encrypt': 're-encrypt files with the active version of their key' },
+    async () => (await import('./workload/re-encrypt.ts')).addReEncrypt,
+  ),
+  workloads({ mac: 'compute or verify an HMAC' }, async () => (await import('./workload/mac.ts')).addMac),
+  workloads(
+    { random: 'generate random bytes on a token' },
+    async () => (await import('./workload/random.ts')).addRandom,
+  ),
+  workloads(
+    { 'public-key': 'print a public key' },
+    async () => (await import('./workload/public-key.ts')).addPublicKey,
+  ),
+  workloads(
+    { receipt: 'get proof that your key use is in the audit log' },
+    async () => (await import('./workload/receipt.ts')).addReceipt,
+  ),
+  workloads(
+    { attest: "test a client profile's evidence" },
+    async () => (await import('./workload/identity.ts')).addAttest,
+  ),
+  workloads(
+    { identity: 'show how the broker identifies you', whoami: 'show your identity (same as identity show)' },
+    async () => (await import('./workload/identity.ts')).addIdentity,
+  ),
+  operators({ status: 'show broker health' }, async () => (await import('./operator/status.ts')).addStatus),
+  operators(
+    { keys: 'list, create, import, rotate and retire keys' },
+    async () => (await import('./keys/keys.ts')).addKeys,
+  ),
+  operators(
+    { rotate: 'rotate all keys that an incident or advisory affects' },
+    async () => (await import('./keys/rotate.ts')).addRotate,
+  ),
+  operators(
+    { certificates: 'list and revoke issued certificates' },
+    async () => (await import('./keys/certificates.ts')).addCertificates,
+  ),
+  operators(
+    { tokens: 'list, drain, unblock and readmit tokens' },
+    async () => (await import('./tokens/tokens.ts')).addTokens,
+  ),
+  operators(
+    {
+      freeze: 'block a workload, key or other subject immediately',
+      unfreeze: 'lift a freeze',
+      freezes: 'list active freezes',
+    },
+    async () => (await import('./operator/freeze.ts')).addFreeze,
+  ),
+  operators(
+    { policy: 'check, test, compare, simulate and activate the policy' },
+    async () => (await import('./policy/policy.ts')).addPolicy,
+  ),
+  operators(
+    { tenants: "manage tenants' policies and list key owners" },
+    async () => (await import('./operator/tenants.ts')).addTenants,
+  ),
+  operators(
+    { config: 'check, compare and reload lastmile.yaml' },
+    async () => (await import('./local/config.ts')).addConfig,
+  ),
+  operators(
+    { clock: "show or confirm the broker's clock" },
+    async () => (await import('./operator/clock.ts')).addClock,
+  ),
+  operators(
+    { audit: 'query and verify the audit log' },
+    async () => (await import('./audit/log/audit.ts')).addAudit,
+  ),
+  approvers(
+    { approvals: 'review and approve requests' },
+    async () => (await import('./approver/approvals.ts')).addApprovals,
+  ),
+  broker(
+    { init: 'create a development instance or a production configuration' },
+    async () => (await import('./local/init.ts')).addInit,
+  ),
+  broker(
+    { client: 'create identities in a development instance' },
+    async () => (await import('./local/client.ts')).addClientCommands,
+  ),
+  broker({ serve: 'run the broker' }, async () => (await import('./local/serve.ts')).addServe),
+  broker(
+    {
+      upgrade: 'upgrade or roll back the running broker',
+      drain: 'shut down the broker gracefully',
+    },
+    async () => (await import('./local/upgrade.ts')).addUpgrade,
+  ),
+  broker(
+    { backup: 'back up the state and audit log, or verify a backup' },
+    async () => (await import('./backup/backup.ts')).addBackup,
+  ),
+  broker(
+    { restore: 'restore a broker from a backup' },
+    async () => (await import('./backup/restore.ts')).addRestore,
+  ),
+  broker(
+    { cluster: 'create a member key, or repair or leave a cluster' },
+    async () => (await import('./operator/cluster.ts')).addCluster,
+  ),
+  broker(
+    { demo: 'run a demonstration on a development instance' },
+    async () => (await import('./local/demo.ts')).addDemo,
+  ),
+  broker(
+    { doctor: 'test a PKCS#11 module and recommend a configuration' },
+    async () => (await import('./local/doctor.ts')).addDoctor,
+  ),
+  broker(
+    { version: 'print the version and the commit' },
+    async () => (await import('./local/version.ts')).addVersion,
+  ),
+  broker(
+    { completion: 'print a shell completion script' },
+    async () => (await import('./completion.ts')).addCompletion,
+  ),
+];

@@ -1,0 +1,89 @@
+/** Moves a development instance's listeners to the next free ports if the configured ones are in use. */
+
+import { createServer } from 'node:net';
+import { parseYamlSource } from '../../../policy/source/source.ts';
+import { formatAddress } from '../../common/config/values.ts';
+import { replaceFile } from '../../common/fs/replace-file.ts';
+import { readBytes } from '../../common/text/read-file.ts';
+import { type LastmileConfig, loadConfig } from '../../server/config/config.ts';
+import { DEFAULT_CONTROL_PORT, DEFAULT_WORKLOADS_PORT } from '../../server/dev/instance.ts';
+import { openState } from '../../state/open-state.ts';
+
+const LAST_PORT = 65_535;
+
+/** A listener's old and new address, after a port conflict. */
+interface Move {
+  readonly from: string;
+  readonly to: string;
+}
+
+/**
+ * Writes free ports to lastmile.yaml. Clients store the broker's address, so the ports must survive a restart. Also
+ * replaces port 0 (ephemeral), which older versions of `npm start` wrote.
+ *
+ * @throws StateError if a running broker of this instance is using the ports
+ */
+export async function assignFreePorts(configPath: string): Promise<readonly Move[]> {
+  const { listen, state } = loadConfig(configPath);
+  const wanted = {
+    workloads: listen.workloads.port || DEFAULT_WORKLOADS_PORT,
+    control: listen.control.port || DEFAULT_CONTROL_PORT,
+  };
+  const others = [listen.pages?.address.port, listen.publication?.address.port, listen.metrics?.port];
+  const workloads = await nextFreePort(listen.workloads.host, wanted.workloads, [wanted.control, ...others]);
+  const control = await nextFreePort(listen.control.host, wanted.control, [workloads, ...others]);
+  const moved = [
+    { listener: 'workloads', port: workloads } as const,
+    { listener: 'control', port: control } as const,
+  ].filter(({ listener, port }) => listen[listener].port !== port);
+  if (moved.length === 0) return [];
+  (await openState(state)).close();
+  const bytes = await readBytes(configPath);
+  // Preserve the file's encoding, byte-order mark and line endings.
+  const encoding = bytes[0] === 0xff || bytes[0] === 0xfe ? 'utf16le' : 'utf8';
+  const ordered = (content: Buffer) => (bytes[0] === 0xfe ? Buffer.from(content).swap16() : content);
+  const text = moved.reduce(
+    (before, { listener, port }) => withPort(before, listener, listen[listener].port, port),
+    ordered(bytes).toString(encoding),
+  );
+  // A concurrent edit wins. Broker startup reports any port conflict that remains.
+  if (!(await replaceFile(configPath, ordered(Buffer.from(text, encoding)), { expected: bytes }))) return [];
+  return moved.flatMap(({ listener, port }) => {
+    const { host, port: before } = listen[listener];
+    return before === 0
+      ? []
+      : [{ from: formatAddress({ host, port: before }), to: formatAddress({ host, port }) }];
+  });
+}
+
+type Listener = keyof Pick<LastmileConfig['listen'], 'workloads' | 'control'>;
+
+/** Replaces only the port number, which preserves the user's comments and formatting. */
+function withPort(text: string, listener: Listener, from: number, to: number): string {
+  const parsed = parseYamlSource(text);
+  if (!parsed.ok) throw new Error('lastmile.yaml no longer parses');
+  const { line, column } = parsed.source.issue(['listen', listener], '');
+  const lines = text.split(/(?<=\n|\r(?!\n))/);
+  const found = lines[line - 1] ?? '';
+  lines[line - 1] = found.slice(0, column - 1) + found.slice(column - 1).replace(`:${from}`, `:${to}`);
+  return lines.join('');
+}
+
+async function nextFreePort(
+  host: string,
+  first: number,
+  others: readonly (number | undefined)[],
+): Promise<number> {
+  for (let port = first; port <= LAST_PORT; port++)
+    if (!others.includes(port) && (await isFree(host, port))) return port;
+  return first;
+}
+
+/** False only for EADDRINUSE. The broker reports other errors itself when it tries to listen. */
+function isFree(host: string, port: number): Promise<boolean> {
+  return new Promise((resolve) => {
+    const server = createServer();
+    server.once('error', (error: NodeJS.ErrnoException) => resolve(error.code !== 'EADDRINUSE'));
+    server.listen({ host, port, exclusive: true }, () => server.close(() => resolve(true)));
+  });
+}

@@ -1,0 +1,147 @@
+/** Turns the results of `lastmile doctor` into a recommended token configuration and a list of findings. */
+
+import type { PinReference } from '../../../hsm-adapters/adapter.ts';
+import type { Profile } from '../../../hsm-adapters/profiles/profile.ts';
+import { productionRejectionReason } from '../../../hsm-adapters/profiles/profiles.ts';
+import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
+import type { DoctorExamination } from '../shared/doctor-report.ts';
+
+/** The settings that the module was tested with. They are copied into the recommended configuration. */
+export interface TokenSettings {
+  readonly module: string;
+  readonly pin: PinReference | undefined;
+  readonly directory: string;
+  readonly environment: Readonly<Record<string, string>>;
+  readonly groups: readonly string[];
+}
+
+/** One for the anchor session, which keeps the token logged in, and one for key administration. */
+const RESERVED_SESSIONS = 2;
+/** Fraction of peak throughput that is good enough. Sessions beyond that point only add latency. */
+const PEAK_FRACTION = 0.9;
+
+/**
+ * Returns the fewest sessions that reach near-peak throughput for every algorithm, or undefined if none was measured.
+ */
+function bestSessions(loads: readonly LoadFinding[]): number | undefined {
+  const good = loads.filter(({ wrong, failed }) => wrong === 0 && failed === 0);
+  const needed = [...new Set(good.map(({ algorithm }) => algorithm))].map((algorithm) => {
+    const runs = good.filter((run) => run.algorithm === algorithm).sort((a, b) => a.sessions - b.sessions);
+    const best = Math.max(...runs.map(({ perSecond }) => perSecond));
+    return runs.find(({ perSecond }) => perSecond >= PEAK_FRACTION * best)?.sessions ?? 1;
+  });
+  return needed.length === 0 ? undefined : Math.max(...needed);
+}
+
+const DEFAULT_SESSIONS = 8;
+
+/** Returns the token's section for lastmile.yaml, with the best measured session count that the token allows. */
+export function recommendedConfig(
+  settings: TokenSettings,
+  profile: Profile,
+  token: InventoryToken,
+  inventory: Inventory,
+  examined: DoctorExamination | undefined,
+): string {
+  const measured = bestSessions((examined?.loads ?? []) as readonly LoadFinding[]);
+  const granted = Math.min(
+    token.maxSessions === undefined ? DEFAULT_SESSIONS * 128 : token.maxSessions - RESERVED_SESSIONS,
+    examined?.sessions?.opened ?? Number.POSITIVE_INFINITY,
+  );
+  const sessions = Math.max(1, Math.min(measured ?? DEFAULT_SESSIONS, granted));
+  // A duplicate, blank or all-zero serial number does not identify the token.
+  const isSerial =
+    /[^0 ]/.test(token.serial) &&
+    inventory.tokens.filter(({ serial }) => serial === token.serial).length === 1;
+  const name =
+    token.label
+      .toLowerCase()
+      .replace(/[^a-z0-9]+/g, '-')
+      .replace(/^-+|-+$/g, '') || 'token';
+  const pin =
+    settings.pin?.kind === 'file'
+      ? `{ file: ${quoted(settings.pin.path)} }`
+      : '{ file: /etc/lastmile/pins/… }';
+  const lines = [
+    'tokens:',
+    `  - name: ${name.slice(0, 63)}`,
+    `    module: ${quoted(settings.module)}`,
+    `    profile: ${profile.name}`,
+    isSerial ? `    serial: ${JSON.stringify(token.serial)}` : `    label: ${quoted(token.label)}`,
+    `    pin: ${pin}`,
+    `    sessions: ${sessions}`,
+    ...(settings.directory === '/' ? [] : [`    directory: ${quoted(settings.directory)}`]),
+    ...Object.entries(settings.environment).flatMap(([variable, value], at) => [
+      ...(at === 0 ? ['    environment:'] : []),
+      `      ${variable}: ${quoted(value)}`,
+    ]),
+    ...(settings.groups.length === 0 ? [] : [`    groups: [${settings.groups.join(', ')}]`]),
+  ];
+  return `${lines.join('\n')}\n`;
+}
+
+/** Quotes a YAML scalar if necessary. A JSON string is a valid double-quoted YAML string. */
+function quoted(text: string): string {
+  return /^[A-Za-z0-9/][A-Za-z0-9/._-]*$/.test(text) && /[^0-9.]/.test(text) ? text : JSON.stringify(text);
+}
+
+export const FILE_ACCESS_HINT =
+  'make that user the owner of those files, or give it read access to them and search access to their parent directories';
+export const INITIALISE_HINT =
+  'initialise one with --initialise LABEL, --so-pin-file and --pin-file; on an HSM, create the token with the vendor’s tools';
+
+/** Returns the report's findings, most serious first. */
+export function findingsOf(
+  profile: Profile,
+  { tokens, silentSlots }: Inventory,
+  closed: readonly string[],
+  examined: DoctorExamination | undefined,
+): readonly string[] {
+  const findings = closed.map((says) => `the token list may be incomplete: ${says}`);
+  if (closed.length === 0 && tokens.length > 0 && !tokens.some(({ initialised }) => initialised))
+    findings.push(`no token is initialised: ${INITIALISE_HINT}`);
+  const wrong = examined?.loads.filter((load) => load.wrong > 0) ?? [];
+  if (wrong.length > 0)
+    findings.push(
+      `signatures were wrong under load: ${wrong.map((load) => `${load.algorithm} on ${load.sessions} sessions`).join(', ')}; do not use this module`,
+    );
+  if (examined?.end === 'crashed') findings.push(`the module crashed while ${examined.endDetail}`);
+  if (examined?.end === 'hung') findings.push(`the module hung while ${examined.endDetail}`);
+  const left = examined?.left ?? [];
+  if (left.length > 0)
+    findings.push(
+      `test keys labelled "lastmile doctor" may remain on the token: delete those with CKA_ID ${left.join(', ')}`,
+    );
+  const failed = examined?.loads.filter((load) => load.failed > 0) ?? [];
+  if (failed.length > 0)
+    findings.push(
+      `operations failed under load: ${failed.map((load) => `${load.failed} of ${load.algorithm} on ${load.sessions} sessions`).join(', ')}`,
+    );
+  const objection = productionRejectionReason(profile.name);
+  if (objection !== undefined) findings.push(`refused in production: ${objection}`);
+  if (profile.custody === 'software') findings.push('software token: its keys are held in process memory');
+  if (profile.custody === 'unknown') findings.push('cannot tell whether the keys are protected by hardware');
+  if (profile.tested === 'untested on hardware')
+    findings.push(
+      `profile \`${profile.name}\` is based on documentation and is untested on hardware: rely on the results of this run`,
+    );
+  if (profile.tested === 'unknown module')
+    findings.push('no profile matches this module: `generic` assumes that it conforms to PKCS#11');
+  const unexpected = examined?.algorithms.filter((one) => one.unexpected) ?? [];
+  if (unexpected.length > 0)
+    findings.push(
+      `results differ from profile \`${profile.name}\`: ${unexpected.map(({ algorithm, works }) => `${algorithm} ${works ? 'works' : 'does not work'}`).join(', ')}`,
+    );
+  for (const token of tokens) {
+    if (token.pinLocked) findings.push(`token "${token.label}": its PIN is locked`);
+    else if (token.pinFinalTry) findings.push(`token "${token.label}": one more wrong PIN locks it`);
+    else if (token.pinCountLow) findings.push(`token "${token.label}": wrong PINs were tried`);
+  }
+  const serials = tokens.filter(({ initialised }) => initialised).map(({ serial }) => serial);
+  if (new Set(serials).size < serials.length)
+    findings.push(
+      'several tokens share a serial number: use only one of them, because keys and findings are tracked by serial',
+    );
+  if (silentSlots.length > 0) findings.push(`${silentSlots.length} slots do not respond`);
+  return findings;
+}

@@ -1,0 +1,128 @@
+/** Writes the files of `lastmile init --production` and lists the remaining setup steps. */
+
+import { mkdir, rm } from 'node:fs/promises';
+import { dirname, join } from 'node:path';
+import { lastmileLine } from '../../common/command-hint.ts';
+import { createFile } from '../../common/fs/replace-file.ts';
+import type { ClientProfile } from '../../server/dev/client-profiles.ts';
+import { InitError } from '../../server/dev/init-error.ts';
+import { encryptPin, installPin, type Platform } from './platform.ts';
+import { type ProductionSettings, productionPolicyYaml } from './templates.ts';
+
+/** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
+const OPERATOR = 'operator';
+
+/**
+ * Writes lastmile.yaml, policy.yaml, the administrator's client profile and the platform's files. Never overwrites a
+ * file. On failure, removes the files that it created.
+ *
+ * @param yaml the validated content of lastmile.yaml
+ * @returns the remaining setup steps; their commands run unchanged once the upper-case placeholders are filled in
+ * @throws InitError (`NAME_TAKEN`)
+ */
+export async function writeProductionFiles(
+  directory: string,
+  yaml: string,
+  texts: ProductionSettings,
+  platform: Platform = manualPlatform(directory, texts),
+): Promise<string> {
+  const { certificate, key } = administratorFiles(directory);
+  const profile: ClientProfile = {
+    target: dialAddress(texts.workloads),
+    control: dialAddress(texts.control),
+    brokerId: texts.brokerId,
+    trustBundle: texts.trustBundle,
+    certificate,
+    key,
+  };
+  const created: string[] = [];
+  try {
+    for (const [name, text] of [
+      ['lastmile.yaml', yaml],
+      ['policy.yaml', productionPolicyYaml(texts)],
+      [`client/${OPERATOR}.json`, `${JSON.stringify(profile, null, 2)}\n`],
+      ...Object.entries(platform.files),
+    ] as const) {
+      const file = join(directory, name);
+      await mkdir(dirname(file), { recursive: true, mode: 0o700 });
+      if (!(await createFile(file, text)))
+        throw new InitError(
+          'NAME_TAKEN',
+          `${file} already exists, so nothing was written; move it or choose another directory`,
+        );
+      created.push(file);
+    }
+  } catch (error) {
+    for (const file of created) await rm(file);
+    throw error;
+  }
+  return nextSteps(directory, texts, platform);
+}
+
+function manualPlatform(directory: string, { token: { pin } }: ProductionSettings): Platform {
+  return {
+    files: {},
+    placePin:
+      'file' in pin ? installPin(pin.file) : encryptPin(join(directory, 'credentials', pin.credential)),
+    start: [
+      'Start the broker as root, with the unit deploy/systemd/lastmile.service or manually:',
+      lastmileLine`serve --config ${join(directory, 'lastmile.yaml')}`,
+    ],
+    guide: 'docs/guides/harden.md',
+  };
+}
+
+function administratorFiles(directory: string): { readonly certificate: string; readonly key: string } {
+  const file = (name: string): string => join(directory, 'client', name);
+  return { certificate: file(`${OPERATOR}.pem`), key: file(`${OPERATOR}_key.pem`) };
+}
+
+/** Converts a listen address to one that a local client can dial, by replacing a wildcard host with loopback. */
+function dialAddress(address: string): string {
+  return address.replace(/^0\.0\.0\.0:/, '127.0.0.1:').replace(/^\[::\]:/, '[::1]:');
+}
+
+function nextSteps(directory: string, texts: ProductionSettings, platform: Platform): string {
+  const { certificate, key } = administratorFiles(directory);
+  const file = (name: string): string => join(directory, name);
+  const indented = (lines: readonly string[]): string => lines.join('\n     ');
+  const written = new Set(Object.keys(platform.files).map((name) => name.replace(/^base\/.*/, 'base/')));
+  const identity =
+    texts.workloadApi === undefined
+      ? [
+          `Configure your SPIFFE agent to write and renew the broker's X.509-SVID (${texts.brokerId}) and the trust bundle:`,
+          texts.certificate,
+          texts.key,
+        ]
+      : [
+          `Register the pod with your SPIFFE issuer as ${texts.brokerId}. Configure the agent on this machine to write the trust bundle:`,
+        ];
+  return `Wrote ${['lastmile.yaml', 'policy.yaml', ...written].join(', ')} and client/${OPERATOR}.json in ${directory}. Review the first two files, then:
+
+1. ${indented([...identity, texts.trustBundle])}
+   and the X.509-SVID of the administrator (${texts.administrator}):
+     ${certificate}
+     ${key}
+
+2. Install the token's user PIN:
+     ${indented(platform.placePin)}
+
+3. ${indented(platform.start)}
+
+4. Create the key that signs the audit log, and store its verifier key where this machine cannot modify it:
+     ${lastmileLine`keys create lastmile/log --purpose sign --algorithm Ed25519 --instance ${directory}`}
+     ${lastmileLine`audit verifier-key --out log.vkey --instance ${directory}`}
+
+5. Create your first key, and allow a workload to use it. The end of policy.yaml has an example rule.
+     ${lastmileLine`keys create first/key --purpose sign --algorithm ES256 --instance ${directory}`}
+     ${indented([lastmileLine`policy check ${file('policy.yaml')}`, ...(platform.afterEdit ?? [])])}
+
+6. Sign a file with that workload's X.509-SVID:
+     ${lastmileLine`sign first/key FILE --out FILE.sig --target ${dialAddress(texts.workloads)} --broker-id ${texts.brokerId} --certificate SVID.pem --private-key SVID-KEY.pem --trust-bundle ${texts.trustBundle}`}
+
+7. Verify the audit log and its signature:
+     ${lastmileLine`audit verify --verifier-key @log.vkey --instance ${directory}`}
+
+For more information, see ${platform.guide}
+`;
+}

@@ -1,0 +1,73 @@
+import { describe, expect, test } from 'vitest';
+import { bundleJson, jwtKey } from '../../../../../test/fakes/bundles.ts';
+import { createTestPki } from '../../../../../test/fakes/pki.ts';
+import { MAX_BUNDLE_LENGTH, type Update } from '../protocol.ts';
+import { AgentCache } from './agent-cache.ts';
+
+const authorities = await Promise.all(
+  [...'abc'].map(async (name) => ({
+    name,
+    pem: (await createTestPki({ trustDomain: 'one', subject: `CN=${name}` })).rootPem,
+    jwk: { ...jwtKey(name), use: undefined },
+  })),
+);
+
+describe.each(['x509', 'jwt'] as const)('%s bundles', (stream) => {
+  const textOf = (names: string) => {
+    const chosen = authorities.filter(({ name }) => names.includes(name));
+    return stream === 'x509'
+      ? chosen.map(({ pem }) => pem).join('')
+      : bundleJson(chosen.map(({ jwk }) => jwk));
+  };
+  const namesIn = (answers: AgentCache, trustDomain: string) => {
+    const { roots, jwtAuthorities } = answers.bundle(trustDomain)!;
+    return [...roots.map(({ subject }) => subject.at(-1)), ...jwtAuthorities.map(({ kid }) => kid)].join('');
+  };
+
+  test.each([
+    ['rotate', ['a', 'ab', 'b'], 'b', 0],
+    ['do not go back', ['a', 'ab', 'b', 'a'], 'b', 1],
+    ['do not go back by one step', ['ab', 'b', 'ab'], 'b', 1],
+    ['bring back no retired authority beside a new one', ['a', 'b', 'ac'], 'c', 1],
+    ['lose an authority while a retired one is in them', ['a', 'bc', 'ac'], 'c', 1],
+    ['may lose the newest authority and get it again', ['ab', 'a', 'ab'], 'ab', 0],
+    ['are empty for a trust domain that the agent drops', ['ab', ''], '', 0],
+    ['come again with their trust domain', ['ab', '', 'ab'], 'ab', 0],
+  ])('%s', (_name, steps, inForce, problems) => {
+    let answers = new AgentCache(['one']);
+    for (const step of steps) {
+      answers = new AgentCache(['one'], answers);
+      answers.take({ stream, bundles: [textOf(step)], problem: '' });
+    }
+    expect([namesIn(answers, 'one'), answers.problems.length]).toEqual([inForce, problems]);
+  });
+
+  test('that are broken or cut hold up no other trust domain', () => {
+    const answers = new AgentCache(['one', 'two', 'three']);
+    answers.take({ stream, bundles: ['a', 'a', 'a'].map(textOf), problem: '' });
+    answers.take({ stream, bundles: ['?', textOf('b').padEnd(MAX_BUNDLE_LENGTH), textOf('b')], problem: '' });
+    expect(['one', 'two', 'three'].map((name) => namesIn(answers, name))).toEqual(['a', 'a', 'b']);
+    expect(answers.problems).toHaveLength(2);
+  });
+});
+
+test('a skipped JWT key is reported until the bundle no longer has it', () => {
+  const answers = new AgentCache(['one']);
+  const skippedAfter = (stream, text) => {
+    answers.take({ stream, bundles: [text], problem: '' });
+    return answers.bundle('one').skippedKeys;
+  };
+  const [{ jwk, pem }] = authorities;
+  const skipped = [expect.stringMatching(/^one: key .*new.* is skipped: `kty`/)];
+  expect(skippedAfter('jwt', bundleJson([jwk, { kty: 'AKP', kid: 'new' }]))).toEqual(skipped);
+  expect(skippedAfter('x509', pem)).toEqual(skipped);
+  expect(skippedAfter('jwt', bundleJson([jwk]))).toEqual([]);
+});
+
+test.each([{ stream: 'other' }, { problem: 1 }, { bundles: [{}] }, { svid: {} }])(
+  '%j is no update',
+  (wrong) => {
+    const update = { stream: 'x509', problem: '', ...wrong } as unknown as Update;
+    expect(() => new AgentCache(['one']).take(update)).toThrow(TypeError);
+  },
+);

@@ -1,0 +1,145 @@
+/**
+ * Revalidates the caller on every request. While a connection is open, its certificate can expire, the trust bundle can
+ * change or a freeze can begin.
+ */
+
+import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
+import { auditFailure } from '../audit/entry/audit-failure.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { Caller } from './caller.ts';
+import { callerFields } from './caller-facts.ts';
+
+export interface CallerValidatorOptions {
+  readonly freezes: {
+    isFrozen(kind: 'workload' | 'trust-domain' | 'credential' | 'issuer' | 'subject', name: string): boolean;
+  };
+  /** The broker's wall clock, in milliseconds. */
+  readonly clock: { now(): number };
+  readonly audit: {
+    appendRefusal(draft: {
+      readonly kind: 'key-use';
+      readonly subject: string;
+      readonly credential: string;
+      readonly peer: string;
+      readonly operation: string;
+      readonly decision: 'deny';
+      readonly reason: string;
+      readonly performed: 'no';
+      readonly latencyMicros: number;
+    }): Promise<unknown>;
+  };
+  /** SPIFFE IDs of the administrators in lastmile.yaml, who can lift freezes even while frozen. */
+  readonly administrators?: Pick<ReadonlySet<string>, 'has'> | undefined;
+}
+
+/** Time elapsed since the request arrived. */
+interface Timed {
+  readonly elapsedMicros: number;
+}
+
+export class CallerValidator {
+  readonly #options: CallerValidatorOptions;
+
+  constructor(options: CallerValidatorOptions) {
+    this.#options = options;
+  }
+
+  /** Returns the failure if the caller is no longer valid, otherwise undefined. Writes no audit entry. */
+  objection({ identity, isDistrusted, over }: Caller): Failure | undefined {
+    const { clock, freezes } = this.#options;
+    const { credential } = identity;
+    if (clock.now() >= credential.notAfter) {
+      if (credential.type === 'issued') return credentialExpired();
+      return new Failure('SVID_EXPIRED', 'your X.509-SVID has expired: connect again with a fresh one');
+    }
+    if (isDistrusted === true || over?.isDistrusted === true) {
+      return new Failure(
+        'SVID_UNTRUSTED',
+        'your X.509-SVID no longer chains to an authority in the trust bundle: renew it and connect again',
+      );
+    }
+    const revocation = credential.type === 'issued' ? credential.revocation?.() : undefined;
+    if (revocation !== undefined) return credentialRevoked(revocation);
+    if (
+      freezes.isFrozen('workload', identity.spiffeId.id) ||
+      freezes.isFrozen('trust-domain', identity.spiffeId.trustDomain) ||
+      this.#isFrozenItself(credential) ||
+      this.#hasFrozenEvidence(credential)
+    ) {
+      return new Failure('CREDENTIAL_FROZEN', 'this identity is frozen: ask your security team');
+    }
+    return undefined;
+  }
+
+  #isFrozenItself({ sha256, aliases }: Caller['identity']['credential']): boolean {
+    return this.#isDigestFrozen(sha256) || aliases?.some(this.#isDigestFrozen) === true;
+  }
+
+  readonly #isDigestFrozen = (digest: string): boolean =>
+    this.#options.freezes.isFrozen('credential', digest);
+
+  /**
+   * True if a freeze covers any of the credential's evidence, an issuer of that evidence, or the subject it acts for.
+   */
+  #hasFrozenEvidence(credential: Caller['identity']['credential']): boolean {
+    if (credential.type !== 'issued') return false;
+    const { freezes } = this.#options;
+    const { evidence, onBehalfOf } = credential.attested;
+    const isFrozen = ({ kind, issuer, digest }: (typeof evidence)[number]): boolean =>
+      freezes.isFrozen('credential', digest) || (kind !== 'x509-svid' && freezes.isFrozen('issuer', issuer));
+    if (evidence.some(isFrozen)) return true;
+    return (
+      onBehalfOf !== undefined &&
+      (isFrozen(onBehalfOf.evidence) ||
+        freezes.isFrozen('subject', onBehalfOf.subject) ||
+        freezes.isFrozen('workload', onBehalfOf.subject) ||
+        freezes.isFrozen('trust-domain', parseSpiffeId(onBehalfOf.subject).trustDomain))
+    );
+  }
+
+  /**
+   * Validates the caller of an operation that uses no key. A denial is audited before it is thrown.
+   * @throws Failure
+   */
+  async identify(caller: Caller, call: Timed, operation: string): Promise<void> {
+    const failure = this.objection(caller);
+    if (failure === undefined) return;
+    if (failure.reason === 'CREDENTIAL_FROZEN' && this.#mayLiftFreezes(caller, operation)) return;
+    throw await this.refuse(caller, call, operation, failure);
+  }
+
+  /** Without this exception, a freeze of the trust domain or of every administrator could never be lifted. */
+  #mayLiftFreezes({ identity: { spiffeId, credential } }: Caller, operation: string): boolean {
+    return (
+      (operation === 'Admin.Unfreeze' || operation === 'Admin.ListFreezes') &&
+      this.#options.administrators?.has(spiffeId.id) === true &&
+      !this.#isFrozenItself(credential)
+    );
+  }
+
+  /** Audits the denial of an operation that uses no key, then returns the failure to send to the caller. */
+  async refuse(caller: Caller, call: Timed, operation: string, failure: Failure): Promise<Failure> {
+    try {
+      await this.#options.audit.appendRefusal({
+        kind: 'key-use',
+        ...callerFields(caller),
+        operation,
+        decision: 'deny',
+        reason: failure.reason,
+        performed: 'no',
+        latencyMicros: call.elapsedMicros,
+      });
+    } catch (error) {
+      return auditFailure(error, 'no');
+    }
+    return failure;
+  }
+}
+
+export function credentialExpired(): Failure {
+  return new Failure('CREDENTIAL_EXPIRED', 'your credential has expired: attest again');
+}
+
+export function credentialRevoked(why: string): Failure {
+  return new Failure('CREDENTIAL_REVOKED', `your credential was revoked because ${why}: attest again`);
+}

@@ -1,0 +1,101 @@
+/**
+ * Validates the verifier's responses. That process handles untrusted input, so it is trusted no further than the issuer
+ * it names.
+ */
+
+import { hash } from 'node:crypto';
+import { z } from 'zod';
+import { parseSpiffeId } from '../../../../policy/names/spiffe-id.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import { REASONS } from '../../../proto/reasons.ts';
+import { templatesOverlap } from '../../oidc/id-template.ts';
+import type { Appraisal } from '../appraiser.ts';
+import {
+  type Authority,
+  MAX_JWT_SVID_LIFETIME_MS,
+  type VerifiedJwt,
+  type VerifierRequest,
+  type VerifierResponse,
+} from '../protocol.ts';
+
+/**
+ * Limit on the JSON size of `sub`, the recorded claims and the prior actors, which go into the credential and every
+ * audit entry.
+ */
+const MAX_RECORDED_BYTES = 2304;
+
+const RESPONSE_SCHEMA = z.union([
+  z.object({
+    signer: z.string(),
+    spiffeId: z.string(),
+    sub: z.string(),
+    claims: z.record(z.string(), z.string()),
+    issuedAt: z.int().min(0),
+    expiresAt: z.int(),
+    isBearer: z.boolean(),
+    priorActors: z.array(z.string()).max(3),
+  }),
+  z.object({
+    reason: z.enum(REASONS.filter((reason) => reason.startsWith('EVIDENCE_'))),
+    message: z.string().regex(/^[ -~]{1,512}$/),
+  }),
+  z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
+]);
+
+/** @throws Error if the payload is not a valid `VerifierResponse` */
+export function parseVerifierResponse(payload: Buffer): VerifierResponse {
+  const { data } = RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
+  if (data === undefined) throw new Error('sent a malformed response');
+  return data;
+}
+
+/**
+ * @throws Failure EVIDENCE_INVALID if the claims cannot be audited; Error if the result exceeds the authority's scope
+ */
+export function toAppraisal(
+  shown: VerifiedJwt,
+  { kind, role, content, now }: VerifierRequest,
+  { name, issuer }: Authority,
+): Appraisal {
+  const { sub, claims, issuedAt, isBearer, expiresAt, priorActors, signer } = shown;
+  const spiffeId = parseSpiffeId(shown.spiffeId);
+  const isWithinAuthority =
+    (issuer === undefined
+      ? kind === 'jwt-svid' && role === 'workload' && spiffeId.trustDomain === name
+      : kind === 'oidc' &&
+        issuer.vouchesFor === `${role}s` &&
+        templatesOverlap(issuer.spiffeId, spiffeId.id)) &&
+    Object.keys(claims).every((claim) => issuer?.record.includes(claim)) &&
+    expiresAt <= now + 60_000 + (issuer?.maxLifetimeMs ?? MAX_JWT_SVID_LIFETIME_MS);
+  if (!isWithinAuthority) throw new Error(`the verifier returned a result that ${name} cannot vouch for`);
+  // Reject instead of truncating or omitting the claim, because a deny rule may depend on it.
+  if (
+    Buffer.byteLength(JSON.stringify([sub, claims, priorActors])) > MAX_RECORDED_BYTES ||
+    /[\p{Cc}\p{Cs}]/u.test([sub, ...Object.values(claims), ...priorActors].join())
+  )
+    throw new Failure(
+      'EVIDENCE_INVALID',
+      `the claims to be recorded have control characters, or more than ${MAX_RECORDED_BYTES} bytes`,
+    );
+  const keptBytes = Buffer.from(content.split('.', 2).join('.'), 'latin1');
+  const strength = issuer?.strength ?? 'observed';
+  const [maxPerHour, podUid] = [issuer?.rebindsPerHour, claims['pod_uid']];
+  return {
+    spiffeId,
+    evidence: {
+      kind,
+      strength,
+      issuer: name,
+      sub,
+      claims,
+      issuedAt,
+      isBearer,
+      digest: hash('sha256', keptBytes),
+    },
+    expiresAt,
+    keptBytes,
+    rebind: maxPerHour === undefined || podUid === undefined ? undefined : { podUid, maxPerHour },
+    priorActors,
+    signer,
+  };
+}

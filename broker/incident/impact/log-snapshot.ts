@@ -1,0 +1,167 @@
+/** Queries an audit log for one impact report, at a fixed log size so that later entries do not affect the result. */
+
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import { type Gap, logStartOf } from '../../audit/query/completeness.ts';
+import type { Dimension } from '../../audit/query/dimensions.ts';
+import type { Filter } from '../../audit/query/filter.ts';
+import { mergeByTime } from '../../audit/query/multi-log.ts';
+import {
+  addTo,
+  allPages,
+  type Counts,
+  type Coverage,
+  countAll,
+  type Group,
+  type LogQueries,
+  type LogStart,
+  MAX_LIMIT,
+  type Page,
+} from '../../audit/query/queries.ts';
+import type { Citation, Span, Window } from './report.ts';
+
+/**
+ * Matches uses whose result reached the caller. It ignores `performed`, which is `no` for a retry that gets a cached
+ * result.
+ */
+export const RELEASED: Filter = { kind: 'key-use', decision: 'allow', reason: '' };
+/** Matches uses whose result was released, or whose operation ran or may have run. */
+export const USED: Filter = {
+  kind: 'key-use',
+  decision: 'allow',
+  anyOf: [{ reason: '' }, { performed: ['yes', 'unknown'] }],
+};
+
+/** An entry from any of the queried logs. */
+export interface EntryWithOrigin {
+  readonly entry: Entry;
+  /** Undefined for the report's own log. */
+  readonly origin: string | undefined;
+}
+
+export class LogSnapshot {
+  /** The other brokers' logs, by origin. */
+  others: ReadonlyMap<string, LogSnapshot> = new Map();
+  readonly #log: LogQueries;
+  readonly coverage: Coverage & { readonly start: LogStart };
+  /** Time of the last entry visible to the caller. */
+  readonly endsAt: string | undefined;
+  /** `gaps` and `notes` of the report. */
+  readonly gaps: Set<string> = new Set();
+  readonly notes: Set<string> = new Set();
+  /** Messages for selectors that match nothing in this log. They become gaps only if they apply to every log. */
+  readonly unmatched: Set<string> = new Set();
+
+  private constructor(log: LogQueries, last: Page, start: LogStart) {
+    this.#log = log;
+    this.coverage = { ...last, start };
+    this.endsAt = last.entries[0]?.entry.time;
+  }
+
+  static async open(log: LogQueries): Promise<LogSnapshot> {
+    const last = await log.page({}, { limit: 1 });
+    const inquiry = new LogSnapshot(log, last, await logStartOf(log, last));
+    inquiry.#check(last);
+    return inquiry;
+  }
+
+  /** The origin of the log that a restore replaced with this one, unless it is among `others`. */
+  get missingPredecessor(): string | undefined {
+    const { predecessor } = this.coverage.start;
+    return predecessor && !this.others.has(predecessor) ? predecessor : undefined;
+  }
+
+  /** Records which parts of the window this log lacks. Call it after setting `others`. */
+  checkWindow(origin: string, { since = '', until }: Window, gaps: readonly Gap[]): void {
+    const { endsAt, coverage, missingPredecessor } = this;
+    const isReplaced = [...this.others.values()].some((other) => other.coverage.start.predecessor === origin);
+    // An outdated copy lacks recent entries, which must not look like an absence of impact.
+    if (!isReplaced && !coverage.scoped && endsAt !== undefined && endsAt < (until ?? since))
+      this.gaps.add(`the log ends at ${endsAt}, but the window extends beyond that`);
+    for (const { message } of gaps) this.gaps.add(message);
+    if (gaps.length > 0) return;
+    const unseen = 'the window is fully covered, but earlier uses, freezes and key changes are not visible';
+    if (coverage.prunedBefore > 0)
+      this.notes.add(
+        `entries before #${coverage.prunedBefore} (${coverage.start.retainedSince}) were pruned: ${unseen}`,
+      );
+    if (missingPredecessor !== undefined)
+      this.notes.add(`a restore replaced the log ${missingPredecessor}: ${unseen}`);
+  }
+
+  /** Counts the entries that match all filters, largest group first. */
+  async count(allOf: readonly Filter[], by: readonly Dimension[] = []): Promise<Counts> {
+    const counts = await countAll(this.#log, { allOf }, by, { before: this.coverage.logSize });
+    this.#check(counts);
+    return counts;
+  }
+
+  /** Returns the entries that match all filters, newest first. */
+  async entries(
+    allOf: readonly Filter[],
+    limit: number = Number.POSITIVE_INFINITY,
+    before: number = this.coverage.logSize,
+  ): Promise<Entry[]> {
+    const found: Entry[] = [];
+    if (limit === 0) return found;
+    for await (const page of allPages(this.#log, { allOf }, { before, limit: Math.min(limit, MAX_LIMIT) })) {
+      this.#check(page);
+      found.push(...page.entries.map(({ entry }) => entry));
+      if (found.length >= limit) break;
+    }
+    return found.slice(0, limit);
+  }
+
+  /**
+   * Returns matching entries from all logs, newest first. A freeze, rotation or ciphertext from one broker applies to
+   * all.
+   */
+  async everywhere(allOf: readonly Filter[]): Promise<EntryWithOrigin[]> {
+    const each: EntryWithOrigin[][] = [];
+    for (const [origin, inquiry] of [[undefined, this] as const, ...this.others])
+      each.push((await inquiry.entries(allOf)).map((entry) => ({ entry, origin })));
+    const all: EntryWithOrigin[] = [];
+    for await (const found of mergeByTime(each, false)) all.push(found);
+    return all;
+  }
+
+  async last(allOf: readonly Filter[], before?: number): Promise<Citation | undefined> {
+    const [entry] = await this.entries(allOf, 1, before);
+    return entry && cite(entry);
+  }
+
+  #check({ scoped, prunedBefore }: Coverage): void {
+    if (scoped)
+      this.gaps.add(
+        'your role can read only part of the log: uses, freezes and rotations outside it are omitted',
+      );
+    if (prunedBefore !== this.coverage.prunedBefore)
+      this.gaps.add('entries were pruned while the report was being generated');
+  }
+}
+
+export function cite({ leaf, time }: Pick<Citation, 'leaf' | 'time'>, origin?: string): Citation {
+  return origin === undefined ? { leaf, time } : { origin, leaf, time };
+}
+
+/** Merges the groups for which `by` returns the same values. */
+export function regroup(
+  groups: readonly Group[],
+  by: (values: readonly string[]) => readonly string[],
+): Group[] {
+  const sums = new Map<string, Group>();
+  for (const group of groups) {
+    const values = by(group.values);
+    const id = JSON.stringify(values);
+    if (sums.has(id)) addTo(sums.get(id)!, group);
+    else sums.set(id, { ...group, values });
+  }
+  return [...sums.values()];
+}
+
+export function spanOf({ values: _values, ...span }: Group): Span {
+  return span;
+}
+
+export function sumOf(spans: readonly Span[]): number {
+  return spans.reduce((sum, { count }) => sum + count, 0);
+}

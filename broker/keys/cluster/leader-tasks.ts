@@ -1,0 +1,77 @@
+/** Supports work that runs on the cluster leader but that operators can start and monitor at any broker. */
+
+import { z } from 'zod';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+
+/** Limit per heartbeat. */
+const MAX_NOTES = 32;
+const MAX_TEXT_LENGTH = 400;
+
+const NOTES = z.array(
+  z.object({ about: z.string(), problem: z.string(), awaited: z.string(), until: z.number().optional() }),
+);
+
+/** Describes why a task is waiting. */
+export type LeaderNote = z.infer<typeof NOTES>[number];
+
+/** Waits until `holds` is true after a database poll, `limitMs` passes, or `signal` aborts. Never rejects. */
+export async function waitForCluster(
+  cluster: Pick<Cluster, 'watch'>,
+  holds: () => boolean,
+  limitMs: number,
+  signal?: AbortSignal,
+): Promise<void> {
+  if (holds() || signal?.aborted === true) return;
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const end = (): void => resolve();
+  using waiting = new DisposableStack();
+  waiting.adopt(setTimeout(end, limitMs), clearTimeout);
+  waiting.use(cluster.watch(() => holds() && end()));
+  signal?.addEventListener('abort', end);
+  waiting.defer(() => signal?.removeEventListener('abort', end));
+  await promise;
+}
+
+/** Calls `run` each time this broker becomes the leader. */
+export function onBecomingLeader(cluster: Cluster, run: () => void): Disposable {
+  let was = false;
+  return cluster.watch(() => {
+    const isNew = cluster.isSteward && !was;
+    was = cluster.isSteward;
+    if (isNew) run();
+  });
+}
+
+/** Publishes why the leader's tasks are waiting, so that every broker can show it. */
+export class LeaderNotes implements Disposable {
+  readonly #cluster: Cluster;
+  readonly #name: string;
+  readonly #reporting: Disposable;
+  readonly #read = new WeakMap<object, readonly LeaderNote[]>();
+
+  constructor(cluster: Cluster, name: string, own: () => readonly LeaderNote[]) {
+    this.#cluster = cluster;
+    this.#name = name;
+    const cut = (note: LeaderNote): LeaderNote => ({
+      ...note,
+      problem: note.problem.slice(0, MAX_TEXT_LENGTH),
+    });
+    this.#reporting = cluster.report(name, () =>
+      cluster.isSteward ? own().slice(0, MAX_NOTES).map(cut) : [],
+    );
+  }
+
+  /** Returns the leader's note on a task, if the leader is another broker. */
+  about(what: string): LeaderNote | undefined {
+    for (const { isLive, reports } of this.#cluster.peers()) {
+      if (!this.#read.has(reports)) this.#read.set(reports, NOTES.safeParse(reports[this.#name]).data ?? []);
+      const note = isLive ? this.#read.get(reports)!.find(({ about }) => about === what) : undefined;
+      if (note !== undefined) return note;
+    }
+    return undefined;
+  }
+
+  [Symbol.dispose](): void {
+    this.#reporting[Symbol.dispose]();
+  }
+}

@@ -1,0 +1,115 @@
+/** Records the client software and accepted algorithms that a workload's replicas declare for one key. */
+
+import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
+
+/** A fetch is stale after this long: the connection may have closed or dropped its cache. */
+export const FETCH_STALE_MS = 3_600_000;
+/** Maximum distinct clients, and maximum distinct algorithm lists. */
+const MAX_DISTINCT = 4;
+
+/** Maps each value to when it was last seen, in Unix milliseconds. */
+type LastSeen = Map<string, number>;
+type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>> & {
+  readonly silentAt: number;
+};
+
+/**
+ * Replicas differ during a rollout, so every declaration from the last hour applies. If there are none, the latest one
+ * applies.
+ */
+export class ClientDeclarations {
+  readonly #clients: LastSeen = new Map();
+  /** Each key is a sorted, space-separated list of algorithm names. */
+  readonly #lists: LastSeen = new Map();
+  /** When a replica last fetched public keys without declaring algorithms. */
+  #silentAt = 0;
+
+  /** Records a client name. Returns true if it is new. */
+  client(name: string, at: number): boolean {
+    const isNew = markSeen(this.#clients, name, at);
+    if (this.#clients.size > MAX_DISTINCT) this.#clients.delete(newestFirst(this.#clients)[MAX_DISTINCT]![0]);
+    return isNew;
+  }
+
+  /**
+   * Records a list of accepted algorithms. Returns true if it is new.
+   *
+   * @param names JOSE names, or empty for no declaration. Unknown names are dropped, because no key can use them.
+   */
+  accept(names: readonly string[], at: number): boolean {
+    if (names.length > 0) {
+      const known = new Set(names.flatMap((name) => parseAlgorithm(name) ?? []));
+      return this.#list([...known].sort().join(' '), at);
+    }
+    const isNew = at - this.#silentAt >= FETCH_STALE_MS;
+    this.#silentAt = at;
+    return isNew;
+  }
+
+  /** At the limit, replaces the two oldest lists with their intersection, so that no restriction is lost. */
+  #list(list: string, at: number): boolean {
+    const isNew = markSeen(this.#lists, list, at);
+    if (this.#lists.size <= MAX_DISTINCT) return isNew;
+    const sorted = newestFirst(this.#lists);
+    const [[, newestAt], [older, olderAt], [oldest, oldestAt]] = [sorted[0]!, sorted.at(-2)!, sorted.at(-1)!];
+    this.#lists.delete(oldest);
+    if (newestAt - oldestAt >= FETCH_STALE_MS) return isNew;
+    this.#lists.delete(older);
+    markSeen(this.#lists, intersection([older, oldest]).join(' '), olderAt);
+    return isNew;
+  }
+
+  /** Most recent first. */
+  clients(now: number): readonly string[] {
+    return currentValues(this.#clients, now, 0);
+  }
+
+  /** Returns the algorithms common to all declarations after `since`, or undefined if there are none. */
+  accepted(now: number, since = 0): readonly string[] | undefined {
+    const lists = currentValues(this.#lists, now, since);
+    return lists.length === 0 ? undefined : intersection(lists);
+  }
+
+  /** True if a replica fetches public keys without declaring algorithms. */
+  hasSilent(now: number): boolean {
+    return now - this.#silentAt < FETCH_STALE_MS || this.#silentAt >= Math.max(...this.#lists.values());
+  }
+
+  /** JSON, about a kilobyte at most. */
+  get stored(): string {
+    return JSON.stringify({
+      clients: [...this.#clients],
+      lists: [...this.#lists],
+      silentAt: this.#silentAt,
+    } satisfies Stored);
+  }
+
+  /** Merges an earlier value of `stored`. Ignores an empty string. */
+  restore(stored: string): void {
+    if (stored === '') return;
+    const { clients, lists, silentAt } = JSON.parse(stored) as Stored;
+    for (const [name, at] of clients) this.client(name, at);
+    for (const [list, at] of lists) this.#list(list, at);
+    this.#silentAt = Math.max(this.#silentAt, silentAt);
+  }
+}
+
+function markSeen(lastSeen: LastSeen, text: string, at: number): boolean {
+  const before = lastSeen.get(text) ?? 0;
+  lastSeen.set(text, Math.max(before, at));
+  return at - before >= FETCH_STALE_MS;
+}
+
+const newestFirst = (lastSeen: LastSeen) => [...lastSeen].reverse().sort((one, other) => other[1] - one[1]);
+
+function currentValues(lastSeen: LastSeen, now: number, since: number): readonly string[] {
+  return newestFirst(lastSeen)
+    .filter(([, at], rank) => at >= since && (rank === 0 || now - at < FETCH_STALE_MS))
+    .map(([text]) => text);
+}
+
+function intersection([first = '', ...others]: readonly string[]): readonly string[] {
+  return first
+    .split(' ')
+    .filter((name) => name !== '' && others.every((list) => list.split(' ').includes(name)));
+}

@@ -1,0 +1,24 @@
+import { expect, it } from 'vitest';
+import { type KeyFetches, noteWatch, takeOverFetches } from './key-fetches.ts';
+
+const watching = (version: number) => ({ version, at: 1, watch: 'begun' as const });
+
+it.each([
+  ['all watches have come back', [watching(2), watching(2)], [true, true], [3, 3]],
+  ['one has not', [watching(1), watching(2)], [true], [1, 3]],
+  ['a new replica watches in its place', [watching(2)], [false], [2, 3]],
+  ['a client had only fetched the key', [{ version: 2, at: 1 }], [true], [2, 3]],
+])('the versions that are known after an upgrade, when %s', (_what, handed, cursors, known) => {
+  for (const isHandedFirst of [true, false]) {
+    const looks: KeyFetches = new Map([[1, { version: 1, at: 1, from: 'store' }]]);
+    if (isHandedFirst) takeOverFetches(looks, handed);
+    for (const hasCursor of cursors) {
+      const connection = {};
+      looks.set(connection, { version: 3, at: 2 });
+      noteWatch(looks, connection, hasCursor);
+      noteWatch(looks, connection, true);
+    }
+    if (!isHandedFirst) takeOverFetches(looks, handed);
+    expect([...looks.values()].map(({ version }) => version).sort()).toEqual(known);
+  }
+});

@@ -1,0 +1,102 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { AuditLogFixture, draftOf } from '../../../test/fakes/audit-log-fixture.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { sha256Text } from '../algorithms.ts';
+import { type Outstanding, outstandingOf } from './outstanding-ciphertexts.ts';
+
+const KEY = 'app/box';
+const { signal } = new AbortController();
+let fixture: AuditLogFixture;
+let log: Sequencer;
+beforeEach(async () => {
+  fixture = new AuditLogFixture();
+  log = await fixture.open();
+});
+afterEach(() => fixture.close());
+
+const digestOf = (text: string) => ({
+  kind: 'ciphertext' as const,
+  bytes: text.length,
+  sha256: sha256Text(Buffer.from(text)),
+});
+const made = (ciphertext: string, version = 1, workload = 'api', operation = 'encrypt') =>
+  log.append(
+    draftOf(workload, { key: KEY, version, operation, performed: 'yes', output: digestOf(ciphertext) }),
+  );
+const anew = (from: string, to: string, [pinned, version] = [1, 2]) =>
+  log.append(
+    draftOf('mover', {
+      key: KEY,
+      version,
+      operation: 're-encrypt',
+      performed: 'yes',
+      input: digestOf(from),
+      output: digestOf(to),
+      inputs: { pinned },
+    }),
+  );
+const count = (version: number, maxHeld?: number): Promise<Outstanding> =>
+  outstandingOf(log.reader, { name: KEY, version, purpose: 'encrypt' }, signal, maxHeld);
+
+it('is what was made under a version and not encrypted anew, by workload, with the time of the last', async () => {
+  for (const name of ['a', 'b', 'c']) await made(name);
+  await made('wrapped', 1, 'files', 'generate-data-key');
+  fixture.clock.advance(60_000);
+  await made('d');
+  await made('of the next', 2);
+  await log.append(
+    draftOf('api', { key: 'app/other', version: 1, operation: 'encrypt', output: digestOf('e') }),
+  );
+  await log.append(draftOf('api', { key: KEY, version: 1, operation: 'decrypt', input: digestOf('a') }));
+  await anew('a', 'a2');
+  // Opened, and not sealed again.
+  await log.append(
+    draftOf('mover', {
+      key: KEY,
+      version: 2,
+      operation: 're-encrypt',
+      performed: 'unknown',
+      reason: 'TOKEN_UNREACHABLE',
+      input: digestOf('b'),
+      inputs: { pinned: 1 },
+    }),
+  );
+  await log.publish();
+  expect(await count(1)).toEqual({
+    total: 4,
+    byWorkload: [
+      { workload: 'spiffe://example.org/api', ciphertexts: 3, lastAt: '2026-03-01T12:01:00.000Z' },
+      { workload: 'spiffe://example.org/files', ciphertexts: 1, lastAt: '2026-03-01T12:00:00.000Z' },
+    ],
+  });
+  expect(await count(2)).toMatchObject({ total: 2 });
+  // What was encrypted anew is outstanding under its next version, until that is left too.
+  await anew('a2', 'a3', [2, 3]);
+  expect([(await count(2)).total, (await count(3)).total]).toEqual([1, 1]);
+});
+
+it('is counted exactly where more was encrypted anew than is held at a time', async () => {
+  const names = Array.from({ length: 1500 }, (_, i) => `ciphertext ${i}`);
+  await Promise.all(names.map((name) => made(name)));
+  await Promise.all(names.slice(7).map((name) => anew(name, `${name} anew`)));
+  await log.publish();
+  expect((await count(1, 300)).total).toBe(7);
+  expect((await count(2, 300)).total).toBe(1493);
+});
+
+it('names a thousand workloads, and counts those of the others together', async () => {
+  await Promise.all(Array.from({ length: 1003 }, (_, i) => made(`of ${i}`, 1, `pod-${i}`)));
+  const { total, byWorkload } = await count(1);
+  expect([total, byWorkload.length, byWorkload[0]]).toMatchObject([
+    1003,
+    1001,
+    { workload: '', ciphertexts: 3 },
+  ]);
+});
+
+it('is nothing of keys that do not encrypt', async () => {
+  expect(await outstandingOf(log.reader, { name: KEY, version: 1, purpose: 'sign' }, signal)).toEqual({
+    total: 0,
+    byWorkload: [],
+  });
+});

@@ -1,0 +1,225 @@
+import { randomBytes } from 'node:crypto';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import { AnswerLost, type Awkwardness, awkward } from '../../test/fakes/awkward-store.ts';
+import { MemoryCluster, once } from '../../test/fakes/memory-cluster.ts';
+import { rejectionOf } from '../../test/fakes/rejection.ts';
+import { encryptionsIn } from '../../test/fakes/stores.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { StateStore } from '../state/sqlite/database.ts';
+import { asPort, portOf } from '../state/sqlite/port.ts';
+import { EncryptionRows } from '../state/tables/encryption-rows.ts';
+import { EncryptionCounter, MAX_ENCRYPTIONS, RecentIvs, WARN_ENCRYPTIONS } from './gcm-limits.ts';
+
+const BLOCK = 65_536;
+
+const refusalOf = (use: Promise<void>): Promise<Failure> => rejectionOf(use, Failure);
+
+describe('EncryptionCounter', () => {
+  let directory: string;
+  let store: StateStore;
+  let warnings: [string, number][];
+  const newCounter = (): EncryptionCounter =>
+    encryptionsIn(store, (keyId, reserved) => warnings.push([keyId, reserved]));
+
+  beforeEach(() => {
+    directory = mkdtempSync(join(tmpdir(), 'lastmile-count-'));
+    store = new StateStore(join(directory, 'state.db'));
+    warnings = [];
+  });
+  afterEach(() => {
+    store.close();
+    rmSync(directory, { recursive: true });
+  });
+
+  it('has reserved durably before a use is given, and never gives a use that is not reserved', async () => {
+    const counter = newCounter();
+    expect(await counter.reserved('k', 1)).toBe(0);
+    for (let used = 1; used <= 2 * BLOCK + 1; used++) {
+      await counter.take('k', 1);
+      if (used % 4096 === 0 || used % BLOCK <= 1) {
+        expect(new EncryptionRows(store).reserved('k', 1)).toBeGreaterThanOrEqual(used);
+      }
+    }
+    expect(await counter.reserved('k', 1)).toBe(3 * BLOCK);
+  });
+
+  it('loses the rest of a block in a crash, never a use', async () => {
+    await newCounter().take('k', 1);
+    store.close();
+    store = new StateStore(join(directory, 'state.db'));
+    const afterwards = newCounter();
+    expect(await afterwards.reserved('k', 1)).toBe(BLOCK);
+    await afterwards.take('k', 1);
+    expect(await afterwards.reserved('k', 1)).toBe(2 * BLOCK);
+  });
+
+  it('gives no use when the reservation cannot be made durable', async () => {
+    const counter = newCounter();
+    store.close();
+    await expect(counter.take('k', 1)).rejects.toThrow();
+    store = new StateStore(join(directory, 'state.db'));
+    expect(new EncryptionRows(store).reserved('k', 1)).toBe(0);
+  });
+
+  it('counts each key and each version for itself', async () => {
+    const counter = newCounter();
+    await counter.take('k', 1);
+    await counter.take('k', 2);
+    await counter.take('k2', 1);
+    expect([
+      await counter.reserved('k', 1),
+      await counter.reserved('k', 2),
+      await counter.reserved('k2', 1),
+    ]).toEqual([BLOCK, BLOCK, BLOCK]);
+    expect(await counter.reserved('k', 3)).toBe(0);
+  });
+
+  it('gives exactly 2^32 uses and refuses the next, now and after a restart', async () => {
+    new EncryptionRows(store).reserve('k', 1, MAX_ENCRYPTIONS - BLOCK, MAX_ENCRYPTIONS);
+    const counter = newCounter();
+    for (let i = 0; i < BLOCK; i++) await counter.take('k', 1);
+    expect(await counter.reserved('k', 1)).toBe(MAX_ENCRYPTIONS);
+    for (const asked of [counter, newCounter()]) {
+      const refusal = await refusalOf(asked.take('k', 1));
+      expect(refusal).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
+      expect(refusal.message).toContain('new version');
+    }
+    expect(new EncryptionRows(store).reserved('k', 1)).toBe(MAX_ENCRYPTIONS);
+  });
+
+  it('refuses when what is left is less than a block', async () => {
+    new EncryptionRows(store).reserve('k', 1, MAX_ENCRYPTIONS - BLOCK + 1, MAX_ENCRYPTIONS);
+    expect((await refusalOf(newCounter().take('k', 1))).reason).toBe('KEY_UNUSABLE');
+  });
+
+  it('warns once, when half is used up', async () => {
+    new EncryptionRows(store).reserve('k', 1, WARN_ENCRYPTIONS - 2 * BLOCK, MAX_ENCRYPTIONS);
+    const counter = newCounter();
+    for (let i = 0; i < BLOCK; i++) await counter.take('k', 1);
+    expect(warnings).toEqual([]);
+    for (let i = 0; i < 2 * BLOCK; i++) await counter.take('k', 1);
+    expect(warnings).toEqual([['k#1', WARN_ENCRYPTIONS]]);
+  });
+});
+
+describe('EncryptionCounter over a store that others reach too', () => {
+  const awkwardCounter = (rows: EncryptionRows, awkwardness?: Awkwardness): EncryptionCounter =>
+    new EncryptionCounter(awkward(asPort(rows), awkwardness), () => undefined);
+
+  it('gives every use that is asked for at once out of one block, while that is on its way', async () => {
+    const rows = new EncryptionRows(new StateStore(':memory:'));
+    const counter = awkwardCounter(rows);
+    await Promise.all(Array.from({ length: 1000 }, () => counter.take('k', 1)));
+    expect(rows.reserved('k', 1)).toBe(BLOCK);
+  });
+
+  it('gives no more uses than are reserved when the last of a block is wanted by many', async () => {
+    const rows = new EncryptionRows(new StateStore(':memory:'));
+    const counter = awkwardCounter(rows);
+    let used = 0;
+    const use = async (): Promise<void> => {
+      await counter.take('k', 1);
+      used += 1;
+      expect(rows.reserved('k', 1)).toBeGreaterThanOrEqual(used);
+    };
+    for (let i = 0; i < BLOCK - 3; i++) await counter.take('k', 1);
+    used = BLOCK - 3;
+    await Promise.all(Array.from({ length: 10 }, use));
+    expect(rows.reserved('k', 1)).toBe(2 * BLOCK);
+  });
+
+  it('gives the last block to one of two brokers', async () => {
+    const rows = new EncryptionRows(new StateStore(':memory:'));
+    rows.reserve('k', 1, MAX_ENCRYPTIONS - BLOCK, MAX_ENCRYPTIONS);
+    const outcomes = await Promise.allSettled(
+      [awkwardCounter(rows), awkwardCounter(rows)].map((counter) => counter.take('k', 1)),
+    );
+    expect(outcomes.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected']);
+    expect(rows.reserved('k', 1)).toBe(MAX_ENCRYPTIONS);
+  });
+
+  it('gives no use of a block of which nobody knows whether it is reserved', async () => {
+    const rows = new EncryptionRows(new StateStore(':memory:'));
+    let isLost = true;
+    const counter = awkwardCounter(rows, { isLost: () => isLost });
+    await expect(counter.take('k', 1)).rejects.toThrow(AnswerLost);
+    isLost = false;
+    await counter.take('k', 1);
+    expect(rows.reserved('k', 1)).toBe(2 * BLOCK);
+  });
+});
+
+describe('RecentIvs', () => {
+  it('admits an IV once for each key, and zero never', () => {
+    const ivs = new RecentIvs();
+    const iv = randomBytes(12);
+    expect(ivs.admit('k#1', iv)).toBe(true);
+    expect(ivs.admit('k#1', Buffer.from(iv))).toBe(false);
+    expect(ivs.admit('k#2', iv)).toBe(true);
+    expect(ivs.admit('k#1', Buffer.alloc(12))).toBe(false);
+  });
+
+  it.each([0, 8, 11, 13, 16])('admits none of %i bytes', (bytes) => {
+    expect(new RecentIvs().admit('k#1', Buffer.alloc(bytes, 1))).toBe(false);
+  });
+
+  it('compares the bytes that it is given, not the buffer they lie in', () => {
+    const ivs = new RecentIvs();
+    const shared = randomBytes(36);
+    expect(ivs.admit('k#1', shared.subarray(0, 12))).toBe(true);
+    expect(ivs.admit('k#1', shared.subarray(12, 24))).toBe(true);
+    expect(ivs.admit('k#1', new Uint8Array(shared.subarray(12, 24)))).toBe(false);
+  });
+
+  it('remembers as many as its limit and forgets the oldest first', () => {
+    const ivs = new RecentIvs(3);
+    const [a, b, c, d] = [1, 2, 3, 4].map((value) => Buffer.alloc(12, value)) as [
+      Buffer,
+      Buffer,
+      Buffer,
+      Buffer,
+    ];
+    for (const iv of [a, b, c, d]) expect(ivs.admit('k#1', iv)).toBe(true);
+    for (const iv of [b, c, d]) expect(ivs.admit('k#1', iv)).toBe(false);
+    expect(ivs.admit('k#1', a)).toBe(true);
+  });
+});
+
+describe('EncryptionCounter in a cluster', () => {
+  async function start(all: MemoryCluster) {
+    const members = await all.startAll();
+    return members.map((member) => {
+      const counter = new EncryptionCounter(portOf(EncryptionRows, member.store), () => undefined);
+      counter.share(member.cluster);
+      return { ...member, counter, rows: new EncryptionRows(member.store) };
+    });
+  }
+
+  it('reserves the next block while the last one lasts, and writes nothing with the mark', async () => {
+    await using all = new MemoryCluster(['a', 'b']);
+    const [a, b] = await start(all);
+    for (const { counter } of [a!, b!]) counter.expect('k', 1);
+    await once(a!, () => a!.rows.reserved('k', 1) === 2 * 4096);
+    await a!.counter.take('k', 1);
+    await once(b!, () => b!.rows.reserved('k', 1) === 2 * 4096 + BLOCK);
+    a!.counter.mark(a!.rows)();
+    expect(a!.rows.count('k', 1).used).toBe(0);
+  });
+
+  it('uses up its block without the database, and then refuses', async () => {
+    await using all = new MemoryCluster(['a']);
+    const a = (await start(all))[0]!;
+    a.counter.expect('k', 1);
+    await once(a, () => a.rows.reserved('k', 1) === 4096);
+    a.line.isCut = true;
+    await once(a, () => a.cluster.obstacle !== undefined);
+    for (let used = 0; used < 4096; used++) await a.counter.take('k', 1);
+    expect((await refusalOf(a.counter.take('k', 1))).reason).toBe('STATE_UNAVAILABLE');
+    a.line.isCut = false;
+    await once(a, () => a.cluster.obstacle === undefined);
+    await a.counter.take('k', 1);
+  });
+});

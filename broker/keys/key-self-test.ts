@@ -1,0 +1,227 @@
+/**
+ * Self-tests a key by using it, because labels and handles do not identify key material.
+ *
+ * A secret key gets a reference value at creation. Every key is tested again after each login.
+ */
+
+import { hash as digestNow, randomBytes } from 'node:crypto';
+import {
+  AdapterError,
+  type AdapterReason,
+  type DecryptOperation,
+  type ObjectAttributes,
+  type OperationContext,
+  type TokenAdapter,
+} from '../../hsm-adapters/adapter.ts';
+import type { SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import { sameBytes } from '../common/crypto/same-bytes.ts';
+import { verifyNow } from '../common/crypto/signature-verifier.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { encryptForPublicKey, FACTS, sha256 } from './algorithms.ts';
+import {
+  associatedDataFor,
+  ciphertextHeader,
+  IV_BYTES,
+  joinCiphertext,
+  parseCiphertext,
+} from './ciphertext.ts';
+import { kindOf } from './expected-attributes.ts';
+import type { EncryptionCounter } from './gcm-limits.ts';
+import type { KeyVersion, TokenObject } from './key-catalog.ts';
+import type { Binding } from './token-keys.ts';
+
+/**
+ * Prefixes the broker's own inputs: self-test challenges, canary associated data and the MAC test input. Callers may
+ * not send messages or associated data with this prefix. A digest hides its prefix, so there the test relies on a fresh
+ * challenge.
+ */
+export const RESERVED_PREFIX = Buffer.from('lastmile-proof-v1\0');
+
+/** Errors that reflect the token's current condition and reveal nothing about the key. */
+const TRANSIENT_REASONS: ReadonlySet<AdapterReason> = new Set([
+  'TOKEN_UNREACHABLE',
+  'SESSION_LOST',
+  'SESSION_LIMIT',
+  'QUEUE_FULL',
+  'DEADLINE_EXCEEDED',
+]);
+
+export function isTransientTokenError(error: unknown): boolean {
+  return error instanceof AdapterError && TRANSIENT_REASONS.has(error.reason);
+}
+
+const SELF_TEST_TIMEOUT_MS = 10_000;
+const CANARY_BYTES = 32;
+
+/**
+ * Creates the self-test reference value: a canary ciphertext, or a MAC over a reserved input. Empty for signing keys.
+ */
+export async function createSelfTestValue(
+  key: Pick<KeyVersion, 'name' | 'version' | 'purpose' | 'algorithms' | 'spec'>,
+  token: TokenAdapter,
+  attributes: ObjectAttributes,
+  encryptions: EncryptionCounter,
+): Promise<Uint8Array> {
+  if (key.purpose === 'sign') return new Uint8Array();
+  const ref = 0xffff_fffe;
+  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
+  await token.administration.bind(ref, { ckaId: attributes.ckaId, kind: kindOf(key) });
+  try {
+    if (key.purpose === 'mac') {
+      return await token.sign(
+        { object: ref, algorithm: key.algorithms[0]!, data: macChallenge(key) },
+        context,
+      );
+    }
+    const header = canaryHeader(key, key.algorithms[0] === 'RSA-OAEP-256' ? 'RSA-OAEP-256' : 'A256GCM');
+    const plaintext = randomBytes(CANARY_BYTES);
+    if (key.spec.type === 'rsa') {
+      const sealed = encryptForPublicKey(attributes.publicKey, plaintext);
+      return joinCanary(plaintext, joinCiphertext(header, new Uint8Array(), sealed));
+    }
+    await encryptions.take(key.name, key.version);
+    const { iv, sealed } = await token.encrypt(
+      ref,
+      plaintext,
+      associatedDataFor(header, RESERVED_PREFIX),
+      context,
+    );
+    if (iv.length !== IV_BYTES) throw new Failure('KEY_UNUSABLE', 'the token made an IV of the wrong length');
+    return joinCanary(plaintext, joinCiphertext(header, iv, sealed));
+  } finally {
+    token.administration.release(ref);
+  }
+}
+
+export interface SelfTestOptions {
+  /** The log origin, included in the challenge. */
+  readonly origin: string;
+  readonly encryptions: EncryptionCounter;
+}
+
+/** Self-tests a bound key. Returns a description of the failure, or undefined if it passes. */
+export async function selfTestKey(
+  { token, object: ref, permitted }: Binding,
+  version: KeyVersion,
+  object: TokenObject,
+  { origin, encryptions }: SelfTestOptions,
+): Promise<string | undefined> {
+  const context = { deadline: performance.now() + SELF_TEST_TIMEOUT_MS, isOwn: true } as const;
+  if (version.purpose === 'sign') {
+    const algorithm = version.algorithms[0] as SignatureAlgorithm;
+    const challenge = Buffer.concat([
+      RESERVED_PREFIX,
+      Buffer.from(`${origin}\0${version.id}\0`),
+      randomBytes(32),
+    ]);
+    const hash = FACTS[algorithm].hash;
+    const isWhole = hash === undefined || permitted?.[algorithm] === 'message';
+    const data = isWhole ? challenge : digestNow(hash, challenge, 'buffer');
+    const signature = await token.sign({ object: ref, algorithm, data }, context);
+    return verifyNow({
+      algorithm,
+      publicKey: object.publicKey,
+      content: 'message',
+      data: challenge,
+      signature,
+    })
+      ? undefined
+      : 'a signature of a fresh challenge does not verify with the public key of the catalog: it is another key';
+  }
+  if (version.purpose === 'mac') {
+    const mac = await token.sign(
+      { object: ref, algorithm: version.algorithms[0]!, data: macChallenge(version) },
+      context,
+    );
+    return sameBytes(mac, object.proof)
+      ? undefined
+      : 'the MAC does not match the one computed at creation: it is another key';
+  }
+  const known = parseCanary(object.proof);
+  if (known === undefined) return 'the catalog has no canary for it, or one that this version cannot read';
+  const { canary } = known;
+  const operation: DecryptOperation = {
+    object: ref,
+    algorithm: canary.algorithm,
+    iv: canary.iv,
+    sealed: canary.sealed,
+    associatedData:
+      canary.algorithm === 'A256GCM' ? associatedDataFor(canary.header, RESERVED_PREFIX) : new Uint8Array(),
+  };
+  let opened: Uint8Array;
+  try {
+    opened = await token.decrypt(operation, context);
+  } catch (error) {
+    if (!isTransientTokenError(error)) throw error;
+    // Some modules return the same error for a bad ciphertext and for a device fault. The worker distinguishes them
+    // with a known-good ciphertext, which it does not have until the key has been used once.
+    try {
+      await useOnce(token, ref, version, object, encryptions, context);
+    } catch (again) {
+      throw again instanceof AdapterError ? again : error;
+    }
+    opened = await token.decrypt(operation, context);
+  }
+  return sameBytes(sha256(opened), known.plaintextHash)
+    ? undefined
+    : 'the canary does not decrypt to its original plaintext';
+}
+
+/**
+ * Performs one operation with an encryption key.
+ *
+ * @throws AdapterError; Failure if the key has reached its encryption limit
+ */
+async function useOnce(
+  token: TokenAdapter,
+  ref: number,
+  version: KeyVersion,
+  { publicKey }: TokenObject,
+  encryptions: EncryptionCounter,
+  context: OperationContext,
+): Promise<void> {
+  const plaintext = randomBytes(CANARY_BYTES);
+  const empty = new Uint8Array();
+  if (version.spec.type === 'rsa') {
+    const sealed = encryptForPublicKey(publicKey, plaintext);
+    await token.decrypt(
+      { object: ref, algorithm: 'RSA-OAEP-256', iv: empty, sealed, associatedData: empty },
+      context,
+    );
+    return;
+  }
+  await encryptions.take(version.name, version.version);
+  await token.encrypt(ref, plaintext, RESERVED_PREFIX, context);
+}
+
+type Named = Pick<KeyVersion, 'name' | 'version'>;
+
+/** Returns the input for a MAC key's self-test. */
+function macChallenge(version: Named): Buffer {
+  return Buffer.concat([RESERVED_PREFIX, Buffer.from(`mac\0${version.name}#${version.version}`)]);
+}
+
+const CANARY_FORMAT = 1;
+const HASH_BYTES = 32;
+
+/**
+ * Encodes an encryption key's reference value: u8 format (1) · SHA-256 of the plaintext · ciphertext. The plaintext is
+ * 32 random bytes and is discarded, so a module that knows only the key's name cannot fake it.
+ */
+function joinCanary(plaintext: Uint8Array, ciphertext: Uint8Array): Buffer {
+  return Buffer.concat([Uint8Array.of(CANARY_FORMAT), sha256(plaintext), ciphertext]);
+}
+
+function parseCanary(
+  proof: Uint8Array,
+):
+  | { readonly plaintextHash: Uint8Array; readonly canary: NonNullable<ReturnType<typeof parseCiphertext>> }
+  | undefined {
+  if (proof[0] !== CANARY_FORMAT) return undefined;
+  const canary = parseCiphertext(proof.subarray(1 + HASH_BYTES));
+  return canary && { plaintextHash: proof.subarray(1, 1 + HASH_BYTES), canary };
+}
+
+function canaryHeader(version: Named, algorithm: 'A256GCM' | 'RSA-OAEP-256'): Buffer {
+  return ciphertextHeader(algorithm, version.name, version.version);
+}

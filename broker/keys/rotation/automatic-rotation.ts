@@ -1,0 +1,70 @@
+/** Starts automatic key rotations when the policy's age or use limit is reached, within its rotation windows. */
+
+import { formatDuration } from '../../../policy/names/duration.ts';
+import { givesWay } from '../../state/tables/rotation-rows.ts';
+import type { Rotations, RotationsOptions } from './key-rotation.ts';
+import { AUTOMATIC } from './plan-rotation.ts';
+import type { RotationStepOptions } from './rotation-steps.ts';
+import { outputOfVersion } from './version-output.ts';
+
+/**
+ * Holds off automatic rotation after a restore. A key that is due has probably rotated since the backup, and its
+ * ciphertexts decrypt only under that version number. A new rotation would take the number before an operator could
+ * rebind it.
+ */
+const AFTER_RESTORE_MS = 7 * 86_400_000;
+
+/** Starts the due rotations while `isToGoOn` returns true. Never rejects: the next check retries failures. */
+export async function startDueRotations(
+  rotations: Pick<Rotations, 'of' | 'begin'>,
+  options: RotationsOptions,
+  isToGoOn: () => boolean,
+): Promise<void> {
+  const { catalog, log } = options;
+  for (const key of catalog.names()) {
+    if (!isToGoOn()) return;
+    const before = rotations.of(key);
+    // Let a `keep` period finish. If each new rotation superseded it, no version would ever be deactivated.
+    if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
+    try {
+      const reason = await rotationReason(key, options);
+      if (reason !== undefined) await rotations.begin({ key, by: AUTOMATIC, reason });
+    } catch (error) {
+      log('error', 'cannot start an automatic key rotation', { key, error: String(error) });
+    }
+  }
+}
+
+/**
+ * Returns the reason to audit, or undefined if the key is not due.
+ *
+ * @throws AuditError if its uses cannot be counted
+ */
+async function rotationReason(
+  key: string,
+  {
+    catalog,
+    clock,
+    terms,
+    reader,
+    sharedUses,
+    restoredAt,
+  }: Pick<RotationStepOptions, 'catalog' | 'clock' | 'terms' | 'reader' | 'sharedUses' | 'restoredAt'>,
+): Promise<string | undefined> {
+  const { everyMs, afterUses, windows } = terms(key)?.rotation ?? {};
+  const inUse = catalog.find(key, 0);
+  const [now, doubtMs] = [clock.now(), clock.doubtMs()];
+  if (inUse === undefined || windows?.isOpen(now, doubtMs) === false) return undefined;
+  if (
+    restoredAt !== undefined &&
+    Date.parse(inUse.createdAt) < restoredAt &&
+    now < restoredAt + AFTER_RESTORE_MS
+  )
+    return undefined;
+  if (everyMs !== undefined && Number.isFinite(doubtMs) && now >= Date.parse(inUse.createdAt) + everyMs)
+    return `older than ${formatDuration(everyMs)}`;
+  if (afterUses === undefined) return undefined;
+  const elsewhere = (await sharedUses?.usesAtPeers([inUse], 'live')) ?? [];
+  const { count } = outputOfVersion(inUse, [...(await reader.versionUses(key)), ...elsewhere]);
+  return count >= afterUses ? `used ${count} times, and the policy says ${afterUses}` : undefined;
+}

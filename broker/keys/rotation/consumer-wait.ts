@@ -1,0 +1,99 @@
+/** Delays activation after the overlap until the workloads that depend on a key have fetched its next version. */
+
+import type { KeyPolicy } from '../../../policy/decision.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { SharedUses } from '../cluster/shared-uses.ts';
+import type { KeyConsumers } from '../consumers/key-consumers.ts';
+import type { KeyCatalog } from '../key-catalog.ts';
+import { dueAt } from './rotation-state.ts';
+
+/** The default if the policy sets no lookback. */
+export const LOOKBACK_MS = 7 * 86_400_000;
+const MAX_NAMED = 3;
+
+interface AwarenessOptions {
+  readonly catalog: Pick<KeyCatalog, 'find'>;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf'>;
+  readonly sharedUses?: Pick<SharedUses, 'unawareOf'> | undefined;
+  readonly terms: (key: string) => KeyPolicy | undefined;
+  readonly clock: { readonly now: () => number };
+}
+
+/** Activation is blocked because a workload has not fetched the next version. */
+export class Unaware extends Failure {
+  /** True if the wait limit has passed, so an operator must resume the rotation. */
+  readonly isStopped: boolean;
+
+  constructor(message: string, isStopped: boolean) {
+    super('CONFLICT', message);
+    this.isStopped = isStopped;
+  }
+}
+
+/** @throws Unaware; Failure if a peer does not respond */
+export async function waitForConsumers(row: RotationRow, options: AwarenessOptions): Promise<void> {
+  const since = lookbackStart(row, options);
+  if (since === undefined) return;
+  const { sharedUses } = options;
+  const elsewhere = sharedUses === undefined ? [] : await sharedUses.unawareOf(row.key, row.version, since);
+  const awaited = awaitedConsumers(row, options, elsewhere);
+  if (awaited !== '') throw new Unaware(awaited, isPastWaitLimit(row, options.clock.now()));
+}
+
+/**
+ * Returns the time after which a workload's fetch makes it count, or undefined if this rotation waits for no workloads.
+ */
+function lookbackStart(
+  { key, waitMs }: RotationRow,
+  { catalog, terms, clock }: AwarenessOptions,
+): number | undefined {
+  // With no active version, there is nothing for consumers to migrate from.
+  if (waitMs === undefined || catalog.find(key, 0) === undefined) return undefined;
+  return clock.now() - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
+}
+
+/**
+ * Describes which workloads block the activation, until when, and how to continue without them. Empty if none does.
+ *
+ * @param elsewhere the responses of the cluster's other brokers
+ */
+export function awaitedConsumers(
+  row: RotationRow,
+  options: AwarenessOptions,
+  elsewhere: readonly ReturnType<KeyConsumers['unawareOf']>[] = [],
+): string {
+  const { consumers, terms, clock } = options;
+  const { key, version, waitMs = 0 } = row;
+  const since = lookbackStart(row, options);
+  if (since === undefined) return '';
+  const all = [consumers.unawareOf(key, version, since), ...elsewhere];
+  const workloads = [...new Set(all.flatMap((one) => one.workloads))].sort();
+  const hasOthers = all.some((one) => one.hasOthers);
+  const isOver = isPastWaitLimit(row, clock.now());
+  const goesOn = terms(key)?.rotation.afterLimit === 'activate';
+  if ((workloads.length === 0 && !hasOthers) || (isOver && goesOn)) return '';
+  const more = workloads.length - MAX_NAMED;
+  const who = [
+    ...workloads.slice(0, MAX_NAMED),
+    ...(more > 0 ? [`${more} more`] : []),
+    ...(hasOthers ? ['untracked workloads'] : []),
+  ];
+  const what = `${who.join(', ')} ${who.length === 1 && !hasOthers ? 'has' : 'have'} not fetched version ${version}`;
+  if (isOver)
+    return `${what}, and the wait limit has passed: ${lastmile`keys rotation resume ${key} --reason '…'`} continues without them`;
+  const until = new Date(dueAt(row) + waitMs).toISOString();
+  return `${what}; waiting until ${until}, when the rotation ${goesOn ? 'continues' : 'stops'}; resuming does not end this wait, but ${lastmile`keys activate ${key}@${version} --reason '…'`} activates it now`;
+}
+
+/** Sets the pause flag. Resuming after the wait limit also stops waiting for workloads. */
+export function pausedOrResumed(row: RotationRow, isPaused: boolean, now: number): RotationRow {
+  const isWaitOver = !isPaused && isPastWaitLimit(row, now);
+  return { ...row, isPaused, ...(isWaitOver ? { waitMs: undefined } : {}) };
+}
+
+/** True if the wait limit for workloads has passed. */
+function isPastWaitLimit(row: RotationRow, now: number): boolean {
+  return row.step === 'activate' && row.waitMs !== undefined && now >= dueAt(row) + row.waitMs;
+}

@@ -1,0 +1,471 @@
+// Longer than most: a rotation is one plan, and whatever crosses it is tried on the same one.
+
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest';
+import type { KeyPolicy } from '../../../policy/decision.ts';
+import { awkward } from '../../../test/fakes/awkward-store.ts';
+import { failureOf, isSettled, KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { withoutUses } from '../../../test/fakes/rotating-fixture.ts';
+import { RestrictionWrites } from '../../state/restriction-writes.ts';
+import { asPort } from '../../state/sqlite/port.ts';
+import { ConsumerRows } from '../../state/tables/consumer-rows.ts';
+import { RotationRows, type RotationStore } from '../../state/tables/rotation-rows.ts';
+import { KeyConsumers } from '../consumers/key-consumers.ts';
+import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
+import { Rotations, type RotationsOptions } from './key-rotation.ts';
+
+const KEY = 'app/sign';
+const ALICE = 'spiffe://example.org/human/alice';
+const HOUR = 3_600_000;
+const asked = { key: KEY, by: ALICE, reason: 'a year old', overlapMs: HOUR, keepMs: 2 * HOUR };
+
+let fixture: KeyUseFixture;
+let options: RotationsOptions;
+let rotations: Rotations;
+let consumers: KeyConsumers;
+let now = 0;
+let doubtMs = 0;
+let terms: KeyPolicy | undefined;
+
+beforeEach(async () => {
+  vi.useFakeTimers({ toFake: ['setTimeout', 'clearTimeout'] });
+  now = 1_800_000_000_000;
+  doubtMs = 0;
+  terms = undefined;
+  fixture = new KeyUseFixture();
+  consumers = new KeyConsumers({
+    store: asPort(new ConsumerRows(fixture.store)),
+    now: () => now,
+    after: () => () => undefined,
+    log: () => undefined,
+  });
+  const { catalog, administration, keys, log: audit, store } = fixture;
+  options = {
+    ...withoutUses(fixture),
+    store: asPort(new RotationRows(store)),
+    catalog,
+    terms: () => terms,
+    consumers,
+    administration,
+    lifecycle: new KeyLifecycle(catalog, keys),
+    audit,
+    clock: { now: () => now, doubtMs: () => doubtMs },
+    log: () => undefined,
+  };
+  await fixture.create(KEY, 'ES256');
+  rotations = await Rotations.open(options);
+});
+afterEach(async () => {
+  await rotations.close();
+  vi.useRealTimers();
+  await fixture.close();
+});
+
+const states = (): readonly string[] => fixture.catalog.versions(KEY).map(({ state }) => state);
+const current = (): number | undefined => fixture.catalog.find(KEY, 0)?.version;
+/** Time passes, for the clock and for timers, and what is due by then is done. */
+async function pass(ms: number): Promise<void> {
+  now += ms;
+  await vi.advanceTimersByTimeAsync(ms);
+  // A step ends when its key takes no further one.
+  while (true) {
+    const before = JSON.stringify([rotations.list(), states()]);
+    for (let turn = 0; turn < 20; turn++) await new Promise((resolve) => setImmediate(resolve));
+    if (JSON.stringify([rotations.list(), states()]) === before) return;
+  }
+}
+
+describe('a rotation', () => {
+  it('makes the next version, waits, uses it, keeps the one before, and ends', async () => {
+    expect(await rotations.begin(asked)).toMatchObject({
+      version: 2,
+      step: 'activate',
+      dueAt: now + HOUR,
+      problem: '',
+    });
+    expect([states(), current()]).toEqual([['active', 'pre-activation'], 1]);
+    await pass(HOUR - 1);
+    expect(current()).toBe(1);
+    await pass(1);
+    expect([states(), current()]).toEqual([['active', 'active'], 2]);
+    expect(rotations.list()).toMatchObject([{ step: 'deactivate', dueAt: now + 2 * HOUR }]);
+    await pass(2 * HOUR);
+    expect([states(), current()]).toEqual([['deactivated', 'active'], 2]);
+    expect(rotations.list()).toEqual([]);
+    expect(fixture.log.of('method').map(({ operation, performed }) => `${operation} ${performed}`)).toEqual([
+      'Admin.PrepareKeyVersion unknown',
+      'Admin.PrepareKeyVersion yes',
+      'Admin.ActivateKeyVersion unknown',
+      'Admin.ActivateKeyVersion yes',
+      'Admin.DeactivateKeyVersion unknown',
+      'Admin.DeactivateKeyVersion yes',
+    ]);
+    expect(fixture.log.of('method').at(-1)).toMatchObject({
+      subject: 'lastmile',
+      detail: { by: ALICE, why: 'a year old', settings: { version: 1, state: 'deactivated' } },
+    });
+  });
+
+  it('is one at a time for a key, and of a key that is there', async () => {
+    await rotations.begin(asked);
+    expect(await failureOf(rotations.begin(asked))).toMatchObject({ reason: 'CONFLICT' });
+    expect(await failureOf(rotations.begin({ ...asked, key: 'app/none' }))).toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
+    expect(states()).toHaveLength(2);
+  });
+
+  it('ends with the use of the next version where no earlier one is active', async () => {
+    await rotations.begin(asked);
+    await options.lifecycle.change('deactivate', KEY, 1);
+    await pass(HOUR);
+    expect([states(), rotations.list()]).toEqual([['deactivated', 'active'], []]);
+  });
+
+  it('begins at once where the key has no version that could come back', async () => {
+    await options.lifecycle.change('deactivate', KEY, 1);
+    await rotations.begin({ ...asked, overlapMs: undefined });
+    expect([current(), rotations.list()]).toEqual([2, []]);
+  });
+
+  it('without an end for the one before leaves that to an operator', async () => {
+    await rotations.begin({ ...asked, keepMs: undefined });
+    await pass(HOUR);
+    expect([states(), rotations.list()]).toEqual([['active', 'active'], []]);
+  });
+
+  it('goes on with the version that an operator prepares at that moment', async () => {
+    const held = fixture.token.hold('generate-replicated');
+    const prepared = fixture.administration.prepareNext(KEY, []);
+    await held.reached;
+    const begun = rotations.begin(asked);
+    held.release();
+    expect([await begun, await prepared]).toMatchObject([{ step: 'activate', problem: '' }, { version: 2 }]);
+  });
+
+  it('keeps the version before when the next one is given up in between', async () => {
+    const { audit, lifecycle } = options;
+    const append: typeof audit.append = async (draft) => {
+      const appended = await audit.append(draft);
+      const isBegun = draft.performed === 'unknown';
+      if (isBegun && draft.operation === 'Admin.DeactivateKeyVersion')
+        await lifecycle.change('suspend', KEY, 2);
+      if (isBegun && draft.operation === 'Admin.SuspendKeyVersion') await lifecycle.change('suspend', KEY, 1);
+      return appended;
+    };
+    await rotations.close();
+    rotations = await Rotations.open({ ...options, audit: { append } });
+    await rotations.begin({ ...asked, overlapMs: 0, keepMs: 0 });
+    expect([states(), rotations.list()]).toMatchObject([
+      ['active', 'suspended'],
+      [{ problem: expect.stringContaining('not active') }],
+    ]);
+    await lifecycle.change('resume', KEY, 2);
+    expect(await failureOf(rotations.rollBack(KEY))).toMatchObject({ reason: 'CONFLICT' });
+    expect(states()).toEqual(['suspended', 'active']);
+  });
+
+  it('leaves in use what alone has an algorithm that somebody may name', async () => {
+    await rotations.begin({ ...asked, algorithm: 'ES384' });
+    expect(fixture.catalog.find(KEY, 2)?.algorithms).toEqual(['ES384']);
+    await pass(4 * HOUR);
+    expect([states(), rotations.list()]).toEqual([['active', 'active'], []]);
+    await rotations.begin(asked);
+    await pass(HOUR);
+    await pass(2 * HOUR);
+    expect(states()).toEqual(['active', 'deactivated', 'active']);
+  });
+
+  it('waits for a token that is away, says so, and goes on', async () => {
+    fixture.tokens[1]!.setState('down');
+    expect(await rotations.begin(asked)).toMatchObject({
+      step: 'prepare',
+      problem: expect.stringContaining('two'),
+    });
+    await pass(60_000);
+    expect(states()).toEqual(['active']);
+    expect(fixture.log.of('method')).toEqual([]);
+    fixture.tokens[1]!.setState('ready');
+    await pass(60_000);
+    expect(rotations.list()).toMatchObject([{ step: 'activate', problem: '' }]);
+    expect(states()).toEqual(['active', 'pre-activation']);
+  });
+
+  it('waits without a word in the log for what a version needs before it is used', async () => {
+    let objection: string | undefined = 'nobody has certified it';
+    const { catalog, keys } = fixture;
+    await rotations.close();
+    const lifecycle = new KeyLifecycle(catalog, keys, () => objection);
+    rotations = await Rotations.open({ ...options, lifecycle });
+    expect(await rotations.begin({ ...asked, overlapMs: 0 })).toMatchObject({ problem: objection });
+    await pass(60_000);
+    expect(fixture.log.of('method')).toHaveLength(2);
+    objection = undefined;
+    await pass(60_000);
+    expect(current()).toBe(2);
+  });
+
+  it('does not believe that time has passed while nobody knows the time', async () => {
+    await rotations.begin(asked);
+    doubtMs = Number.POSITIVE_INFINITY;
+    await pass(2 * HOUR);
+    expect([current(), rotations.list()]).toMatchObject([1, [{ problem: 'the clock is uncertain' }]]);
+    doubtMs = 0;
+    await pass(60_000);
+    expect(current()).toBe(2);
+  });
+
+  it.each([true, false])(
+    'applies a pause that cannot be stored; still paused at the retry: %s',
+    async (isPaused) => {
+      const writes = new RestrictionWrites();
+      await rotations.close();
+      rotations = await Rotations.open({ ...options, writes });
+      await rotations.begin({ ...asked, keepMs: HOUR });
+      fixture.store.sql('PRAGMA query_only = 1').run();
+      await expect(rotations.pause(KEY, true)).rejects.toMatchObject({ metadata: { durable: 'no' } });
+      fixture.store.sql('PRAGMA query_only = 0').run();
+      await rotations.withStepsSuspended([KEY], async () => undefined);
+      await pass(HOUR);
+      expect(current()).toBe(1);
+      if (!isPaused) await rotations.pause(KEY, false);
+      await writes.settle();
+      expect(await options.store.all()).toMatchObject([{ isPaused }]);
+    },
+  );
+
+  it('stands still while it is paused', async () => {
+    await rotations.begin(asked);
+    expect(await rotations.pause(KEY, true)).toMatchObject({ isPaused: true });
+    await pass(2 * HOUR);
+    expect(current()).toBe(1);
+    await rotations.pause(KEY, false);
+    await pass(0);
+    expect(current()).toBe(2);
+    expect(await failureOf(rotations.pause('app/none', true))).toMatchObject({ reason: 'CONFLICT' });
+  });
+
+  it('is rolled back while the one before is active', async () => {
+    await rotations.begin(asked);
+    await rotations.rollBack(KEY);
+    expect([states(), rotations.list()]).toEqual([['active', 'pre-activation'], []]);
+    // What was prepared is the next version of the next rotation.
+    expect(await rotations.begin({ ...asked, overlapMs: 0 })).toMatchObject({
+      version: 2,
+      step: 'deactivate',
+    });
+    await rotations.rollBack(KEY);
+    expect([states(), current()]).toEqual([['active', 'suspended'], 1]);
+    await rotations.begin({ ...asked, overlapMs: 0 });
+    await options.lifecycle.change('deactivate', KEY, 1);
+    expect(await failureOf(rotations.rollBack(KEY))).toMatchObject({ reason: 'CONFLICT' });
+    expect(current()).toBe(3);
+  });
+});
+
+describe('a policy that says how keys rotate', () => {
+  const silent = { everyMs: undefined, overlapMs: undefined, keepMs: undefined };
+  const rotation = { ...silent, waitLimitMs: undefined, lookbackMs: undefined, afterLimit: undefined };
+  const ask = { key: KEY, by: ALICE, reason: 'old' };
+
+  it('is what holds where an operator says nothing else', async () => {
+    expect(await rotations.begin(ask)).toMatchObject({ overlapMs: 24 * HOUR, keepMs: undefined });
+    await rotations.rollBack(KEY);
+    terms = { id: 'a', publication: undefined, rotation: { ...rotation, overlapMs: HOUR, keepMs: 3 * HOUR } };
+    expect(await rotations.begin(ask)).toMatchObject({ overlapMs: HOUR, keepMs: 3 * HOUR });
+    await rotations.rollBack(KEY);
+    expect(await rotations.begin({ ...ask, overlapMs: 5, keepMs: 6 })).toMatchObject({
+      overlapMs: 5,
+      keepMs: 6,
+    });
+  });
+
+  it('lets no version be used before verifiers can have it, but where none is in use', async () => {
+    terms = { id: 'a', publication: { as: 'a', maxAgeMs: 30 * HOUR, verifiers: [] }, rotation };
+    expect(await failureOf(rotations.begin({ ...ask, overlapMs: HOUR }))).toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
+    expect(await rotations.begin(ask)).toMatchObject({ overlapMs: 30 * HOUR });
+    await rotations.rollBack(KEY);
+    await options.lifecycle.change('compromise', KEY, 1);
+    await rotations.replaceLost({ ...ask, version: 1, wasActive: true });
+    expect(current()).toBe(2);
+  });
+
+  it('has a key replaced once it is old, again and again, and not while nobody knows the time', async () => {
+    const age = now - Date.parse(fixture.catalog.find(KEY, 0)!.createdAt);
+    terms = {
+      id: 'a',
+      publication: undefined,
+      rotation: { ...rotation, everyMs: age + HOUR, overlapMs: 0, keepMs: 0 },
+    };
+    await pass(HOUR - 1000);
+    expect([rotations.list(), states()]).toEqual([[], ['active']]);
+    doubtMs = Number.POSITIVE_INFINITY;
+    await pass(HOUR);
+    expect(states()).toEqual(['active']);
+    doubtMs = 0;
+    await pass(HOUR);
+    // The clock of this test is far ahead of the one by which keys are made: each is old at once.
+    expect([states()[0], states().at(-1)]).toEqual(['deactivated', 'active']);
+    expect(states().length).toBeGreaterThan(2);
+    expect(fixture.log.of('method')[0]).toMatchObject({ detail: { by: 'lastmile' } });
+  });
+
+  it('leaves the next number free for a week after a restore: a version that is not bound yet may have it', async () => {
+    await rotations.close();
+    terms = { id: 'a', publication: undefined, rotation: { ...rotation, everyMs: HOUR, overlapMs: HOUR } };
+    now = Date.now() + 2 * HOUR;
+    rotations = await Rotations.open({ ...options, restoredAt: now - 1000 });
+    await pass(HOUR / 2);
+    expect(states()).toEqual(['active']);
+    now += 7 * 24 * HOUR;
+    await pass(HOUR / 2);
+    expect(states()).toEqual(['active', 'pre-activation']);
+  });
+});
+
+describe('a version that is given up', () => {
+  const lost = { key: KEY, by: ALICE, reason: 'stolen', version: 1, wasActive: true };
+  /** As an operator gives it up. */
+  const giveUp = async (version: number): Promise<void> => {
+    const wasActive = fixture.catalog.find(KEY, version)?.state === 'active';
+    await options.lifecycle.change('compromise', KEY, version);
+    await rotations.replaceLost({ ...lost, version, wasActive });
+  };
+  it('is replaced at once where no other is active', async () => {
+    await rotations.replaceLost(lost);
+    expect(states()).toEqual(['active']);
+    await options.lifecycle.change('compromise', KEY, 1);
+    await rotations.replaceLost(lost);
+    expect([states(), current(), rotations.list()]).toEqual([['compromised', 'active'], 2, []]);
+  });
+
+  it('has its successor made to the end when the broker ends', async () => {
+    const held = fixture.token.hold('generate-replicated');
+    const given = giveUp(1);
+    await held.reached;
+    const closed = rotations.close();
+    expect(await isSettled(closed)).toBe(false);
+    held.release();
+    await Promise.all([closed, given]);
+    expect(states()).toEqual(['compromised', 'pre-activation']);
+  });
+
+  it('is not waited for by the one that is to take its place', async () => {
+    await rotations.begin(asked);
+    await options.lifecycle.change('compromise', KEY, 1);
+    doubtMs = Number.POSITIVE_INFINITY;
+    await rotations.replaceLost(lost);
+    expect(states()).toEqual(['compromised', 'active']);
+  });
+
+  it.each(['suspend', 'deactivate'] as const)(
+    'is not replaced after the key was taken out of use: %s',
+    async (way) => {
+      await rotations.begin({ ...asked, overlapMs: 0, keepMs: 0 });
+      await options.lifecycle.change(way, KEY, 2);
+      const before = states().slice(1);
+      await giveUp(1);
+      expect([states(), current()]).toEqual([['compromised', ...before], undefined]);
+    },
+  );
+
+  it('is waited for as planned when it was suspended alone', async () => {
+    await rotations.begin(asked);
+    await options.lifecycle.change('suspend', KEY, 1);
+    for (const isPaused of [true, false]) await rotations.pause(KEY, isPaused);
+    await pass(0);
+    await pass(HOUR - 1);
+    expect([states(), current()]).toEqual([['suspended', 'pre-activation'], undefined]);
+  });
+
+  it.each([
+    ['that is paused', { overlapMs: HOUR }, 1, 2],
+    ['whose earlier version was given up before', { overlapMs: 0 }, 2, 3],
+  ])('is replaced in the middle of a rotation %s', async (_which, more, last, next) => {
+    await rotations.begin({ ...asked, ...more });
+    await rotations.pause(KEY, true);
+    for (let version = 1; version <= last; version++) await giveUp(version);
+    expect([current(), rotations.list()]).toEqual([next, []]);
+  });
+
+  it('has another one made when it was the next', async () => {
+    await rotations.begin(asked);
+    await giveUp(2);
+    expect(states()).toEqual(['active', 'compromised', 'pre-activation']);
+    expect(rotations.list()).toMatchObject([
+      { version: 3, step: 'activate', dueAt: now + HOUR, problem: '' },
+    ]);
+    await giveUp(3);
+    await giveUp(1);
+    expect([current(), rotations.list()]).toEqual([4, []]);
+  });
+
+  it('leaves the one before in use when it was the next', async () => {
+    await rotations.begin({ ...asked, overlapMs: 0 });
+    await options.lifecycle.change('compromise', KEY, 2);
+    await pass(2 * HOUR);
+    expect([states(), current()]).toEqual([['active', 'compromised'], 1]);
+    expect(rotations.list()).toMatchObject([{ problem: expect.stringContaining('not active') }]);
+  });
+});
+
+describe('a broker that ends', () => {
+  /** What a step does outside of this process: it ends before or after each, at each step. */
+  const DEEDS = ['begin', 'change', 'end', 'append', 'prepareNext', 'lifecycle'] as const;
+  const moments = DEEDS.flatMap((deed) =>
+    [1, 2, 3, 4, 5, 6].flatMap((count) =>
+      (['before', 'after'] as const).map((when) => ({ deed, count, when })),
+    ),
+  );
+
+  it.each(moments)('$when its $deed number $count goes on where it was', async ({ deed, count, when }) => {
+    let left = count;
+    let isDead = false;
+    const dying = <T extends object>(target: T, names: Readonly<Record<string, string>>): T =>
+      new Proxy(target, {
+        get: (object, name) => {
+          const value: unknown = Reflect.get(object, name, object);
+          if (typeof value !== 'function') return value;
+          if (name === 'check' || name === 'checkNext') return value.bind(object);
+          return async (...parameters: unknown[]) => {
+            if (isDead) throw new Error('the broker has ended');
+            const isMoment = names[String(name)] === deed && --left === 0;
+            if (isMoment && when === 'before') isDead = true;
+            if (isDead) throw new Error('the broker has ended');
+            const answer: unknown = await Reflect.apply(value, object, parameters);
+            if (isMoment) isDead = true;
+            if (isDead) throw new Error('the broker has ended');
+            return answer;
+          };
+        },
+      });
+    const mortal = await Rotations.open({
+      ...options,
+      store: dying<RotationStore>(options.store, { begin: 'begin', change: 'change', end: 'end' }),
+      audit: dying(options.audit, { append: 'append' }),
+      administration: dying(options.administration, { prepareNext: 'prepareNext' }),
+      lifecycle: dying(options.lifecycle, { change: 'lifecycle' }),
+    });
+    await mortal.begin({ ...asked, overlapMs: 0, keepMs: 0 }).catch(() => undefined);
+    await mortal.close();
+    rotations = await Rotations.open(options);
+    await pass(0);
+    if (fixture.catalog.versions(KEY).length === 1) {
+      // It was never begun: nothing is left of it.
+      expect([deed, when]).toEqual(['begin', 'before']);
+      return;
+    }
+    expect([states(), current(), rotations.list()]).toEqual([['deactivated', 'active'], 2, []]);
+  });
+});
+
+it('begins once although the answer of the store got lost', async () => {
+  let lost = 0;
+  const isLost = (method: string): boolean => method === 'begin' && lost++ === 0;
+  const careless = await Rotations.open({ ...options, store: awkward(options.store, { isLost }) });
+  await expect(careless.begin(asked)).rejects.toThrow('got lost');
+  expect(await failureOf(careless.begin(asked))).toMatchObject({ reason: 'CONFLICT' });
+  expect(careless.list()).toHaveLength(1);
+  await careless.close();
+});

@@ -1,0 +1,448 @@
+/** Schedules and runs key rotations. Each rotation is stored before its first step and resumes after a crash. */
+
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { isDiskFull, whyNotStored } from '../../common/errors/disk-full.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
+import { givesWay, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
+import { startDueRotations } from './automatic-rotation.ts';
+import { awaitedConsumers, pausedOrResumed, Unaware } from './consumer-wait.ts';
+import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
+import { alreadyRotating, dueAt, type Rotation, type Step } from './rotation-state.ts';
+import {
+  applyTransition,
+  type LogKeySteps,
+  ROTATION_STEPS,
+  type RotationStepOptions,
+  type Wait,
+} from './rotation-steps.ts';
+import { SharedRotations } from './shared-rotations.ts';
+
+export interface RotationsOptions extends RotationStepOptions {
+  readonly store: RotationStore;
+  readonly cluster?: Cluster | undefined;
+  /** Retries a pause that could not be stored. */
+  readonly writes?: RestrictionWrites | undefined;
+  readonly logKey?: LogKeySteps | undefined;
+  /** Called when a key's rotation, or its reason for waiting, may have changed. */
+  readonly onChange?: ((key: string) => void) | undefined;
+  /** Called once when a rotation stops to wait for an operator, and again after a restart. */
+  readonly onStopped?: (rotation: Pick<RotationRow, 'key' | 'version'>) => void;
+  /** Takes a bulk plan's id. */
+  readonly isPlanPaused?: (plan: string) => boolean;
+  readonly log: Log;
+}
+
+/** Retry interval for blocked steps, because no event signals that a token or the audit log has recovered. */
+const RETRY_MS = 15_000;
+/** How often to check for automatic rotations. Under a minute, because windows have one-minute resolution. */
+const POLICY_POLL_MS = 55_000;
+/** Node timers cannot exceed 2^31 ms. */
+const MAX_TIMER_MS = 24 * 3_600_000;
+
+export class Rotations {
+  readonly #options: RotationsOptions;
+  readonly #rows = new Map<string, RotationRow>();
+  readonly #problems = new Map<string, string>();
+  readonly #waits = new WeakMap<RotationRow, Wait>();
+  /** Rotations already reported to `onStopped`. */
+  readonly #stopped = new WeakSet<RotationRow>();
+  readonly #timers = new Map<string, NodeJS.Timeout>();
+  /** Serializes the steps of each key. */
+  readonly #work = new SerialWork();
+  /** Serializes non-urgent key generation, so that a compromised key's successor waits behind at most one other key. */
+  readonly #background = new SerialWork();
+  #shared: SharedRotations | undefined;
+  #policyTimer: NodeJS.Timeout | undefined;
+  #isClosed = false;
+
+  private constructor(options: RotationsOptions) {
+    this.#options = options;
+  }
+
+  /** Loads and resumes the stored rotations. */
+  static async open(options: RotationsOptions): Promise<Rotations> {
+    const rotations = new Rotations(options);
+    await rotations.#reload();
+    if (options.cluster !== undefined) rotations.#share(options.cluster);
+    rotations.#schedulePolicyCheck(0);
+    options.consumers.follow((key) => {
+      if (rotations.#problems.has(key)) rotations.#wake(key, 0);
+    });
+    return rotations;
+  }
+
+  #share(cluster: Cluster): void {
+    this.#shared = new SharedRotations(cluster, {
+      takeOver: (keys) => this.#reload(keys),
+      wakeAll: () => {
+        for (const key of this.#rows.keys()) this.#wake(key, 0);
+      },
+      waiting: () => {
+        const rows = [...this.#rows.values()];
+        const hindered = rows.filter(({ key }) => this.#problems.has(key));
+        return [...hindered, ...rows.filter((row) => this.#waits.has(row))].map((row) => [
+          row,
+          this.#noteOf(row),
+        ]);
+      },
+    });
+  }
+
+  /** Reloads and resumes the rotations of these keys, or of all keys. */
+  async #reload(keys?: readonly string[]): Promise<void> {
+    const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
+    const stored = new Map(rows.map((row) => [row.key, row]));
+    for (const key of keys ?? new Set([...this.#rows.keys(), ...stored.keys()])) {
+      const [known, row] = [this.#rows.get(key), stored.get(key)];
+      // A standalone broker keeps a pause that the store may not have yet.
+      const staysPaused =
+        this.#options.cluster === undefined && known?.isPaused && known.since === row?.since;
+      this.#remember(key, staysPaused ? { ...row, isPaused: true } : row);
+      this.#wake(key, 0);
+    }
+  }
+
+  /** Runs a bulk plan's store change while no step of these keys' rotations is running. */
+  async withStepsSuspended<T>(keys: readonly string[], change: () => Promise<T>): Promise<T> {
+    const { promise: changed, resolve: release } = Promise.withResolvers<void>();
+    const hold = (key: string) =>
+      new Promise<void>((isHeld) => {
+        void this.#work.inTurn(key, () => {
+          isHeld();
+          return changed;
+        });
+      });
+    await Promise.all([...new Set(keys)].map(hold));
+    try {
+      return await change();
+    } finally {
+      // Reload after a failure too: the write may have succeeded even though its response was lost.
+      await this.#reload(keys).finally(release);
+    }
+  }
+
+  /** Starts a queued rotation. Resolves when the next version exists or the step is blocked. */
+  async release(key: string): Promise<void> {
+    await this.#work.inTurn(key, async () => {
+      const row = this.#rows.get(key);
+      if (row?.step === 'queued')
+        await this.#change({ ...row, step: 'prepare', since: this.#options.clock.now() }, row);
+    });
+    await this.#advance(key);
+  }
+
+  of(key: string): Rotation | undefined {
+    const row = this.#rows.get(key);
+    return row && this.#describe(row);
+  }
+
+  list(): readonly Rotation[] {
+    return [...this.#rows.values()].map((row) => this.#describe(row));
+  }
+
+  /**
+   * Describes the workloads that would block activation if it were due now; empty if there are none. This covers the
+   * overlap, when `problem` is still empty. In a cluster it names only this broker's callers.
+   */
+  blockingConsumers({ key, version, step, isPaused }: Rotation): string {
+    const { catalog, logKey } = this.#options;
+    const row = this.#rows.get(key);
+    if (row === undefined || step !== 'activate' || isPaused || key === logKey?.key) return '';
+    return catalog.find(key, version)?.state === 'pre-activation' ? awaitedConsumers(row, this.#options) : '';
+  }
+
+  /**
+   * Starts a rotation. Resolves when it is durable and its first step is done or blocked.
+   *
+   * @throws Failure REQUEST_INVALID if the key does not exist or the overlap is too short; CONFLICT if it is already
+   * rotating
+   */
+  async begin(request: RotationRequest): Promise<Rotation> {
+    const { store, clock, logKey } = this.#options;
+    const { key } = request;
+    const row =
+      (request.isOfLog && logKey?.plan(request)) ??
+      planRotation(request, clock.now(), this.#options, this.#rows.get(key));
+    this.#requireFree(key);
+    await this.#work.inTurn(key, async () => {
+      let isBegun = false;
+      try {
+        isBegun = await store.begin(row);
+      } finally {
+        // The write may have succeeded even though its response was lost.
+        if (!isBegun || this.#shared !== undefined) await this.#reload([key]);
+      }
+      if (!isBegun) throw alreadyRotating(this.#rows.get(key) ?? row);
+      if (this.#shared === undefined) this.#remember(key, row);
+    });
+    await this.#advanceOnLeader(key);
+    // A rotation with no waits has already finished, and its row is gone.
+    const version = this.#options.catalog.find(row.key, 0)?.version ?? 0;
+    return this.#describe(this.#rows.get(row.key) ?? { ...row, version });
+  }
+
+  #requireFree(key: string): void {
+    const rotation = this.of(key);
+    if (rotation !== undefined && !givesWay(rotation)) throw alreadyRotating(rotation);
+  }
+
+  #schedulePolicyCheck(afterMs: number): void {
+    if (this.#isClosed) return;
+    this.#policyTimer = setTimeout(() => {
+      const isToGoOn = (): boolean => !this.#isClosed && this.#options.cluster?.isSteward !== false;
+      void startDueRotations(this, this.#options, isToGoOn).then(() =>
+        this.#schedulePolicyCheck(POLICY_POLL_MS),
+      );
+    }, afterMs).unref();
+  }
+
+  /**
+   * Replaces a compromised or lost version. If it was the last active one, activates the next version immediately,
+   * creating it if needed and overriding any plan. If it was the next version, creates another.
+   *
+   * Resolves when that is done or blocked. Never rejects, because the version is out of use regardless.
+   */
+  async replaceLost(request: LostVersion): Promise<void> {
+    const { version, wasActive, hurryMs, ...lost } = request;
+    const { store, catalog, clock, log } = this.#options;
+    const { key } = lost;
+    try {
+      const isPlanned = await this.#work.inTurn(key, async () => {
+        const planned = this.#rows.get(key);
+        const isUrgent = wasActive && catalog.find(key, 0) === undefined && !isReservedKeyName(key);
+        if (!isUrgent && planned?.version !== version) return false;
+        // Use the lost version's algorithm, even if a newer version with another was rolled back.
+        const algorithm = catalog.find(key, version)?.algorithms[0] ?? '';
+        const again = { version: 0, step: 'prepare', since: clock.now() };
+        const row: RotationRow =
+          isUrgent || planned === undefined
+            ? { ...lost, ...again, ...URGENT, algorithm }
+            : restarted(planned, again.since, hurryMs);
+        if (await store.begin(row)) await this.#afterWrite(key, row, true);
+        else await this.#change(row);
+        return true;
+      });
+      if (isPlanned) await this.#advanceOnLeader(key);
+    } catch (error) {
+      log('error', 'cannot replace a compromised or lost key', { key, error: String(error) });
+      if (isDiskFull(error)) setTimeout(() => this.#isClosed || this.replaceLost(request), RETRY_MS).unref();
+    }
+  }
+
+  /**
+   * Pauses or resumes a rotation. Resuming resolves when the due steps are done or blocked.
+   *
+   * @throws Failure CONFLICT if the key is not rotating
+   */
+  async pause(key: string, isPaused: boolean): Promise<Rotation> {
+    const changed = await this.#work.inTurn(key, async () => {
+      const before = this.#rowOf(key);
+      const row = pausedOrResumed(before, isPaused, this.#options.clock.now());
+      // In a cluster no step can run while the database is unreachable, so a pause is refused then.
+      if (isPaused && this.#shared === undefined) await this.#pauseAtOnce(row);
+      else await this.#change(row, before);
+      this.#wake(key, 0);
+      return row;
+    });
+    if (!isPaused && changed.step !== 'queued') await this.#advanceOnLeader(key);
+    return this.#describe(this.#rows.get(key) ?? changed);
+  }
+
+  /** @throws Failure see `RestrictionWrites.restrict` */
+  #pauseAtOnce(paused: RotationRow): Promise<void> {
+    const { store, writes = new RestrictionWrites() } = this.#options;
+    const { key } = paused;
+    return writes.restrict({
+      about: `rotation ${key}`,
+      outcome: `the rotation of ${key} is paused`,
+      apply: () => this.#remember(key, paused),
+      // Runs outside `#work`, because a step may wait for `writes`. By a retry, the rotation may have resumed or ended.
+      write: async () => {
+        const row = this.#rows.get(key);
+        if (row?.isPaused) await store.change(row);
+      },
+    });
+  }
+
+  /**
+   * Rolls back and ends a rotation. If the next version is already active, suspends it so that the previous one is used
+   * again.
+   *
+   * @throws Failure CONFLICT if the key is not rotating, or no earlier version is active
+   */
+  rollBack(key: string): Promise<Rotation> {
+    return this.#work.inTurn(key, async () => {
+      const row = this.#rowOf(key);
+      const { catalog, logKey } = this.#options;
+      const next = catalog.find(key, row.version);
+      if (key === logKey?.key) await logKey.rollBack(row);
+      else if (row.version > 0 && next?.state === 'active') {
+        const before = catalog
+          .versions(key)
+          .findLast(({ version, state }) => version < row.version && state === 'active');
+        if (before === undefined)
+          throw new Failure(
+            'CONFLICT',
+            `no earlier version of ${key} is active: there is nothing to go back to`,
+          );
+        await applyTransition('suspend', next, row, this.#options, before.version);
+      }
+      await this.#end(row, row.version);
+      return this.#describe(row);
+    });
+  }
+
+  /** Waits for running steps to finish. */
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    this.#shared?.[Symbol.dispose]();
+    clearTimeout(this.#policyTimer);
+    for (const timer of this.#timers.values()) clearTimeout(timer);
+    await this.#work.settled();
+  }
+
+  #rowOf(key: string): RotationRow {
+    const row = this.#rows.get(key);
+    if (row === undefined)
+      throw new Failure(
+        'CONFLICT',
+        `${key} is not rotating; ${lastmile`keys show ${key}`} lists its versions`,
+      );
+    return row;
+  }
+
+  #noteOf(row: RotationRow) {
+    const note = this.#shared?.noteOf(row);
+    return note ?? { awaited: '', ...this.#waits.get(row), problem: this.#problems.get(row.key) ?? '' };
+  }
+
+  #describe(row: RotationRow): Rotation {
+    const { awaited, problem, until = dueAt(row) } = this.#noteOf(row);
+    const [isPaused, isOver] = [this.#isPaused(row), !this.#rows.has(row.key)];
+    return { ...row, isPaused, awaited, step: row.step as Step, dueAt: until, problem, isOver };
+  }
+
+  #isPaused({ isPaused, plan }: RotationRow): boolean {
+    return isPaused || this.#options.isPlanPaused?.(plan) === true;
+  }
+
+  #wake(key: string, afterMs: number): void {
+    clearTimeout(this.#timers.get(key));
+    if (this.#isClosed) return;
+    const advance = (): void => {
+      const canWait =
+        this.#rows.get(key)?.step === 'prepare' && this.#options.catalog.find(key, 0) !== undefined;
+      void (canWait ? this.#background.inTurn('', () => this.#advance(key)) : this.#advance(key));
+    };
+    const timer = setTimeout(advance, Math.min(Math.max(0, afterMs), MAX_TIMER_MS));
+    this.#timers.set(key, timer.unref());
+  }
+
+  /** Runs the due steps, or waits for the leader to run them. */
+  async #advanceOnLeader(key: string): Promise<void> {
+    await this.#shared?.attended(() => {
+      const now = this.of(key);
+      return (
+        now === undefined ||
+        now.isPaused ||
+        `${now.problem}${now.awaited}` !== '' ||
+        now.dueAt > this.#options.clock.now()
+      );
+    });
+    await this.#advance(key);
+  }
+
+  /** Runs the due steps. Never rejects: failures are reported and retried. */
+  #advance(key: string): Promise<void> {
+    return this.#work.inTurn(key, async () => {
+      for (;;) {
+        const row = this.#rows.get(key);
+        if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
+        const step = row.step as Step;
+        const { clock, log, logKey, cluster } = this.#options;
+        if (step === 'queued' || cluster?.isSteward === false) return;
+        const isTimed = dueAt(row) > row.since;
+        const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
+        if (waitMs > 0) {
+          this.#wake(key, waitMs);
+          return;
+        }
+        try {
+          // With an uncertain clock, the waiting period may not really have passed.
+          if (isTimed && !Number.isFinite(clock.doubtMs()))
+            throw new Failure('CONFLICT', 'the clock is uncertain');
+          const outcome = await (key === logKey?.key ? logKey : ROTATION_STEPS)[step](row, this.#options);
+          if (outcome === 'over') await this.#end(row);
+          else if ('step' in outcome) await this.#change(outcome, row);
+          else return this.#wait(row, outcome);
+        } catch (error) {
+          // Another broker changed the rotation during the step.
+          if (this.#rows.get(key) !== row) continue;
+          const isReportable = error instanceof Failure || error instanceof AuditError;
+          const problem = isReportable
+            ? error.message
+            : isDiskFull(error)
+              ? whyNotStored(error)
+              : 'internal error';
+          const isNew = this.#problems.get(key) !== problem;
+          if (isNew) log('warn', 'a rotation waits', { key, step: row.step, why: errorForLog(error) });
+          if (error instanceof Unaware && error.isStopped && !this.#stopped.has(row)) {
+            this.#stopped.add(row);
+            this.#options.onStopped?.(row);
+          }
+          this.#problems.set(key, problem);
+          if (isNew) this.#options.onChange?.(key);
+          if (isNew) cluster?.announce();
+          this.#wake(key, RETRY_MS);
+          return;
+        }
+      }
+    });
+  }
+
+  #wait(row: RotationRow, wait: Wait): void {
+    this.#problems.delete(row.key);
+    this.#waits.set(row, wait);
+    const leftMs = (wait.until ?? 0) - this.#options.clock.now();
+    this.#wake(row.key, leftMs > 0 ? leftMs : RETRY_MS);
+  }
+
+  /** @param before in a cluster, the row that must still be stored for the write to succeed */
+  async #change(row: RotationRow, before?: RotationRow): Promise<void> {
+    await this.#afterWrite(row.key, row, await this.#options.store.change(row, this.#shared && before));
+  }
+
+  /** @param inactive in a cluster, a version that must not have been activated meanwhile */
+  async #end(row: RotationRow, inactive = 0): Promise<void> {
+    const isEnded = await this.#options.store.end(row.key, this.#shared && row, this.#shared && inactive);
+    await this.#afterWrite(row.key, undefined, isEnded);
+  }
+
+  /**
+   * Updates memory after a write. A cluster rereads the row, because a peer's change may have followed before the write
+   * returned.
+   */
+  async #afterWrite(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
+    if (this.#shared !== undefined) await this.#reload([key]);
+    else if (isDone) this.#remember(key, row);
+    const why = this.#shared === undefined ? 'ended' : 'changed at another broker: check it again';
+    if (!isDone) throw new Failure('CONFLICT', `the rotation of ${key} has ${why}`);
+  }
+
+  #remember(key: string, row: RotationRow | undefined): void {
+    if (row === undefined) this.#rows.delete(key);
+    else this.#rows.set(key, row);
+    this.#problems.delete(key);
+    this.#options.onChange?.(key);
+  }
+}
+
+/** Formats an error for the operational log, revealing the cause that callers see only as an internal error. */
+function errorForLog(error: unknown): string {
+  return String(error instanceof Failure && error.reason === 'INTERNAL' ? error.cause : error);
+}

@@ -1,0 +1,124 @@
+/**
+ * Plans a key rotation: how long the next version is published before activation, and how long to wait for workloads.
+ */
+
+import type { KeyPolicy } from '../../../policy/decision.ts';
+import { formatDuration } from '../../../policy/names/duration.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { KeyCatalog } from '../key-catalog.ts';
+
+/** Default limit on waiting for workloads after the overlap. */
+const WAIT_LIMIT_MS = 24 * 3_600_000;
+/** Verifiers typically refresh their keys at least daily. */
+export const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
+
+/** The `by` value of rotations that the policy starts. */
+export const AUTOMATIC = 'lastmile';
+
+/** A compromised or lost version, with the reporter and the reason. */
+export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'> {
+  /** True if it was active until now. Losing an inactive version must not put a key back in use. */
+  readonly wasActive: boolean;
+  /**
+   * Set if no token has the active version. Caps the overlap, in milliseconds, and skips waiting for workloads or a
+   * bulk plan.
+   */
+  readonly hurryMs?: number | undefined;
+}
+
+export interface RotationRequest
+  extends Pick<RotationRow, 'key' | 'by' | 'reason' | 'overruleWorkloads' | 'token'> {
+  /** Defaults to the policy's value, or else to a day for signing keys and 0 for others. */
+  readonly overlapMs?: number | undefined;
+  /** Defaults to the policy's value, or else to the lifetime of the previous version's output. */
+  readonly keepMs?: number | undefined;
+  /** The next version's algorithm. Undefined or empty keeps the current one. */
+  readonly algorithm?: string;
+  /** Do not wait for workloads to fetch the next version. */
+  readonly isUrgent?: boolean | undefined;
+  /** Set only by Admin.RotateLogKey, the one request that may rotate the log key. */
+  readonly isOfLog?: true;
+}
+
+interface PlanOptions {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions'>;
+  readonly terms: (key: string) => KeyPolicy | undefined;
+}
+
+/**
+ * @param before the rotation that this one supersedes, whose `keepMs` is the fallback
+ * @throws Failure REQUEST_INVALID if the key does not exist, or the overlap is shorter than verifiers may cache its
+ * keys
+ */
+export function planRotation(
+  request: RotationRequest,
+  now: number,
+  options: PlanOptions,
+  before?: RotationRow,
+): RotationRow {
+  const { key, by, reason, algorithm = '', isUrgent = false } = request;
+  const { keepMs, waitLimitMs = WAIT_LIMIT_MS } = options.terms(key)?.rotation ?? {};
+  return {
+    key,
+    by,
+    reason,
+    algorithm,
+    overruleWorkloads: request.overruleWorkloads,
+    plan: '',
+    version: 0,
+    step: 'prepare',
+    since: now,
+    isPaused: false,
+    overlapMs: overlapOf(request, options),
+    keepMs: request.keepMs ?? keepMs ?? before?.keepMs,
+    waitMs: isUrgent ? undefined : waitLimitMs,
+  };
+}
+
+/** Settings that activate the successor of a compromised or lost version immediately, without waiting for workloads. */
+export const URGENT = {
+  overlapMs: 0,
+  keepMs: undefined,
+  waitMs: undefined,
+  isPaused: false,
+  algorithm: '',
+  plan: '',
+} as const;
+
+/** Restarts a rotation. One in a bulk plan is queued again, because its token may now be one that the plan avoids. */
+export function restarted(row: RotationRow, since: number, hurryMs: LostVersion['hurryMs']): RotationRow {
+  const again = { ...row, version: 0, step: 'prepare', since };
+  if (hurryMs !== undefined)
+    return { ...again, overlapMs: Math.min(row.overlapMs, hurryMs), waitMs: undefined };
+  return row.plan === '' ? again : { ...again, step: 'queued' };
+}
+
+/** Returns the overlap in milliseconds. Throws Failure REQUEST_INVALID. */
+function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: PlanOptions): number {
+  const versions = catalog.versions(key);
+  const newest = versions.at(-1);
+  if (newest === undefined) throw new Failure('REQUEST_INVALID', 'there is no such workload key');
+  if (isReservedKeyName(key))
+    throw new Failure(
+      'REQUEST_INVALID',
+      `the log's key is replaced by ${lastmile`audit rotate-key --reason '…'`}`,
+    );
+  const { publication, rotation } = terms(key) ?? {};
+  const shortest = publication?.maxAgeMs ?? 0;
+  if (overlapMs === undefined) {
+    // No overlap is needed if there is no version to migrate from. A suspended version counts, because it may be
+    // resumed.
+    if (!versions.some(({ state }) => state === 'active' || state === 'suspended')) return 0;
+    const usual = newest.purpose === 'sign' ? Math.max(OVERLAP_OF_SIGNATURES_MS, shortest) : 0;
+    return rotation?.overlapMs ?? usual;
+  }
+  if (overlapMs < shortest && catalog.find(key, 0) !== undefined)
+    throw new Failure(
+      'REQUEST_INVALID',
+      `verifiers may cache the key set for ${formatDuration(shortest)}: the overlap cannot be shorter`,
+    );
+  return overlapMs;
+}

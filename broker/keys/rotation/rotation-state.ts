@@ -1,0 +1,47 @@
+/** Defines a key rotation's state: its next step, and when that is due. */
+
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { KeyVersion } from '../key-catalog.ts';
+
+/**
+ * The steps, in order. Each checks whether it is already done, so a crash before its completion is stored does not
+ * repeat it. `queued` means that a bulk plan has not started the key yet.
+ */
+export type Step = 'queued' | 'prepare' | 'activate' | 'deactivate';
+
+export interface Rotation extends RotationRow {
+  readonly step: Step;
+  /** When the step is due, in Unix milliseconds. */
+  readonly dueAt: number;
+  /** Why the step is blocked. Empty if it is not. */
+  readonly problem: string;
+  /** Describes an expected wait, which causes no warning. */
+  readonly awaited: string;
+  readonly isOver: boolean;
+}
+
+export function alreadyRotating({ key, plan }: RotationRow): Failure {
+  return new Failure(
+    'CONFLICT',
+    `${key} is already rotating${plan === '' ? '' : `, by plan ${plan}`}: ${lastmile`keys rotation show ${key}`} shows what it waits for, ${lastmile`keys rotation roll-back ${key} --reason '…'`} ends it`,
+  );
+}
+
+export function dueAt({ step, since, overlapMs, keepMs = 0 }: RotationRow): number {
+  if (step === 'queued' || step === 'prepare') return since;
+  return since + (step === 'activate' ? overlapMs : keepMs);
+}
+
+/**
+ * Returns the active versions that `next` replaces. A version with an algorithm that `next` lacks stays active until an
+ * operator deactivates it, so that callers of that algorithm keep working.
+ */
+export function replacedBy(next: number, versions: readonly KeyVersion[]): readonly KeyVersion[] {
+  const has = versions.find(({ version }) => version === next)?.algorithms ?? [];
+  return versions.filter(
+    ({ version, state, algorithms }) =>
+      version < next && state === 'active' && algorithms.every((algorithm) => has.includes(algorithm)),
+  );
+}

@@ -1,0 +1,199 @@
+/**
+ * Implements the key rotation steps: prepare, activate and deactivate. `Rotations` schedules them and stores the
+ * progress.
+ */
+
+import type { KeyPolicy } from '../../../policy/decision.ts';
+import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
+import type { AuditLog, EntryValue } from '../../audit/entry/entry.ts';
+import type { VersionUses } from '../../audit/entry/version-use.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { KeySetAgeStore } from '../../state/tables/key-set-age-rows.ts';
+import type { RotationRow } from '../../state/tables/rotation-rows.ts';
+import type { SharedUses } from '../cluster/shared-uses.ts';
+import type { KeyConsumers } from '../consumers/key-consumers.ts';
+import type { KeyAdministration } from '../key-administration.ts';
+import { type KeyCatalog, type KeyVersion, settingsOf } from '../key-catalog.ts';
+import { type KeyLifecycle, TRANSITIONS, type Transition } from '../lifecycle/key-lifecycle.ts';
+import { requireAccepted, switchesTo } from './algorithm-switch.ts';
+import { waitForConsumers } from './consumer-wait.ts';
+import { AUTOMATIC, type RotationRequest } from './plan-rotation.ts';
+import { replacedBy, type Step } from './rotation-state.ts';
+import { outputOfVersion } from './version-output.ts';
+
+export interface RotationStepOptions {
+  readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
+  /** Returns the key's entry under `keys` in the active policy. */
+  readonly terms: (key: string) => KeyPolicy | undefined;
+  readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
+  readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
+  readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  /** True if activating this key's versions needs approval but importing them does not. */
+  readonly isImportUnchecked: (key: string) => boolean;
+  readonly keySetAges: KeySetAgeStore;
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly reader: VersionUses;
+  /** Undefined outside a cluster. */
+  readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'usesAtPeers'> | undefined;
+  /** When a backup was last restored as a new log, in Unix milliseconds. */
+  readonly restoredAt?: number | undefined;
+  /** The broker's clock, which ignores changes to the system time. */
+  readonly clock: { readonly now: () => number; readonly doubtMs: () => number };
+}
+
+/** An expected wait, as opposed to a failure. */
+export interface Wait {
+  readonly awaited: string;
+  /** Unix milliseconds. Absent if unknown. */
+  readonly until?: number;
+}
+
+/** The row for the next step, a wait, or the end of the rotation. */
+type Outcome = RotationRow | Wait | 'over';
+
+/** Replaces `planRotation` and `ROTATION_STEPS` for the log key. */
+export interface LogKeySteps
+  extends Record<keyof typeof ROTATION_STEPS, (row: RotationRow) => Promise<Outcome>> {
+  readonly key: string;
+  /** @throws Failure if the key cannot be rotated as requested */
+  plan(request: RotationRequest): RotationRow;
+  /** Retires the next version. Throws Failure CONFLICT if rollback is no longer possible. */
+  rollBack(row: Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'>): Promise<void>;
+}
+
+/** Each step is idempotent and throws if it is blocked. */
+export const ROTATION_STEPS: Record<
+  Exclude<Step, 'queued'>,
+  (row: RotationRow, options: RotationStepOptions) => Promise<Outcome>
+> = {
+  async prepare(row, options) {
+    const { catalog, clock, terms, keySetAges } = options;
+    const next = await prepareNext(row, options);
+    const since = clock.now();
+    // With no active version, there is nothing for verifiers to migrate from.
+    const published = catalog.find(row.key, 0) === undefined ? undefined : terms(row.key)?.publication;
+    const cachedUntil =
+      published === undefined ? 0 : await keySetAges.handOut(published.as, published.maxAgeMs, since);
+    return {
+      ...row,
+      version: next.version,
+      // Remember the algorithm of a version that an operator prepared, in case it must be recreated.
+      algorithm: switchesTo(next, catalog) ?? row.algorithm,
+      step: 'activate',
+      since,
+      overlapMs: Math.max(row.overlapMs, Math.ceil(cachedUntil - since)),
+    };
+  },
+
+  async activate(row, options) {
+    const { catalog, clock, terms } = options;
+    const next = catalog.find(row.key, row.version);
+    if (next !== undefined && next.state !== 'active') {
+      // Approving a rotation, or a policy that rotates, does not approve an imported key.
+      if (['bound', 'imported'].includes(next.provenance) && options.isImportUnchecked(row.key))
+        throw new Failure(
+          'CONFLICT',
+          `its next version was imported and needs its own approval: ${lastmile`keys activate ${row.key}@${row.version} --reason '…'`}`,
+        );
+      await waitForConsumers(row, options);
+      requireAccepted(next, catalog, terms(row.key), row.overruleWorkloads ? undefined : options.consumers);
+      const windows = row.by === AUTOMATIC ? terms(row.key)?.rotation.windows : undefined;
+      if (windows?.isOpen(clock.now(), clock.doubtMs()) === false)
+        return { awaited: `the window ${windows.text}` };
+      await applyTransition('activate', next, row, options);
+    }
+    const isLeft = replacedBy(row.version, catalog.versions(row.key)).length > 0;
+    return isLeft ? { ...row, step: 'deactivate', since: clock.now() } : 'over';
+  },
+
+  async deactivate(row, options) {
+    const { catalog, clock, reader, sharedUses } = options;
+    const elsewhere = await sharedUses?.usesAtPeers(
+      replacedBy(row.version, catalog.versions(row.key)),
+      'listed',
+    );
+    const uses = [...(await reader.versionUses(row.key)), ...(elsewhere ?? [])];
+    let first: Required<Wait> | undefined;
+    for (const earlier of replacedBy(row.version, catalog.versions(row.key))) {
+      const made = outputOfVersion(earlier, uses);
+      // Its output has an unknown lifetime, so an operator must deactivate it.
+      if (row.keepMs === undefined && !made.isAllExpiring) continue;
+      // A CA version ignores `keep`, because after deactivation renewalInfo tells all its certificate holders to renew
+      // at once.
+      const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
+      if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
+        // Require the new version to stay active. It could be revoked concurrently, leaving none.
+        await applyTransition('deactivate', earlier, row, options, row.version);
+      else if (first === undefined || made.expiresAt < first.until)
+        first = {
+          awaited: `the last JWT or certificate of version ${earlier.version} to expire`,
+          until: made.expiresAt,
+        };
+    }
+    return first ?? 'over';
+  },
+};
+
+/** Creates the next version, or reuses one that an operator or an earlier attempt prepared. */
+async function prepareNext(row: RotationRequest, options: RotationStepOptions): Promise<KeyVersion> {
+  const { catalog, administration } = options;
+  const { key, algorithm } = row;
+  try {
+    const { holders } = administration.checkNext(key, [], algorithm);
+    // The frozen token may be the one that the key was stolen from.
+    const frozen = holders.find(({ name }) => options.freezes.isFrozen('token', name));
+    if (frozen !== undefined)
+      throw new Failure(
+        'CONFLICT',
+        `token ${frozen.name} is frozen: ${lastmile`keys prepare KEY --token OTHER --reason '…'`} creates the next version without it`,
+      );
+    return await auditedKeyChange('Admin.PrepareKeyVersion', row, {}, options, () =>
+      administration.prepareNext(key, [], algorithm),
+    );
+  } catch (error) {
+    const newest = catalog.versions(key).at(-1);
+    if (newest?.state !== 'pre-activation') throw error;
+    return newest;
+  }
+}
+
+/**
+ * Applies and audits a state transition.
+ *
+ * @param remaining a version that must stay active; 0 for none
+ */
+export async function applyTransition(
+  transition: Transition,
+  { name, version }: KeyVersion,
+  row: RotationRow,
+  options: RotationStepOptions,
+  remaining = 0,
+): Promise<void> {
+  const method = `${transition[0]!.toUpperCase()}${transition.slice(1)}`;
+  const { to: state } = TRANSITIONS[transition];
+  const { lifecycle } = options;
+  // Check before auditing, or a blocked step would write an entry on every retry.
+  lifecycle.check(transition, name, version, remaining);
+  await auditedKeyChange(`Admin.${method}KeyVersion`, row, { version, state }, options, () =>
+    // Rollback suspends the version, and must work on a paused rotation too.
+    lifecycle.change(transition, name, version, remaining, transition === 'suspend' ? undefined : row),
+  );
+}
+
+/** Audits a change like an operator's call, with the broker acting on behalf of the rotation's requester. */
+export function auditedKeyChange(
+  operation: string,
+  row: Pick<RotationRow, 'key' | 'by' | 'reason'>,
+  more: { readonly [name: string]: EntryValue },
+  { audit }: Pick<RotationStepOptions, 'audit'>,
+  change: () => Promise<KeyVersion>,
+): Promise<KeyVersion> {
+  return auditedBrokerChange(audit, operation, row, more, async (note) => {
+    const changed = await change();
+    note({ settings: settingsOf(changed) });
+    return changed;
+  });
+}

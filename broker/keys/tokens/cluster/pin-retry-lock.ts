@@ -1,0 +1,183 @@
+/** Protects a token's PIN retries across a cluster: brokers log in one at a time, and all stop after a rejected PIN. */
+
+import type { LoginConflict, PinFlags } from '../../../../hsm-adapters/supervisor/login-ledger.ts';
+import { holdsLoginsOf } from '../../../state/tables/serial-rows.ts';
+import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.ts';
+
+/** Frees a turn whose worker never reports back. Longer than the supervisor's default worker start timeout. */
+const TURN_TIMEOUT_MS = 60_000;
+
+/**
+ * Adds a cluster-wide login lock above the broker's own ledger, which identifies PINs by source.
+ *
+ * Sources are not comparable across machines: one path may hold two PINs, and two paths the same PIN. Brokers must not
+ * share PIN digests either, because those allow guessing. So one rejection blocks every PIN.
+ */
+export class PinRetryLock {
+  readonly #view: SharedTokenState;
+  /** The serials for which this broker has requested or holds the turn. */
+  readonly #busy = new Map<string, NodeJS.Timeout>();
+  /**
+   * Turn outcomes that the local ledger cannot show, by serial: the turn was unused because its response was lost, or
+   * the PIN was accepted during it.
+   */
+  readonly #known = new Map<string, { readonly number: number; readonly outcome: 'harmless' | 'accepted' }>();
+  /** Pending journal writes that end a turn, by serial. */
+  readonly #ending = new Map<string, Promise<unknown>>();
+
+  constructor(view: SharedTokenState) {
+    this.#view = view;
+  }
+
+  /**
+   * Takes the login turn. If it returns undefined, the login may start and the caller must call `end`.
+   *
+   * @throws Error if the decision depends on stale token flags; the next worker rereads them
+   */
+  async take(serial: string, pin: string, flags: PinFlags): Promise<LoginConflict | undefined> {
+    const hindrance = this.#busy.has(serial)
+      ? waitFor('another login of this broker')
+      : await this.#requestTurn(serial, pin, flags);
+    if (hindrance?.isPassing === true) await this.#view.nextLook();
+    return hindrance;
+  }
+
+  async #requestTurn(serial: string, pin: string, flags: PinFlags): Promise<LoginConflict | undefined> {
+    await this.settle(serial);
+    const { cluster, steps, own } = this.#view;
+    const last = this.#view.turn(serial);
+    // A turn's record can arrive before the first heartbeat of a broker that has just started.
+    if (last.isOpen && !this.#view.isLive(last.origin)) await unlessDatabaseDown(cluster.catchUp());
+    if (this.#busy.has(serial)) return waitFor('another login of this broker');
+    const [turn, plan] = [this.#view.turn(serial), this.#view.plan(serial)];
+    const { changes } = this.#view.followed(serial);
+    if (turn.refusedAt !== '') return { isPassing: false, why: this.refusal(serial)! };
+    if (holdsLoginsOf(plan, cluster.origin) || plan.changes !== changes)
+      return waitFor('the end of a change of its PIN');
+    const wasAccepted = own.lastLogin(serial, pin)?.outcome === 'accepted';
+    if (cluster.obstacle !== undefined) {
+      // Without the database, log in only if this PIN was accepted before and the token reports no failed attempt
+      // since.
+      if (!wasAccepted || !flags.isUncounted || plan.step !== 'none')
+        return waitFor(`the shared database (${cluster.obstacle})`);
+      requireFresh(flags);
+      this.#markBusy(serial);
+      return undefined;
+    }
+    const isUnderWay = turn.origin === cluster.origin || this.#view.isLive(turn.origin);
+    if (turn.isOpen && (isUnderWay || turn.number !== last.number))
+      return waitFor(`the login of ${turn.origin}`);
+    const unknown = turn.unknown + Number(turn.isOpen);
+    if (unknown > 0) {
+      requireFresh(flags);
+      // If the flags are inconclusive, allow one broker whose PIN was accepted before. Its login resets the retry
+      // counter or is the last attempt.
+      if (!flags.isUncounted && (flags.isCounted || !wasAccepted || unknown > 1))
+        return {
+          isPassing: false,
+          why: `a login was started at ${turn.origin} and its outcome is not known: make sure that every broker has the right PIN`,
+        };
+    }
+    this.#markBusy(serial);
+    let isTaken: boolean | undefined;
+    try {
+      isTaken = await unlessDatabaseDown(
+        steps.takeTurn(serial, cluster.origin, pin, { number: turn.number }, changes),
+      );
+    } finally {
+      if (isTaken !== true) this.#clearBusy(serial);
+    }
+    if (isTaken === undefined) this.#known.set(serial, { number: turn.number + 1, outcome: 'harmless' });
+    else this.#known.delete(serial);
+    return isTaken === true ? undefined : waitFor('its turn to log in');
+  }
+
+  #markBusy(serial: string): void {
+    this.#busy.set(serial, setTimeout(() => this.#busy.delete(serial), TURN_TIMEOUT_MS).unref());
+  }
+
+  #clearBusy(serial: string): void {
+    clearTimeout(this.#busy.get(serial));
+    this.#busy.delete(serial);
+  }
+
+  /** Ends the turn. Call it after the local ledger has recorded everything that it will learn about the login. */
+  async end(serial: string, isAccepted: boolean): Promise<void> {
+    this.#clearBusy(serial);
+    if (isAccepted) this.#known.set(serial, { number: this.#view.turn(serial).number, outcome: 'accepted' });
+    await this.settle(serial);
+  }
+
+  /** Closes this broker's idle turn with the outcome from the local ledger. Also closes a turn left open by a crash. */
+  async settle(serial: string): Promise<void> {
+    const { cluster, steps, own } = this.#view;
+    await this.#ending.get(serial);
+    const { isOpen, origin, number, pin } = this.#view.turn(serial);
+    if (!isOpen || origin !== cluster.origin || this.#busy.has(serial) || cluster.obstacle !== undefined)
+      return;
+    const outcome = own.lastLogin(serial, pin)?.outcome;
+    const isHarmless = outcome === 'accepted' || outcome === 'cleared';
+    const known = this.#known.get(serial);
+    const ending =
+      outcome === 'rejected'
+        ? steps.putRefusal(serial, origin, pin)
+        : steps.endTurn(
+            serial,
+            number,
+            known?.number === number ? known.outcome : isHarmless ? 'harmless' : 'unknown',
+          );
+    this.#ending.set(serial, Promise.allSettled([ending]));
+    await unlessDatabaseDown(ending);
+  }
+
+  /** Records a rejected PIN for the cluster. It applies here immediately and survives a restart. */
+  async refuse(serial: string, pin: string): Promise<void> {
+    const { cluster, steps } = this.#view;
+    if (this.#view.turn(serial).refusedAt === '')
+      await unlessDatabaseDown(steps.putRefusal(serial, cluster.origin, pin));
+  }
+
+  /** Reports to the cluster that this broker's PIN was rejected while it ran standalone. */
+  async bringIn(serial: string, pin: string): Promise<void> {
+    if (this.#view.own.lastLogin(serial, pin)?.outcome === 'rejected') await this.refuse(serial, pin);
+  }
+
+  /** Explains to operators why logins are blocked. Undefined if no PIN was rejected. */
+  refusal(serial: string): string | undefined {
+    const { refusedAt, refusedPin } = this.#view.turn(serial);
+    if (refusedAt === '') return undefined;
+    return `the token rejected the PIN of ${refusedPin} at ${refusedAt}, and no broker logs in: correct it wherever it is wrong`;
+  }
+
+  /**
+   * Unblocks logins at all brokers.
+   *
+   * @throws Failure STATE_UNAVAILABLE
+   */
+  async unblock(serial: string): Promise<void> {
+    const { cluster, steps } = this.#view;
+    await cluster.catchUp();
+    await this.settle(serial);
+    const { origin, number } = this.#view.turn(serial);
+    await steps.unblock(serial, origin === cluster.origin || this.#view.isLive(origin) ? 0 : number);
+  }
+
+  /**
+   * Clears the local ledger after an operator unblocked the token at any broker. Waits out a login in progress, whose
+   * record would be erased too.
+   */
+  followUnblocks(serial: string): void {
+    const { unblocks } = this.#view.turn(serial);
+    if (unblocks === this.#view.followed(serial).unblocks || this.#busy.has(serial)) return;
+    this.#view.own.clearLogins(serial);
+    this.#view.noteFollowed(serial, { unblocks });
+  }
+}
+
+function waitFor(what: string): LoginConflict {
+  return { isPassing: true, why: `its login waits for ${what}` };
+}
+
+function requireFresh({ isFresh }: PinFlags): void {
+  if (!isFresh) throw new Error('rechecking whether the token has counted a wrong PIN');
+}

@@ -1,0 +1,79 @@
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { KeyUseFixture } from '../../../test/fakes/key-use-fixture.ts';
+import { KeyLifecycle } from '../lifecycle/key-lifecycle.ts';
+import { strandedWithout, tokenLossImpact } from './token-loss-impact.ts';
+
+let fixture: KeyUseFixture;
+beforeEach(() => {
+  fixture = new KeyUseFixture(['one', 'two']);
+});
+afterEach(() => fixture.close());
+
+function losses(serviceMs: Readonly<Record<string, number>> = {}): Record<string, unknown> {
+  const found = tokenLossImpact({
+    ...fixture,
+    tokenLoad: ({ name }) => ({ serviceMs: serviceMs[name] ?? 0 }),
+  });
+  return Object.fromEntries([...found].map(([token, loss]) => [token.name, loss]));
+}
+
+it('names the keys that no other token serves now', async () => {
+  await fixture.create('app/both', 'ES256');
+  await fixture.create('app/only', 'ES256', { tokens: ['two'] });
+  // Checkpoints are signed by a drained token too.
+  await fixture.create('lastmile/log', 'Ed25519', { tokens: ['one'] });
+  expect(losses()).toMatchObject({ one: { soleKeys: [] }, two: { soleKeys: ['app/only#1'] } });
+  fixture.token.setState('down');
+  const two = { soleKeys: ['app/both#1', 'app/only#1'], capacity: 1 };
+  expect(losses()).toEqual({ one: { soleKeys: [], capacity: 0 }, two });
+  fixture.token.drain();
+  expect(losses()).toEqual({ two });
+});
+
+it('does not count on a frozen token, and counts what one has that is starting again', async () => {
+  await fixture.create('app/both', 'ES256');
+  await fixture.create('app/only', 'ES256', { tokens: ['one'] });
+  await fixture.freezes.put({ kind: 'token', subject: 'two', reason: '', by: '', since: '' });
+  const one = { soleKeys: ['app/both#1', 'app/only#1'], capacity: 1 };
+  const two = { soleKeys: [], capacity: 0 };
+  expect(losses()).toEqual({ one, two });
+  fixture.token.setState('starting');
+  expect(losses()).toEqual({ one: { ...one, capacity: 0 }, two: { ...two, soleKeys: ['app/both#1'] } });
+  fixture.token.login();
+  // Nothing is proven there yet.
+  expect(losses()).toMatchObject({ one: { soleKeys: one.soleKeys } });
+  await fixture.keys.settled();
+  expect(losses()).toEqual({ one, two });
+});
+
+it('counts an old version where only its token reads what it has made', async () => {
+  const lifecycle = new KeyLifecycle(fixture.catalog, fixture.keys);
+  for (const [key, algorithm] of [
+    ['app/signs', 'ES256'],
+    ['app/seals', 'A256GCM'],
+  ] as const) {
+    await fixture.create(key, algorithm, { tokens: ['one'] });
+    await lifecycle.change('deactivate', key, 1);
+  }
+  expect(losses()).toMatchObject({ one: { soleKeys: ['app/seals#1'] } });
+});
+
+it('goes by how fast tokens are, where that is known of all', () => {
+  expect(losses({ one: 1 })).toMatchObject({ one: { capacity: 0.5 }, two: { capacity: 0.5 } });
+  expect(losses({ one: 1, two: 3 })).toMatchObject({ one: { capacity: 0.75 }, two: { capacity: 0.25 } });
+});
+
+it('tokens that are removed count neither on each other nor on a frozen one, and keep the key of the log', async () => {
+  await fixture.create('app/both', 'ES256');
+  await fixture.create('lastmile/log', 'Ed25519', { tokens: ['one'] });
+  const without = (...names: string[]) => [
+    ...strandedWithout(
+      fixture.tokens.filter(({ name }) => names.includes(name)),
+      fixture,
+    ).values(),
+  ];
+  expect([without('one'), without('two')]).toEqual([[['lastmile/log#1']], []]);
+  expect(without('one', 'two')).toEqual([['app/both#1', 'lastmile/log#1'], ['app/both#1']]);
+  await fixture.freezes.put({ kind: 'token', subject: 'one', reason: '', by: '', since: '' });
+  expect(without('two')).toEqual([['app/both#1']]);
+});

@@ -1,0 +1,94 @@
+/** Computes the impact of losing a token: the keys that no other token serves, and the share of capacity lost. */
+
+import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { isReservedKeyName } from '../../../policy/names/key-name.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
+import { STATE_USES } from '../key-state.ts';
+import { replicasOf } from '../replicas.ts';
+import type { TokenKeys } from '../token-keys.ts';
+import type { TokenLoad } from './token-pool.ts';
+
+interface Loss {
+  /** The `name#version` of each key that no other token serves now. */
+  readonly soleKeys: readonly string[];
+  /** Its share of all serving capacity, from 0 to 1. 0 if it is not serving. */
+  readonly capacity: number;
+}
+
+export interface LossSources {
+  readonly catalog: Pick<KeyCatalog, 'all'>;
+  readonly keys: Pick<TokenKeys, 'tokens' | 'tokenOf' | 'bindings' | 'report' | 'isRefuted' | 'regions'>;
+  readonly freezes: Pick<Freezes, 'isFrozen'>;
+  readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
+}
+
+/**
+ * Returns the impact for each token that is not drained. Offline tokens are included, because they may return at any
+ * time.
+ */
+export function tokenLossImpact({
+  catalog,
+  keys,
+  freezes,
+  tokenLoad,
+}: LossSources): ReadonlyMap<TokenAdapter, Loss> {
+  const serving = keys.tokens.filter((token) => isServing(token) && !freezes.isFrozen('token', token.name));
+  const soleKeys = new Map<TokenAdapter, string[]>(
+    keys.tokens.flatMap((token) => (token.state === 'draining' ? [] : [[token, []]])),
+  );
+  for (const version of catalog.all()) {
+    // Skip the log key, because a drained token still signs checkpoints.
+    if (isReservedKeyName(version.name) || !needsToken(version)) continue;
+    const holders = replicasOf(version, keys).filter(
+      ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
+    );
+    const live = holders.filter(({ state, token }) => state === 'live' && serving.includes(token!));
+    if (live.length > 1) continue;
+    // If no token serves the key now, every token that might serve it again counts as its last.
+    const last =
+      live.length === 1 ? live : holders.filter(({ token }) => !keys.isRefuted(token!, version.id));
+    for (const { token } of last) soleKeys.get(token!)?.push(version.id);
+  }
+  const measured = serving.map((token) => tokenLoad(token).serviceMs);
+  // If any token has no latency measurement yet, compare by session count alone.
+  const isMeasured = measured.every((ms) => ms > 0);
+  const capacities = serving.map(({ capacity }, i) => (isMeasured ? capacity / measured[i]! : capacity));
+  const all = capacities.reduce((sum, one) => sum + one, 0);
+  return new Map(
+    [...soleKeys].map(([token, sole]) => {
+      const at = serving.indexOf(token);
+      return [token, { soleKeys: sole, capacity: at === -1 ? 0 : capacities[at]! / all }];
+    }),
+  );
+}
+
+/**
+ * Returns the `name#version` of the keys that no token would serve if all of `leaving` were removed, grouped by the
+ * token that holds them. Includes the log key.
+ */
+export function strandedWithout<Token extends TokenAdapter>(
+  leaving: readonly Token[],
+  { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,
+): ReadonlyMap<Token, readonly string[]> {
+  const stranded = new Map<Token, string[]>();
+  if (leaving.length === 0) return stranded;
+  const stays = (token: TokenAdapter) =>
+    !leaving.some((one) => one === token) && !freezes.isFrozen('token', token.name);
+  for (const version of catalog.all().filter(needsToken)) {
+    const replicas = replicasOf(version, keys).filter(
+      ({ token }) => token !== undefined && keys.regions.admits(version.name, token),
+    );
+    if (replicas.some(({ state, token }) => state === 'live' && stays(token!))) continue;
+    for (const token of leaving)
+      if (replicas.some((replica) => replica.token === token) && !keys.isRefuted(token, version.id))
+        stranded.set(token, [...(stranded.get(token) ?? []), version.id]);
+  }
+  return stranded;
+}
+
+/** Signature verification needs no token. */
+function needsToken({ state, purpose }: KeyVersion): boolean {
+  const { makes, reads } = STATE_USES[state];
+  return makes || state === 'pre-activation' || state === 'suspended' || (reads && purpose !== 'sign');
+}

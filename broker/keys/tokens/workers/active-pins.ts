@@ -1,0 +1,156 @@
+/** Decides whether a token is sent `pin`, `next_pin` or neither. */
+
+import { statSync } from 'node:fs';
+import type { PinReference, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
+import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
+import type { AuditLog } from '../../../audit/entry/entry.ts';
+import { lastmile } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { PinRow, PinStore } from '../../../state/tables/pin-rows.ts';
+import type { KnownTokenRows } from '../../../state/tables/token-rows.ts';
+
+export const releaseHint = (serial: string): string =>
+  `${lastmile`tokens release ${serial} --use next_pin --reason '…'`} (or \`--use pin\`) says which PIN the token has now`;
+
+/** True if the token now has the row's next PIN. */
+export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
+
+/**
+ * Returns the current value for `PinRow.written`: the PIN file's modification time, or the error code if `stat` fails.
+ * The size is not used, because it reveals the PIN's length. Credentials are skipped, because systemd rewrites them at
+ * every start.
+ */
+export function writtenAt(pin: PinReference | undefined): string {
+  if (pin?.kind !== 'file') return '';
+  try {
+    return String(statSync(pin.path, { bigint: true }).mtimeNs);
+  } catch (error) {
+    return String((error as NodeJS.ErrnoException).code);
+  }
+}
+
+/** Returns an explanation and a fix if the `next_pin` file changed after the row recorded it, or undefined. */
+export function nextPinRewriteProblem(
+  { serial, next, written }: PinRow,
+  { nextPin }: TokenConfig,
+): string | undefined {
+  if (written === '' || pinName(nextPin) !== next || writtenAt(nextPin) === written) return undefined;
+  return `${next} was rewritten or removed while it was in use as \`next_pin\`, and no login is tried with it: store the token's current PIN in the source for \`pin\`, then run ${lastmile`tokens release ${serial} --use pin --reason '…'`}, after which it can be changed again; or \`--use next_pin\` if that file still holds the token's PIN`;
+}
+
+interface PinsOptions {
+  readonly store: PinStore;
+  readonly known: Pick<KnownTokenRows, 'devices' | 'knownSerial'>;
+  readonly audit: Pick<AuditLog, 'append'>;
+}
+
+/**
+ * Caches the rows of `PinStore`. A row takes effect once it is durable. Its audit entry follows, for `PinReplay` to
+ * read.
+ */
+export class ActivePins {
+  readonly #options: PinsOptions;
+  readonly #rows = new Map<string, PinRow>();
+  /** Serials whose row may not be audited yet. */
+  readonly #unrecorded = new Set<string>();
+
+  static async open(options: PinsOptions): Promise<ActivePins> {
+    const pins = new ActivePins(options);
+    await pins.load();
+    return pins;
+  }
+
+  private constructor(options: PinsOptions) {
+    this.#options = options;
+  }
+
+  /** Reloads the store. Every row is audited again, because a crash may have lost its entry. */
+  async load(): Promise<void> {
+    for (const row of await this.#options.store.all()) {
+      this.#rows.set(row.serial, row);
+      this.#unrecorded.add(row.serial);
+    }
+  }
+
+  /** Returns the token's row. A replacement device inherits the PIN that its predecessor had last. */
+  rowOf(config: TokenConfig, serial: string = this.#serialOf(config)): PinRow {
+    const own = this.#rows.get(serial);
+    if (own !== undefined) return own;
+    const earlier = this.#options.known
+      .devices(config.name)
+      .flatMap((device) => this.#rows.get(device.serial) ?? []);
+    const blank = { serial, number: 0, isHeld: false, step: 'none', old: '', next: '', written: '' } as const;
+    const isInUse = earlier.some((row) => hasChanged(row) && row.next === pinName(config.pin));
+    const last = isInUse
+      ? undefined
+      : earlier.find((row) => hasChanged(row) && row.old === pinName(config.pin));
+    return last === undefined
+      ? blank
+      : { ...blank, step: 'done', old: last.old, next: last.next, written: last.written };
+  }
+
+  #serialOf({ name, label, serial }: TokenConfig): string {
+    return (label === undefined ? serial : this.#options.known.knownSerial(name, label)) ?? '';
+  }
+
+  /** Returns `next_pin` after a change, as long as lastmile.yaml still names the old source as `pin`. */
+  pinOf(config: TokenConfig): PinReference {
+    const row = this.rowOf(config);
+    const isNext = hasChanged(row) && row.old === pinName(config.pin) && row.next === pinName(config.nextPin);
+    return isNext ? config.nextPin! : config.pin;
+  }
+
+  /** Returns why a worker must not log in now with `pin`, given in `pinName` form. */
+  objection(config: TokenConfig, pin: string, serial?: string): string | undefined {
+    const row = this.rowOf(config, serial);
+    if (row.isHeld)
+      return `its logins are held while its PIN is changed elsewhere; ${releaseHint(row.serial)}`;
+    if (row.step === 'changing')
+      return `its logins are held while its PIN is changed; see ${lastmile`status`}`;
+    if (!hasChanged(row)) return undefined;
+    if (row.old !== pin) return row.next === pin ? nextPinRewriteProblem(row, config) : undefined;
+    return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
+  }
+
+  /** Returns why a new worker with these settings could not log in now. */
+  workerLoginBlocker(config: TokenConfig): string | undefined {
+    return this.objection(config, pinName(this.pinOf(config)));
+  }
+
+  /**
+   * Stores and applies a change. The caller must then call `record`.
+   *
+   * @throws errors from the store; Failure CONFLICT
+   */
+  async put(before: PinRow, change: Partial<PinRow>): Promise<void> {
+    const row = { ...before, ...change, number: before.number + 1 };
+    if (!(await this.#options.store.put(row)))
+      throw new Failure(
+        'CONFLICT',
+        `the PIN plan of serial ${row.serial} was changed concurrently; see ${lastmile`status`}`,
+      );
+    this.#rows.set(row.serial, row);
+    this.#unrecorded.add(row.serial);
+  }
+
+  /**
+   * Audits the row, unless it is already audited.
+   *
+   * @throws AuditError
+   */
+  async record(serial: string): Promise<void> {
+    const row = this.#rows.get(serial);
+    if (row === undefined || !this.#unrecorded.has(serial)) return;
+    const { number, isHeld: held, step, old, next, written } = row;
+    const detail = { token: serial, number, held, step, old, next, written };
+    await this.#options.audit.append({
+      kind: 'token',
+      subject: 'lastmile',
+      operation: 'pin',
+      decision: 'allow',
+      performed: 'yes',
+      detail,
+    });
+    if (this.#rows.get(serial) === row) this.#unrecorded.delete(serial);
+  }
+}

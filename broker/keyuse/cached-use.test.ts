@@ -1,0 +1,58 @@
+import { expect, test } from 'vitest';
+import { callerOf, callFor } from '../../test/fakes/key-use-fixture.ts';
+import { CachedUse, UseSnapshots } from './cached-use.ts';
+import type { Permitted } from './use.ts';
+
+const FIRST: Permitted = {
+  caller: callerOf(),
+  call: callFor(),
+  operation: 'sign',
+  key: 'payments/jwt',
+  algorithm: 'ES256',
+  version: undefined,
+  decision: { effect: 'allow', rule: 'signs', policyHash: 'one' },
+  circumstances: {
+    now: 1,
+    clockDoubtMs: 0,
+    bytes: 32,
+    content: 'message',
+    version: 0,
+    typed: undefined,
+    evidence: ['x509-svid'],
+    peerAddress: '127.0.0.1',
+  },
+};
+
+const under = (circumstances: Partial<Permitted['circumstances']>): Partial<Permitted> => ({
+  circumstances: { ...FIRST.circumstances, ...circumstances },
+});
+
+test.each<[string, Partial<Permitted>, boolean]>([
+  [
+    'another call, moment and size',
+    { call: callFor(), ...under({ now: 2, clockDoubtMs: 9, bytes: 7 }) },
+    true,
+  ],
+  ['another caller', { caller: callerOf() }, false],
+  ['another key', { key: 'payments/other' }, false],
+  ['another decision', { decision: { ...FIRST.decision, rule: 'other' } }, false],
+  ['a field that the first has not', { only: new Set(['serial']) }, false],
+  ['another content', under({ content: 'digest' }), false],
+  ['a circumstance that the first has not', under({ isProven: true }), false],
+])('a use with %s is judged again as it was, whichever came first', (_what, change, isShared) => {
+  for (const uses of [
+    [FIRST, { ...FIRST, ...change }],
+    [{ ...FIRST, ...change }, FIRST],
+  ]) {
+    const shared = new UseSnapshots();
+    const all = uses.map((use) => {
+      const grounds = shared.of(use);
+      const { call: _call, ...rest } = use;
+      expect(new CachedUse(async () => undefined, grounds, use.circumstances, 'id', 1).before).toStrictEqual(
+        rest,
+      );
+      return grounds;
+    });
+    expect(all[0] === all[1]).toBe(isShared);
+  }
+});

@@ -1,0 +1,109 @@
+/**
+ * Keeps the data needed to authorise a retry of a cached response. Tens of thousands are cached, so similar uses share
+ * most of it.
+ */
+
+import type { DecisionInputs } from '../../policy/decision.ts';
+import type { Caller } from '../identity/caller.ts';
+import type { Call } from './idempotency/call.ts';
+import type { RepeatableResult } from './idempotency/retry-state.ts';
+import type { Permitted } from './use.ts';
+
+/** A permitted use without its `Call`, which would keep the whole request in memory. */
+type UseSnapshot = Omit<Permitted, 'call'>;
+
+/** The fields that differ between otherwise identical uses. */
+type PerUseFields = Pick<DecisionInputs, 'now' | 'clockDoubtMs' | 'bytes'>;
+
+export type AuthoriseRetry = (release: CachedUse, caller: Caller, call: Call) => Promise<void>;
+
+/** The approximate memory that a typed request's facts occupy. */
+const TYPED_FACTS_BYTES = 2048;
+
+export class CachedUse implements RepeatableResult {
+  /** The request id. */
+  readonly request: string | undefined;
+  /** The leaf index of the use's audit entry, or undefined if it has none. */
+  readonly repeats: number | undefined;
+  readonly #handOut: AuthoriseRetry;
+  readonly #snapshot: UseSnapshot;
+  readonly #now: number;
+  readonly #clockDoubtMs: number;
+  readonly #contentBytes: number;
+
+  constructor(
+    handOut: AuthoriseRetry,
+    grounds: UseSnapshot,
+    moment: PerUseFields,
+    request: string | undefined,
+    repeats: number | undefined,
+  ) {
+    this.request = request;
+    this.repeats = repeats;
+    this.#handOut = handOut;
+    this.#snapshot = grounds;
+    this.#now = moment.now;
+    this.#clockDoubtMs = moment.clockDoubtMs;
+    this.#contentBytes = moment.bytes;
+  }
+
+  get bytes(): number {
+    return this.#snapshot.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
+  }
+
+  /** The use as it was originally permitted. */
+  get before(): UseSnapshot {
+    const moment: PerUseFields = {
+      now: this.#now,
+      clockDoubtMs: this.#clockDoubtMs,
+      bytes: this.#contentBytes,
+    };
+    return { ...this.#snapshot, circumstances: { ...this.#snapshot.circumstances, ...moment } };
+  }
+
+  handOut(caller: Caller, call: Call): Promise<void> {
+    return this.#handOut(this, caller, call);
+  }
+}
+
+/** How many distinct recent uses are remembered per connection. */
+const MAX_SNAPSHOTS = 4;
+
+export class UseSnapshots {
+  readonly #latest = new WeakMap<Caller, UseSnapshot[]>();
+
+  /** Returns a snapshot equal to `permitted`, except that its `PerUseFields` may come from an earlier use. */
+  of(permitted: Permitted): UseSnapshot {
+    const { caller } = permitted;
+    // A caller object created for a single request is never seen again, so do not cache for it.
+    const latest = caller.over === undefined ? this.#latest.getOrInsertComputed(caller, () => []) : [];
+    const known = latest.find((grounds) => isAlike(grounds, permitted));
+    if (known !== undefined) return known;
+    const { call: _call, ...grounds } = permitted;
+    if (permitted.circumstances.typed === undefined && latest.unshift(grounds) > MAX_SNAPSHOTS) latest.pop();
+    return grounds;
+  }
+}
+
+/** Compares all fields generically, so that a field added later cannot be missed. */
+function isAlike(grounds: UseSnapshot, permitted: Permitted): boolean {
+  return (
+    isSame(grounds, permitted, (name) => name === 'call' || name === 'circumstances') &&
+    isSame(
+      grounds.circumstances,
+      permitted.circumstances,
+      (name) => name === 'now' || name === 'clockDoubtMs' || name === 'bytes',
+    )
+  );
+}
+
+function isSame<T extends object>(one: T, other: T, isLeftOut: (name: string) => boolean): boolean {
+  let unmatched = 0;
+  for (const name in one) {
+    if (isLeftOut(name)) continue;
+    if (one[name] !== other[name]) return false;
+    if (one[name] !== undefined) unmatched++;
+  }
+  for (const name in other) if (!isLeftOut(name) && other[name] !== undefined) unmatched--;
+  return unmatched === 0;
+}

@@ -1,0 +1,194 @@
+/** Budgets, guards and requests that are made again, at three brokers that share a journal. */
+
+import { randomBytes } from 'node:crypto';
+import { afterEach, beforeEach, describe, expect, test } from 'vitest';
+import type { Allowance, Limit } from '../../../policy/decision.ts';
+import { Consuming } from '../../../test/fakes/consuming.ts';
+import type { FakeLog } from '../../../test/fakes/fake-log.ts';
+import { MemoryCluster, type MemoryMember, once } from '../../../test/fakes/memory-cluster.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
+import { SqliteWriter } from '../../state/tables/writes.ts';
+import { pruneRequests } from './cluster-stores.ts';
+
+const limit = (max: number, perMs?: number): Limit => ({
+  id: 'r/limit',
+  max,
+  perMs,
+  by: 'rule',
+  unit: 'calls',
+  window: 'smooth',
+});
+const budget = (max: number) => ({ limits: [limit(max)] });
+const rising = (value: bigint): Partial<Allowance> => ({
+  guards: [{ id: 'r/seq', kind: 'monotonic', value }],
+});
+const ONCE: Partial<Allowance> = { guards: [{ id: 'r/subject', kind: 'unique', value: 'x' }] };
+const ID = randomBytes(16);
+
+let all: MemoryCluster;
+let a: Consuming;
+let b: Consuming;
+let c: Consuming;
+const opened = new Set<Consuming>();
+
+async function open(member: MemoryMember, log?: FakeLog): Promise<Consuming> {
+  const consuming = await Consuming.open(member, log);
+  opened.add(consuming);
+  return consuming;
+}
+
+async function stop(consuming: Consuming): Promise<void> {
+  opened.delete(consuming);
+  await consuming.close();
+  await all.stop(consuming.member);
+}
+
+beforeEach(async () => {
+  all = new MemoryCluster();
+  // Seldom: a broker goes by what it has seen last, as in the half second after another has spent.
+  const members = await all.startAll({ lookEveryMs: 300 });
+  [a, b, c] = (await Promise.all(members.map((member) => open(member)))) as [Consuming, Consuming, Consuming];
+});
+afterEach(async () => {
+  for (const consuming of opened) await stop(consuming);
+  await all[Symbol.asyncDispose]();
+});
+
+async function used({ member }: Consuming): Promise<number> {
+  await member.cluster.catchUp();
+  return new BudgetRows(member.store).used('r/limit', '') ?? 0;
+}
+
+async function cut({ member }: Consuming): Promise<void> {
+  member.line.isCut = true;
+  await once(member, () => member.cluster.obstacle !== undefined);
+}
+
+describe('what is exact', () => {
+  test('holds over all brokers', async () => {
+    const answers = await Promise.all([a, b, c, a, b, c].map((one) => one.sign(budget(4))));
+    expect(answers.sort()).toEqual(['RATE_LIMITED', 'RATE_LIMITED', 'a', 'a', 'a', 'a']);
+    const once = await Promise.all([a, b, c].map((one, i) => one.sign(ONCE, { content: `${i}` })));
+    expect(once.filter((answer) => answer === 'POLICY_DENIED')).toHaveLength(2);
+    expect([await a.sign(rising(7n)), await b.sign(rising(6n))]).toEqual(['a', 'POLICY_DENIED']);
+  });
+
+  test('is refused without the database, and what is plain is not', async () => {
+    await cut(a);
+    for (const asked of [{}, { id: ID }])
+      for (const costs of [budget(1), ONCE]) expect(await a.sign(costs, asked)).toBe('STATE_UNAVAILABLE');
+    expect(await a.sign({}, { id: ID })).toBe('a');
+    expect([await b.sign(budget(1)), await b.sign(ONCE, { content: 'b' })]).toEqual(['a', 'b']);
+  });
+});
+
+describe('a request that is made again at another broker', () => {
+  test('goes on with the last unit, which it took itself, and has the bytes that were built first', async () => {
+    const costs = { ...budget(1), ...ONCE };
+    for (const one of [a, b, c, a])
+      expect(await one.sign(costs, { id: ID, isBuilt: true })).toBe('a built by a');
+    expect(await used(c)).toBe(1);
+    expect(await b.sign(costs, { id: randomBytes(16) })).toBe('RATE_LIMITED');
+  });
+
+  test('is counted once by a small limit', async () => {
+    const costs = { limits: [limit(1, 3_600_000)] };
+    for (const one of [a, b]) expect(await one.sign(costs, { id: ID, isBuilt: true })).toBe('a built by a');
+    expect(await c.sign(costs, { id: randomBytes(16) })).toBe('RATE_LIMITED');
+  });
+
+  test('asks no database under a limit that is leased', async () => {
+    const costs = { limits: [limit(100_000, 3_600_000)] };
+    await a.sign(costs);
+    await cut(a);
+    expect(await a.sign(costs, { id: ID })).toBe('a');
+  });
+
+  test('at the same moment takes once, and one content is signed', async () => {
+    for (let round = 1; round <= 5; round++) {
+      const asked = { id: randomBytes(16), isBuilt: true };
+      const answers = await Promise.all([a, b, c].map((one) => one.sign(budget(100), asked)));
+      expect(answers[0]).toMatch(/^a built by/);
+      expect(answers).toEqual([answers[0], answers[0], answers[0]]);
+      expect(await used(a)).toBe(round);
+    }
+  });
+
+  test('keeps the first from giving back what it has signed under', async () => {
+    const token = async () => {
+      expect(await b.sign(budget(1), { id: ID })).toBe('a');
+      return 'no' as const;
+    };
+    let asked = 0;
+    expect(await a.sign(budget(1), { id: ID, token: () => (asked++ === 0 ? token() : 'yes') })).toBe('a');
+    expect(await used(c)).toBe(1);
+  });
+
+  test('takes its own where the first has given back', async () => {
+    const token = async () => {
+      await b.member.cluster.catchUp();
+      return 'no' as const;
+    };
+    expect(await a.sign(budget(1), { id: ID, token })).toBe('TOKEN_UNREACHABLE');
+    expect(await b.sign(budget(1), { id: ID })).toBe('a');
+    expect(await used(c)).toBe(1);
+  });
+
+  test('is refused where it is another one', async () => {
+    await a.sign(budget(9), { id: ID });
+    expect(await b.sign(budget(9), { id: ID, content: 'b' })).toBe('REQUEST_INVALID');
+    expect(await used(c)).toBe(1);
+  });
+});
+
+describe('a broker that starts', () => {
+  test('needs no database, and sends nothing of what the journal has', async () => {
+    await b.sign(budget(9));
+    await a.sign({ ...budget(9), ...ONCE });
+    await stop(a);
+    const journal = Object.assign(all.database.connect(), { isCut: true });
+    a.member.store.sql('DELETE FROM log_progress').run();
+    a = await open(await all.start('a', { store: a.member.store, journal }), a.log);
+    expect(a.differences.warnings()).toEqual([]);
+    expect(a.member.store.sql('SELECT call FROM cluster_unsent').all()).toEqual([]);
+  });
+
+  test('does not take a number for signed that another had reserved when it ended', async () => {
+    const token = () => stop(a).then(() => 'no' as const);
+    const seen = () => a.member.cluster.catchUp().then(token);
+    expect(await b.sign(rising(7n), { token: seen })).toBe('TOKEN_UNREACHABLE');
+    expect(a.log.of('log')).toHaveLength(1);
+    a = await open(await all.start('a', { store: a.member.store }), a.log);
+    expect(await a.sign(rising(7n), { content: 'b' })).toBe('b');
+  });
+
+  test('tells all what its log has and the journal lacks, before it spends', async () => {
+    await a.sign({ ...budget(1), ...ONCE });
+    await using lost = new MemoryCluster(['a', 'b']);
+    const [first, second] = (await lost.startAll()) as [MemoryMember, MemoryMember];
+    first.line.isCut = true;
+    const [restored, other] = [await open(first, a.log), await open(second)];
+    expect(restored.differences.warnings()).not.toEqual([]);
+    first.line.isCut = false;
+    await once(first, () => first.cluster.obstacle === undefined);
+    expect(await restored.sign(budget(1))).toBe('RATE_LIMITED');
+    expect(await other.sign(ONCE, { content: 'b' })).toBe('POLICY_DENIED');
+    await Promise.all([stop(restored), stop(other)]);
+  });
+});
+
+test('requests are forgotten by the steward, and nothing is written while none is due', async () => {
+  const row = { subject: 's', id: ID, digest: ID, at: Date.now(), body: '{}', result: null };
+  await new SqliteWriter(a.member.store).write([{ kind: 'put-request', row }]);
+  await b.member.cluster.catchUp();
+  const prune = ({ member }: Consuming, inMs: number) =>
+    pruneRequests(portOf(RequestRows, member.store), member.cluster)(row.at + inMs);
+  const { version } = all.database.head;
+  await prune(a, 3_600_000);
+  await prune(b, 2 * 86_400_000);
+  expect(all.database.head.version).toBe(version);
+  await prune(a, 2 * 86_400_000);
+  expect(new RequestRows(a.member.store).find('s', ID)).toBeUndefined();
+});

@@ -1,0 +1,253 @@
+import { hash as digestNow, randomBytes } from 'node:crypto';
+import { afterEach, describe, expect, it } from 'vitest';
+import type { Allowance, Guard, Limit } from '../../../policy/decision.ts';
+import { type Awkwardness, awkward } from '../../../test/fakes/awkward-store.ts';
+import { callerOf, callFor, failureOf, withoutLimits } from '../../../test/fakes/key-use-fixture.ts';
+import type { Performed } from '../../proto/reasons.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { asPort } from '../../state/sqlite/port.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
+import { type Claim, SqliteWriter } from '../../state/tables/writes.ts';
+import { ResponseCache } from '../idempotency/response-cache.ts';
+import { Enforcer } from './enforcer.ts';
+import { MemoryLimits } from './limits/memory-limits.ts';
+
+const limit = (more: Partial<Limit>): Limit => ({
+  id: `r ${more.perMs}`,
+  max: 1,
+  perMs: undefined,
+  by: 'key',
+  unit: 'calls',
+  window: 'smooth',
+  ...more,
+});
+const FOR_LIFE = limit({});
+const HOURLY = limit({ perMs: 3_600_000 });
+const ONCE: Guard = { id: 'r subject', kind: 'unique', value: 'x' };
+const RISING: Guard = { id: 'r seq', kind: 'monotonic', value: 7n };
+const rule = (costs: Partial<Allowance>): Allowance => ({
+  rule: 'r',
+  limits: [],
+  guards: [],
+  isOpenAt: () => true,
+  ...costs,
+});
+
+/** Uses as `KeyUseSteps` makes them, over a store that is late and loses answers. */
+class Uses {
+  /** What was signed with the key. */
+  readonly signed: string[] = [];
+  /** What could not be given back. */
+  readonly errors: string[] = [];
+  readonly #store: StateStore;
+  readonly #consumption: Enforcer;
+  readonly #answers: ResponseCache;
+
+  constructor(awkwardness?: Awkwardness, store = new StateStore(':memory:')) {
+    this.#store = store;
+    const state = awkward(new SqliteWriter(this.#store), awkwardness);
+    this.#consumption = new Enforcer({
+      ...withoutLimits(this.#store),
+      limits: new MemoryLimits({ state, startedMs: 0 }),
+      state,
+      now: () => 1,
+      onError: (message) => this.errors.push(message),
+    });
+    this.#answers = new ResponseCache({
+      requests: {
+        store: awkward(asPort(new RequestRows(this.#store))),
+        writer: state,
+        logged: { find: () => undefined },
+      },
+      now: () => 1,
+      refuse: async (_caller, _call, _method, failure) => failure,
+    });
+  }
+
+  /** @param id of the request; empty: it has none */
+  sign(
+    allowance: Allowance,
+    { content = 'a', id = Buffer.alloc(0), performed = 'yes' as Performed | 'the broker dies' } = {},
+  ): Promise<object> {
+    const caller = callerOf();
+    const call = callFor();
+    const digest = (): Buffer => digestNow('sha256', content, 'buffer');
+    const asked = { id, method: 'KeyUse.Sign', digest: () => digest().toString('base64url') };
+    return this.#answers.once(caller, call, asked, async () => {
+      const { request } = call;
+      const consumed = await this.#consumption.take({
+        decision: { effect: 'allow', rule: 'r', policyHash: '', alternatives: [allowance] },
+        identity: caller.identity,
+        key: 'app/k',
+        bytes: 1,
+        isEmergency: false,
+        petition: () => {
+          throw new Error('nobody has to agree');
+        },
+        request,
+      });
+      try {
+        await consumed.reserve(digest, 'one');
+      } catch (error) {
+        await consumed.settle('no');
+        throw error;
+      }
+      if (performed === 'the broker dies') throw new Error(performed);
+      if (performed !== 'no') this.signed.push(content);
+      await consumed.settle(performed);
+      // It was settled: nothing more is given back.
+      await consumed.settle('no');
+      if (request !== undefined && performed !== 'no') {
+        request.used(consumed.record, [], 0);
+        request.released = { bytes: 0, handOut: async () => undefined };
+      }
+      return { content };
+    });
+  }
+
+  /** Another broker with what is durable: its windows are empty, for the log tells of nothing. */
+  restarted(): Uses {
+    return new Uses(undefined, this.#store);
+  }
+
+  close(): void {
+    this.#answers.close();
+    this.#store.close();
+  }
+}
+
+let uses: Uses;
+const opened: Uses[] = [];
+const open = (awkwardness?: Awkwardness): Uses => {
+  uses = new Uses(awkwardness);
+  opened.push(uses);
+  return uses;
+};
+afterEach(() => {
+  for (const each of opened.splice(0)) each.close();
+});
+
+const reasonsOf = async (running: readonly Promise<object>[]): Promise<readonly string[]> =>
+  (await Promise.allSettled(running))
+    .map((outcome) => (outcome.status === 'fulfilled' ? 'signed' : String(outcome.reason.reason)))
+    .sort();
+const both = (allowance: Allowance, ...options: readonly Parameters<Uses['sign']>[1][]) =>
+  reasonsOf(options.map((option) => uses.sign(allowance, option)));
+
+describe('over a store that answers late and out of order', () => {
+  it.each([
+    ['a budget for life', [FOR_LIFE]],
+    ['a window', [HOURLY]],
+    ['a window and a budget', [HOURLY, FOR_LIFE]],
+  ])('one of two uses at once has the last place of %s', async (_, limits) => {
+    for (let round = 0; round < 10; round++) {
+      open();
+      expect(await both(rule({ limits }), {}, {})).toEqual(['RATE_LIMITED', 'signed']);
+    }
+  });
+
+  it.each([ONCE, RISING])(
+    'one of two contents at once is signed with the same $kind value',
+    async (guard) => {
+      for (let round = 0; round < 10; round++) {
+        open();
+        const outcomes = await both(rule({ guards: [guard] }), { content: 'a' }, { content: 'b' });
+        expect(outcomes).toEqual(['POLICY_DENIED', 'signed']);
+        expect(uses.signed).toHaveLength(1);
+      }
+    },
+  );
+
+  it('the same request twice at once is one use', async () => {
+    open();
+    const id = randomBytes(16);
+    const costs = rule({ limits: [HOURLY, FOR_LIFE], guards: [ONCE] });
+    expect(await both(costs, { id }, { id })).toEqual(['signed', 'signed']);
+    expect(uses.signed).toHaveLength(1);
+  });
+
+  it('what did not run is there again, once', async () => {
+    open();
+    const costs = rule({ limits: [HOURLY, FOR_LIFE], guards: [ONCE] });
+    for (const id of [Buffer.alloc(0), randomBytes(16)]) await uses.sign(costs, { id, performed: 'no' });
+    expect(await both(costs, { content: 'b' }, { content: 'c' })).toEqual(['RATE_LIMITED', 'signed']);
+  });
+
+  it.each([
+    ['a budget for life', FOR_LIFE],
+    ['a window', HOURLY],
+  ])('what did not run frees its own place of %s, and not one that another use keeps', async (_, one) => {
+    open();
+    const costs = rule({ limits: [{ ...one, max: 2 }] });
+    await uses.sign(costs);
+    await uses.sign(costs, { performed: 'no' });
+    expect(await both(costs, {}, {})).toEqual(['RATE_LIMITED', 'signed']);
+  });
+});
+
+/** Loses the first answer to a call of this kind. */
+function losing(kind: (method: string, parameters: readonly unknown[]) => boolean): Awkwardness {
+  let isLost = false;
+  return {
+    isLost: (method, parameters) => {
+      if (isLost || !kind(method, parameters)) return false;
+      isLost = true;
+      return true;
+    },
+  };
+}
+const claims =
+  (kind: Claim['kind']) =>
+  (method: string, [taken]: readonly unknown[]): boolean =>
+    method === 'reserve' && (taken as readonly Claim[]).some((claim) => claim.kind === kind);
+
+describe('when the answer of the store gets lost', () => {
+  const limits = [HOURLY, FOR_LIFE];
+
+  it.each([
+    ['a budget', claims('budget')],
+    ['a guarded value', claims('unique')],
+  ])('to who reserves %s, the same request goes on with it, and no other has its place', async (_, kind) => {
+    open(losing(kind));
+    const id = randomBytes(16);
+    const costs = rule({ limits, guards: [ONCE] });
+    expect(await failureOf(uses.sign(costs, { id }))).toMatchObject({ reason: 'BUSY' });
+    expect(uses.signed).toEqual([]);
+    await uses.sign(costs, { id });
+    const other = uses.sign(rule({ limits: [HOURLY] }), { content: 'b' });
+    expect(await failureOf(other)).toMatchObject({ reason: 'RATE_LIMITED' });
+    expect(uses.signed).toEqual(['a']);
+  });
+
+  it('a request whose costs could not be given back goes on with them, and waits for its windows', async () => {
+    open({ isAway: (method) => method === 'write' });
+    const id = randomBytes(16);
+    await uses.sign(rule({ limits }), { id, performed: 'no' });
+    expect(uses.errors).toEqual(['a reservation could not be released and stays used']);
+    await uses.sign(rule({ limits: [HOURLY] }), { content: 'b' });
+    expect(await failureOf(uses.sign(rule({ limits }), { id }))).toMatchObject({ reason: 'RATE_LIMITED' });
+    expect(uses.signed).toEqual(['b']);
+  });
+
+  it('a request that the broker died over takes its windows again, or waits for them', async () => {
+    open();
+    const id = randomBytes(16);
+    const costs = rule({ limits });
+    await expect(uses.sign(costs, { id, performed: 'the broker dies' })).rejects.toThrow('dies');
+    const later = uses.restarted();
+    await later.sign(rule({ limits: [HOURLY] }), { content: 'b' });
+    expect(await failureOf(later.sign(costs, { id }))).toMatchObject({ reason: 'RATE_LIMITED' });
+    expect(later.signed).toEqual(['b']);
+    const alone = uses.restarted();
+    await alone.sign(costs, { id });
+    expect(await failureOf(alone.sign(rule({ limits: [HOURLY] })))).toMatchObject({ reason: 'RATE_LIMITED' });
+  });
+
+  it('a use without an id, which nobody can go on with, has its limits back', async () => {
+    open(losing(claims('unique')));
+    const costs = rule({ limits, guards: [ONCE] });
+    expect(await failureOf(uses.sign(costs))).toMatchObject({ reason: 'BUSY' });
+    await uses.sign(costs);
+    expect(uses.signed).toEqual(['a']);
+  });
+});

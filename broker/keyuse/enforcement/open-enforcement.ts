@@ -1,0 +1,304 @@
+/** Opens the clock, limits and guards at startup, and restores their state from the audit log. */
+
+import { join } from 'node:path';
+import type { Approvals } from '../../approvals/request/approval-requirement.ts';
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
+import type { Entry } from '../../audit/entry/entry-format.ts';
+import type { LogReader } from '../../audit/reader/log-reader.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { BudgetRows, type BudgetStore } from '../../state/tables/budget-rows.ts';
+import { GuardRows } from '../../state/tables/guard-rows.ts';
+import { requireSeen } from '../../state/tables/log-rows.ts';
+import { RequestRows } from '../../state/tables/request-rows.ts';
+import { SqliteWriter } from '../../state/tables/writes.ts';
+import type { IdempotencyStores } from '../idempotency/retry-state.ts';
+import { BrokerClock } from './clock.ts';
+import { budgetsInCluster, guardsInCluster, pruneRequests } from './cluster-stores.ts';
+import { Enforcer } from './enforcer.ts';
+import { decodeGuards, decodeSnapshot, snapshotsOf } from './guards/guard-entries.ts';
+import { type GuardedEntry, type GuardRecovery, recoverGuards } from './guards/guard-recovery.ts';
+import { decodeCharges, type LoggedCharge } from './limits/charges.ts';
+import { isExact, SharedLimits } from './limits/cluster/shared-limits.ts';
+import { MemoryLimits } from './limits/memory-limits.ts';
+import { RefusalLimiter } from './limits/refusal-limiter.ts';
+import { type LoggedUsage, UsageIndex } from './limits/usage-index.ts';
+
+export interface Enforcement {
+  readonly clock: BrokerClock;
+  readonly consumption: Enforcer;
+  /** The stores for idempotent requests. */
+  readonly requests: IdempotencyStores;
+  /** Returns warnings for operators. */
+  warnings(): string[];
+  close(): Promise<void>;
+}
+
+/** The part of the audit log that enforcement needs. */
+interface CountedLog extends Pick<AuditLog, 'origin' | 'size' | 'failure' | 'append'> {
+  readonly reader: Pick<LogReader, 'read' | 'getEntry'>;
+}
+
+const FLUSH_MS = 1000;
+const GUARD_SNAPSHOT_ENTRIES = 100_000;
+
+/**
+ * Brings counters and guard history up to date with the audit log. The log is the source of truth, and the other stores
+ * may be stale or missing.
+ *
+ * @throws if the log cannot be read, because a broker that does not know its signing history must not sign
+ */
+export async function openEnforcement(options: {
+  readonly audit: CountedLog;
+  readonly store: StateStore;
+  /** Undefined on a standalone broker. */
+  readonly cluster?: Cluster | undefined;
+  readonly stateDirectory: string;
+  readonly approvals: Approvals;
+  /** Collects the differences between the state database and the audit log that are found at startup. */
+  readonly differences: {
+    isAheadOfLog: boolean;
+    lacksPrunedUsage: boolean;
+    add(kind: 'budget' | 'guard', name: string, entry: GuardRecovery['firstMissing'], count: number): void;
+  };
+  readonly log: Log;
+}): Promise<Enforcement> {
+  const { audit, store, cluster, differences, log } = options;
+  const lastEntryTimeMs = await timeOfLastEntry(audit);
+  const clock = new BrokerClock({
+    lastEntryTimeMs,
+    onEvent: (event) =>
+      log(event.kind === 'doubt-over' || event.kind === 'synchronised' ? 'info' : 'warn', 'clock', {
+        event: event.kind,
+        ...('byMs' in event ? { byMs: Math.round(event.byMs) } : {}),
+      }),
+  });
+
+  const guards = portOf(GuardRows, store);
+  const budgetRows = portOf(BudgetRows, store);
+  const budgets = cluster === undefined ? budgetRows : budgetsInCluster(budgetRows);
+  // This also serves as the progress of budgets, which are restored before guards.
+  const progress = await guards.progress();
+  const onGap = (end: number): void => {
+    // In a cluster the journal holds all usage, so a gap in this broker's audit log does not matter.
+    if (cluster === undefined) requireSeen(progress, end);
+  };
+  using opening = new DisposableStack();
+  const index = opening.adopt(new UsageIndex(join(options.stateDirectory, 'limits.db')), (open) =>
+    open.close(open.size, clock.steadyNow()),
+  );
+  const caughtUp = await index.catchUp(
+    {
+      origin: audit.origin,
+      size: audit.size,
+      read: (fromLeaf) => usages(audit, fromLeaf, () => index.noteGap()),
+      // Entries have no fast index by time. Reading the whole log is correct, and happens only once.
+      firstLeafSince: () => 0,
+    },
+    clock.steadyNow(),
+  );
+  if (caughtUp.rebuilt !== undefined)
+    log('info', 'limit usage was rebuilt from the audit log', {
+      why: caughtUp.rebuilt,
+      entries: caughtUp.counted,
+    });
+  differences.lacksPrunedUsage = index.hasGap && cluster === undefined;
+  if (index.hasGap)
+    index.closeGap(cluster === undefined ? await budgetsAfter(budgets, usages(audit, progress, onGap)) : []);
+  // A state database restored from an old copy has lower budget totals than the audit log.
+  const raised = await budgets.raise(index.budgetTotals());
+  if (raised > 0) differences.add('budget', 'of limits', undefined, raised);
+  const writer = new SqliteWriter(store);
+  const onError = (message: string, cause: unknown): void => log('error', message, { error: String(cause) });
+  const own = new MemoryLimits({ state: writer, history: index, startedMs: clock.steadyNow(), onError });
+
+  const check = await recoverGuards(cluster === undefined ? guards : guardsInCluster(guards), {
+    size: audit.size,
+    read: (fromLeaf) => readGuardEntries(audit.reader.read(fromLeaf, onGap), cluster === undefined),
+  });
+  if (check.firstMissing !== undefined)
+    differences.add('guard', 'of rules', check.firstMissing, check.missing);
+  differences.isAheadOfLog ||= check.isAheadOfLog;
+
+  const now = (): number => clock.steadyNow();
+  const shared = cluster && new SharedLimits({ own, store, cluster, now, onError });
+  opening.move();
+  const requests = portOf(RequestRows, store);
+  const prune = cluster === undefined ? requests.prune : pruneRequests(requests, cluster);
+  let snapshotAt = audit.size;
+  const maintain = async (): Promise<void> => {
+    clock.observe();
+    try {
+      index.flush(audit.size, clock.steadyNow());
+      index.prune(clock.steadyNow());
+      // The guard store covers all durable entries, because a value is reserved before its entry is written.
+      await guards.absorb([], audit.size);
+      await prune(clock.now());
+    } catch (error) {
+      log('warn', 'counters could not be written, and will be rebuilt from the audit log', {
+        error: String(error),
+      });
+    }
+    if (audit.size - snapshotAt < GUARD_SNAPSHOT_ENTRIES) return;
+    snapshotAt = audit.size;
+    snapshot().catch((error) =>
+      log('error', 'the guard snapshot could not be written to the audit log', { error: String(error) }),
+    );
+  };
+  let maintenance = Promise.resolve();
+  const timer = setInterval(() => {
+    maintenance = maintenance.then(maintain);
+  }, FLUSH_MS);
+
+  /** Writes the state of all guards to the audit log, for recovery if the state database is lost. */
+  async function snapshot(): Promise<void> {
+    for (const heads of snapshotsOf(await guards.heads())) {
+      await audit.append({
+        kind: 'log',
+        subject: 'lastmile',
+        operation: 'guards.snapshot',
+        decision: 'allow',
+        performed: 'yes',
+        detail: { heads },
+      });
+    }
+  }
+
+  return {
+    clock,
+    consumption: new Enforcer({
+      limits: shared ?? own,
+      isLasting: shared && isExact,
+      state: writer,
+      refusals: new RefusalLimiter(),
+      approvals: options.approvals,
+      now,
+      onCounted: (timeMs, charges) => index.recordUnlogged(timeMs, charges),
+      onUsed: (leafIndex, timeMs, entry) => {
+        const usage = usageOf(leafIndex, timeMs, entry);
+        if (usage !== undefined) index.record(usage);
+      },
+      onError,
+    }),
+    requests: {
+      store: requests,
+      isShared: cluster !== undefined,
+      writer,
+      logged: index,
+      secret: await requests.secret(),
+    },
+    warnings: () => {
+      const doubt = clock.doubtMs();
+      return doubt === 0
+        ? []
+        : [
+            Number.isFinite(doubt)
+              ? `the clock may be wrong by ${doubt} ms: time windows are closed if the policy's maxDoubt is lower`
+              : 'the clock is not synchronised: time windows are closed',
+          ];
+    },
+    close: async () => {
+      clearInterval(timer);
+      await maintenance;
+      await shared?.close();
+      if (audit.failure === undefined) await snapshot();
+      try {
+        index.close(audit.size, clock.steadyNow());
+      } catch (error) {
+        log('warn', 'counters could not be written, and will be rebuilt from the audit log', {
+          error: String(error),
+        });
+      }
+    },
+  };
+}
+
+/**
+ * Computes budget totals from the state database plus later entries, for a log whose start is pruned. Uses from the
+ * database's last second may count twice.
+ */
+async function budgetsAfter(budgets: BudgetStore, unseen: AsyncIterable<LoggedUsage>) {
+  const totals = new Map((await budgets.all()).map((row) => [`${row.counter}\n${row.subject}`, row]));
+  for await (const { charges } of unseen)
+    for (const { counter, subject, amount } of charges.filter(({ perMs }) => perMs === undefined)) {
+      const name = `${counter}\n${subject}`;
+      totals.set(name, { counter, subject, amount: amount + (totals.get(name)?.amount ?? 0) });
+    }
+  return totals.values();
+}
+
+async function timeOfLastEntry(audit: CountedLog): Promise<number | undefined> {
+  if (audit.size === 0) return undefined;
+  const bytes = await audit.reader.getEntry(audit.size - 1);
+  if (bytes === undefined) return undefined;
+  const { time } = JSON.parse(Buffer.from(bytes).toString('utf8')) as { readonly time: string };
+  return Date.parse(time);
+}
+
+/** @throws Error if the entry's inputs were omitted for size, because skipping it would undercount */
+function requireInputs(leafIndex: number, inputs: Entry['inputs']): void {
+  if (inputs !== undefined && 'omittedBytes' in inputs)
+    throw new Error(`audit entry ${leafIndex} does not record its charges`);
+}
+
+async function* usages(
+  audit: CountedLog,
+  fromLeaf: number,
+  onGap: (end: number) => void,
+): AsyncGenerator<LoggedUsage> {
+  for await (const { leafIndex, entry } of audit.reader.read(fromLeaf, onGap)) {
+    requireInputs(leafIndex, entry.inputs);
+    if (entry.kind !== 'key-use' || entry.performed === 'no') continue;
+    const usage = usageOf(leafIndex, Date.parse(entry.time), entry);
+    if (usage !== undefined) yield usage;
+  }
+}
+
+/** Extracts the charges and request id from a key use's entry. Returns undefined if there is nothing to index. */
+function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUsage | undefined {
+  const { subject, key = '', rule = '', inputs, request } = entry;
+  const { charges: encoded, guards, approval, request: digest } = inputs ?? {};
+  if (encoded === undefined && digest === undefined) return undefined;
+  const charges: readonly LoggedCharge[] =
+    encoded === undefined ? [] : decodeCharges(encoded, subject, key, entry.attested?.onBehalfOf?.subject);
+  if (request === undefined || typeof digest !== 'string') return { leafIndex, timeMs, charges };
+  const isLasting =
+    guards !== undefined ||
+    approval !== undefined ||
+    encoded === undefined ||
+    charges.some(({ perMs }) => perMs === undefined);
+  return { leafIndex, timeMs, charges, request: { subject, id: request, digest, rule, isLasting } };
+}
+
+/**
+ * Yields the entries that contain guard values.
+ *
+ * @param withSnapshots pass false in a cluster, where a snapshot can hold a number that another broker reserved and
+ * later released
+ * @throws Error if an entry's inputs were omitted or are malformed
+ */
+export async function* readGuardEntries(
+  entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,
+  withSnapshots = true,
+): AsyncGenerator<GuardedEntry> {
+  for await (const { leafIndex, entry } of entries) {
+    if (withSnapshots && entry.kind === 'log' && entry.operation === 'guards.snapshot') {
+      for (const { key, ...head } of decodeSnapshot(entry.detail?.['heads']))
+        yield { leafIndex, time: entry.time, key, guards: [head] };
+      continue;
+    }
+    const encoded = entry.inputs?.['guards'];
+    requireInputs(leafIndex, entry.inputs);
+    if (entry.kind !== 'key-use' || encoded === undefined || entry.performed === 'no') continue;
+    const digest = entry.input?.sha256;
+    yield {
+      leafIndex,
+      time: entry.time,
+      key: entry.key ?? '',
+      guards: decodeGuards(encoded),
+      ...(digest === undefined ? {} : { content: Buffer.from(digest, 'base64url') }),
+    };
+  }
+}

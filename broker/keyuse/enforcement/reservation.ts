@@ -1,0 +1,231 @@
+/** Holds a permitted use's reservations of limits, guards and approvals until its outcome is known. */
+
+import type { Allowance, DryRunOutcome, Guard } from '../../../policy/decision.ts';
+import type { ApprovalUse, PriorApprovalUse } from '../../approvals/request/approval-requirement.ts';
+import type { EntryValue } from '../../audit/entry/entry.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Performed } from '../../proto/reasons.ts';
+import type { StateWriter, Write } from '../../state/tables/writes.ts';
+import { type ReservationRecord, type RetryState, retryContentDiffers } from '../idempotency/retry-state.ts';
+import type { GuardReservation, Guards } from './guards/guards.ts';
+import type { Admission } from './limits/memory-limits.ts';
+
+export interface UseReservation {
+  /** The deciding rule, which is the first whose limits had capacity. */
+  readonly rule: string;
+  readonly allowance: Allowance | undefined;
+  /** Encoded for the audit entry, from which they are recounted after a restart. */
+  readonly charges: readonly EntryValue[];
+  readonly guards: readonly EntryValue[];
+  readonly approval: Pick<ApprovalUse, 'record' | 'objection'> | undefined;
+  /** The verdicts of dry-run rules, with their unmet requirements. */
+  readonly observed: readonly DryRunOutcome[];
+  /** The record that a retry reuses. Undefined if nothing was reserved. */
+  readonly record: ReservationRecord | undefined;
+  /**
+   * Durably reserves the guard values for exactly this content, before the token call. If it returns a promise, the
+   * caller must await it and then recheck the use in the same turn of the event loop as the send.
+   *
+   * @param contentSha256 called only if the digest is needed
+   * @param token the token's serial
+   * @throws Failure POLICY_DENIED; BUSY if the state database is unavailable
+   */
+  reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined;
+  /**
+   * Releases everything if `performed` is `no`, and otherwise commits it. Only the first call has an effect. Never
+   * rejects: a reservation that cannot be released stays used.
+   */
+  settle(performed: Performed): Promise<void> | undefined;
+}
+
+const NO_VALUES: readonly EntryValue[] = Object.freeze([]);
+const NOTHING_OBSERVED: readonly DryRunOutcome[] = Object.freeze([]);
+
+/** The empty reservation of a rule without limits, guards or approvals. */
+export class EmptyReservation implements UseReservation {
+  readonly rule: string;
+  readonly allowance: Allowance | undefined;
+  readonly charges = NO_VALUES;
+  readonly guards = NO_VALUES;
+  readonly approval = undefined;
+  readonly record = undefined;
+  observed = NOTHING_OBSERVED;
+
+  constructor(rule: string, allowance: Allowance | undefined) {
+    this.rule = rule;
+    this.allowance = allowance;
+  }
+
+  reserve(): undefined {
+    // There are no guards to reserve.
+  }
+
+  settle(): undefined {
+    // There is nothing to release.
+  }
+}
+
+interface ConsumedOptions {
+  readonly allowance: Allowance;
+  readonly record: ReservationRecord;
+  readonly admission: (Admission & { readonly ok: true }) | undefined;
+  readonly approval?: ApprovalUse | undefined;
+  readonly guards: Guards;
+  readonly writer: StateWriter;
+  readonly key: string;
+  readonly request: RetryState | undefined;
+  readonly onError: (message: string, cause: unknown) => void;
+  /** True if a store did not acknowledge a reservation, which may therefore exist. */
+  readonly isUnanswered?: boolean;
+}
+
+/** Reservations made by the current try. */
+export class NewReservation implements UseReservation {
+  observed = NOTHING_OBSERVED;
+  readonly #options: ConsumedOptions;
+  #reservation: (GuardReservation & { readonly ok: true }) | undefined;
+  #content: Buffer | undefined;
+  #isUnacknowledged: boolean;
+  #isSettled = false;
+
+  constructor(options: ConsumedOptions) {
+    this.#options = options;
+    this.#isUnacknowledged = options.isUnanswered ?? false;
+  }
+
+  get rule(): string {
+    return this.allowance.rule;
+  }
+
+  get allowance(): Allowance {
+    return this.#options.allowance;
+  }
+
+  get record(): ReservationRecord {
+    return this.#options.record;
+  }
+
+  get charges(): readonly EntryValue[] {
+    return this.record.charges;
+  }
+
+  get guards(): readonly EntryValue[] {
+    return this.record.guards;
+  }
+
+  get approval(): ApprovalUse | undefined {
+    return this.#options.approval;
+  }
+
+  reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined {
+    const { request } = this.#options;
+    if (this.allowance.guards.length === 0 && request === undefined) return undefined;
+    const content = contentSha256();
+    // A second attempt reuses the first one's reservation, but only for identical content.
+    if (this.#content !== undefined && !this.#content.equals(content)) throw retryContentDiffers();
+    const guards = this.#content === undefined ? this.allowance.guards : [];
+    // A guard value is stored with the request's full record, even if none of its other reservations is durable.
+    if (guards.length > 0) request?.take(this.record);
+    const writes = request?.beforeSend(content, token) ?? [];
+    return guards.length + writes.length === 0 ? undefined : this.#reserve(guards, content, writes);
+  }
+
+  async #reserve(guards: readonly Guard[], content: Uint8Array, writes: readonly Write[]): Promise<void> {
+    this.#isUnacknowledged = true;
+    const reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
+    this.#isUnacknowledged = false;
+    if (!reservation.ok) throw new Failure('POLICY_DENIED', reservation.message);
+    if (guards.length === 0) return;
+    this.#reservation = reservation;
+    this.#content = Buffer.from(content);
+  }
+
+  async settle(performed: Performed): Promise<void> {
+    if (this.#isSettled) return;
+    this.#isSettled = true;
+    const { approval, admission, request, writer, onError } = this.#options;
+    if (performed === 'no') admission?.giveBack();
+    // If the request has an id, keep an unacknowledged reservation. A retry finds it in the state database and reuses
+    // it.
+    if (performed !== 'no' || (this.#isUnacknowledged && request !== undefined)) {
+      this.#reservation?.keep();
+      approval?.keep();
+      return;
+    }
+    // Write these atomically, so that a crash cannot leave a value reserved for a request that can no longer be
+    // retried.
+    const writes = [
+      ...(request?.forget() ?? []),
+      ...(admission?.returns ?? []),
+      ...(this.#reservation?.returns ?? []),
+    ];
+    const write = async (uses: readonly Write[]): Promise<void> => {
+      try {
+        if (writes.length + uses.length > 0) await writer.write([...writes, ...uses]);
+      } catch (cause) {
+        onError('a reservation could not be released and stays used', cause);
+        if (approval !== undefined) throw cause;
+      }
+    };
+    await (approval === undefined ? write([]) : approval.giveBack(write));
+  }
+}
+
+interface ConsumedBeforeOptions extends Pick<ConsumedOptions, 'allowance' | 'admission' | 'guards' | 'key'> {
+  readonly approval: PriorApprovalUse | undefined;
+  readonly request: RetryState;
+}
+
+/**
+ * Reservations inherited from an earlier try of the same request. They stay used whatever this try's outcome. Guards
+ * are reserved again for the identical content, or for the first time if the broker stopped before reserving them.
+ */
+export class InheritedReservation implements UseReservation {
+  readonly allowance: Allowance;
+  readonly charges: readonly EntryValue[];
+  readonly guards: readonly EntryValue[];
+  readonly approval: Pick<ApprovalUse, 'record' | 'objection'> | undefined;
+  readonly record: ReservationRecord | undefined;
+  observed = NOTHING_OBSERVED;
+  readonly #options: ConsumedBeforeOptions;
+  #isSettled = false;
+
+  constructor(options: ConsumedBeforeOptions) {
+    const { record, leafIndex } = options.request.earlier ?? {};
+    this.#options = options;
+    this.allowance = options.allowance;
+    // Charges appear only in the request's first audit entry.
+    this.charges = leafIndex === undefined ? (record?.charges ?? NO_VALUES) : NO_VALUES;
+    this.guards = record?.guards ?? NO_VALUES;
+    this.approval = options.approval;
+    this.record = record;
+  }
+
+  get rule(): string {
+    return this.allowance.rule;
+  }
+
+  reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined {
+    const content = contentSha256();
+    const writes = this.#options.request.beforeSend(content, token);
+    const { guards } = this.allowance;
+    return guards.length + writes.length === 0 ? undefined : this.#reserve(guards, content, writes);
+  }
+
+  async #reserve(guards: readonly Guard[], content: Uint8Array, writes: readonly Write[]): Promise<void> {
+    const reservation = await this.#options.guards.reserve(guards, this.#options.key, content, writes);
+    if (!reservation.ok) throw new Failure('POLICY_DENIED', reservation.message);
+    // Whether the content is repeated or new, the request holds only this one value.
+    reservation.keep();
+  }
+
+  /** Settles only this try's additions. The earlier try settled the reservations in its record. */
+  settle(performed: Performed): undefined {
+    if (this.#isSettled) return;
+    this.#isSettled = true;
+    const { admission, approval } = this.#options;
+    // Approvers can still reject the request until a try has run or may have run.
+    if (performed === 'no') admission?.giveBack();
+    else approval?.keep();
+  }
+}

@@ -1,0 +1,23 @@
+import fc from 'fast-check';
+import { expect, test } from 'vitest';
+import { LinkedList, type ListNode } from './linked-list.ts';
+
+test('has the order of a Map, after any appends and removals, also during iteration', () => {
+  fc.assert(
+    fc.property(fc.array(fc.nat(7)), (values) => {
+      const line = new LinkedList<number>();
+      const nodes = new Map<number, ListNode<number>>();
+      for (const value of values) {
+        const node = nodes.get(value);
+        if (node === undefined) nodes.set(value, line.append(value));
+        else {
+          line.remove(node);
+          nodes.delete(value);
+        }
+        expect([line.size, ...line]).toEqual([nodes.size, ...nodes.keys()]);
+      }
+      for (const value of line) line.remove(nodes.get(value)!);
+      expect([line.size, ...line]).toEqual([0]);
+    }),
+  );
+});

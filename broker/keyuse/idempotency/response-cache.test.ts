@@ -1,0 +1,182 @@
+import { randomBytes } from 'node:crypto';
+import { afterEach, describe, expect, test, vi } from 'vitest';
+import { API, callerOf, callFor, failureOf, OTHER } from '../../../test/fakes/key-use-fixture.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import type { Call } from './call.ts';
+import { ResponseCache, type ResponseCacheLimits } from './response-cache.ts';
+
+const NOWHERE = {
+  store: { find: async () => undefined, isOvertaken: async () => false },
+  writer: { write: async () => undefined },
+  logged: { find: () => undefined },
+};
+
+let answers: ResponseCache;
+const handedOut: string[] = [];
+function open(limits: Partial<ResponseCacheLimits> = {}): ResponseCache {
+  handedOut.length = 0;
+  answers = new ResponseCache({
+    requests: NOWHERE,
+    now: () => 0,
+    refuse: async (_caller, _call, _method, failure) => failure,
+    limits,
+  });
+  return answers;
+}
+afterEach(() => {
+  answers.close();
+  vi.useRealTimers();
+});
+
+/** What a use does when its entry is durable. */
+function release({ request }: Call): void {
+  request!.released = {
+    bytes: 0,
+    handOut: async () => {
+      handedOut.push(request!.id);
+    },
+  };
+}
+
+let runs = 0;
+/** Runs, or is answered, and says which. */
+async function ask(
+  id: Uint8Array,
+  {
+    caller = callerOf(),
+    call = callFor(),
+    bytes = 32,
+  }: { caller?: Caller; call?: Call; bytes?: number } = {},
+): Promise<'ran' | 'answered'> {
+  const before = runs;
+  await answers.once(caller, call, { id, method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) }, async () => {
+    runs++;
+    release(call);
+    return { signature: randomBytes(bytes) };
+  });
+  return runs > before ? 'ran' : 'answered';
+}
+const ids = (count: number): Buffer[] => Array.from({ length: count }, () => randomBytes(16));
+
+describe('answers', () => {
+  test('are bounded for each workload, which forgets its own oldest first', async () => {
+    open({ perWorkload: 10 });
+    const mine = randomBytes(16);
+    await ask(mine, { caller: callerOf(OTHER) });
+    const all = ids(30);
+    for (const id of all) expect(await ask(id)).toBe('ran');
+    expect(answers.size).toBe(11);
+    expect(await ask(all[29]!)).toBe('answered');
+    expect(await ask(all[20]!)).toBe('answered');
+    expect(await ask(all[19]!)).toBe('ran');
+    expect(await ask(mine, { caller: callerOf(OTHER) })).toBe('answered');
+  });
+
+  test('are bounded in bytes, and in all', async () => {
+    open({ bytesPerWorkload: 20_000 });
+    const [large, small] = ids(2);
+    await ask(small!);
+    await ask(large!, { bytes: 19_000 });
+    expect(await ask(small!)).toBe('ran');
+    open({ total: 4, perWorkload: 3 });
+    for (const id of ids(3)) await ask(id);
+    for (const id of ids(3)) await ask(id, { caller: callerOf(OTHER) });
+    expect(answers.size).toBe(4);
+  });
+
+  test('end after a quarter of an hour, or at their caller’s deadline where that is later', async () => {
+    vi.useFakeTimers({ toFake: ['setInterval', 'clearInterval', 'performance'] });
+    open();
+    const [soon, late] = ids(2);
+    await ask(soon!, { call: callFor(1000) });
+    await ask(late!, { call: callFor(3_600_000) });
+    vi.advanceTimersByTime(14 * 60_000);
+    expect(answers.size).toBe(2);
+    vi.advanceTimersByTime(3 * 60_000);
+    expect(answers.size).toBe(1);
+    expect(await ask(late!)).toBe('answered');
+    vi.advanceTimersByTime(3_600_000);
+    expect(answers.size).toBe(0);
+    expect(vi.getTimerCount()).toBe(0);
+  });
+
+  test('have bytes of their own, and not of the frame that they came in', async () => {
+    open();
+    const frame = Buffer.alloc(64, 1);
+    const call = callFor();
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
+    const run = async () => {
+      release(call);
+      return { signature: frame.subarray(0, 8) };
+    };
+    await answers.once(callerOf(), call, asked, run);
+    frame.fill(9);
+    const again = await answers.once(callerOf(), callFor(), asked, run);
+    expect([...again.signature]).toEqual([1, 1, 1, 1, 1, 1, 1, 1]);
+    // Nor of the one who had them last.
+    again.signature.fill(7);
+    expect([...(await answers.once(callerOf(), callFor(), asked, run)).signature]).toEqual(Array(8).fill(1));
+    expect(handedOut).toHaveLength(2);
+  });
+
+  test('come back with every field as it was: all bytes as bytes, and texts as texts', async () => {
+    open();
+    const call = callFor();
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
+    const every = Buffer.from(Array.from({ length: 256 }, (_, byte) => byte));
+    const answer = { version: 2, text: 'ÿ€', every, none: Buffer.alloc(0), valid: false };
+    const run = async () => {
+      release(call);
+      return answer;
+    };
+    await answers.once(callerOf(), call, asked, run);
+    expect(await answers.once(callerOf(), callFor(), asked, run)).toStrictEqual(answer);
+    expect(handedOut).toHaveLength(1);
+  });
+
+  test('are waited for no longer than whoever waits has time, and what runs goes on', async () => {
+    open();
+    const { promise, resolve } = Promise.withResolvers<object>();
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
+    const first = answers.once(callerOf(), callFor(), asked, () => promise);
+    const never = async (): Promise<object> => {
+      throw new Error('ran twice');
+    };
+    const late = answers.once(callerOf(), callFor(0), asked, never);
+    expect(await failureOf(late)).toMatchObject({ reason: 'DEADLINE_EXCEEDED', performed: 'unknown' });
+    const gone = callFor();
+    const cancelled = answers.once(callerOf(), gone, asked, never);
+    gone.cancel();
+    expect(await failureOf(cancelled)).toMatchObject({ reason: 'CANCELLED', performed: 'unknown' });
+    resolve({ done: true });
+    expect(await first).toEqual({ done: true });
+  });
+
+  test('of which nothing came are none: whoever waited runs by itself', async () => {
+    open();
+    const asked = { id: randomBytes(16), method: 'KeyUse.Sign', digest: () => 'A'.repeat(43) };
+    const { promise, reject } = Promise.withResolvers<object>();
+    const first = answers.once(callerOf(), callFor(), asked, () => promise);
+    const second = answers.once(callerOf(), callFor(), asked, async () => ({ by: 'second' }));
+    reject(new Failure('CANCELLED', 'the caller went away'));
+    expect(await failureOf(first)).toMatchObject({ reason: 'CANCELLED', performed: 'no' });
+    expect(await second).toEqual({ by: 'second' });
+    // Nothing was released under a decision, so that nothing is kept.
+    expect(answers.size).toBe(0);
+  });
+
+  test('know workloads apart, and requests by what they say', async () => {
+    open();
+    const id = randomBytes(16);
+    expect(await ask(id, { caller: callerOf(API) })).toBe('ran');
+    expect(await ask(id, { caller: callerOf(OTHER) })).toBe('ran');
+    const other = answers.once(
+      callerOf(API),
+      callFor(),
+      { id, method: 'KeyUse.Sign', digest: () => 'B'.repeat(43) },
+      async () => ({}),
+    );
+    expect(await failureOf(other)).toMatchObject({ reason: 'REQUEST_INVALID' });
+  });
+});

@@ -1,0 +1,362 @@
+/** The response cache that makes requests with a `request_id` idempotent. */
+
+import { sameBytes } from '../../common/crypto/same-bytes.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import type { Call } from './call.ts';
+import { LinkedList, type ListNode } from './linked-list.ts';
+import {
+  type IdempotencyStores,
+  MAX_REQUEST_ID_BYTES,
+  MIN_REQUEST_ID_BYTES,
+  type RepeatableResult,
+  RetryState,
+  requestIdReused,
+} from './retry-state.ts';
+
+/** How long a response stays cached, unless the caller's deadline is later. */
+const CACHE_TTL_MS = 15 * 60_000;
+const SWEEP_MS = 60_000;
+/**
+ * How often a call restarts because another broker advanced the same request. One try there writes at most four times.
+ */
+const MAX_OVERTAKEN = 4;
+
+export interface ResponseCacheLimits {
+  /** The number of cached responses per workload and in total. The oldest are evicted first. */
+  readonly perWorkload: number;
+  readonly total: number;
+  /** The estimated size of cached responses per workload and in total. */
+  readonly bytesPerWorkload: number;
+  readonly bytes: number;
+}
+
+const ANSWER_LIMITS: ResponseCacheLimits = {
+  perWorkload: 16_384,
+  total: 65_536,
+  bytesPerWorkload: 8 << 20,
+  bytes: 64 << 20,
+};
+
+/** The overhead per cached response: its slot, its use and two map entries. */
+const SLOT_BYTES = 640;
+/** The size of a decoded credential, which cached responses keep alive. It is charged to the first of them. */
+const CREDENTIAL_BYTES = 4096;
+
+/** Identifies a request. `id` is empty if the caller sent no `request_id`. */
+interface IdempotentRequest {
+  readonly id: Uint8Array;
+  /** For example `KeyUse.Sign`. */
+  readonly method: string;
+  /** Returns the request's digest in base64url. */
+  readonly digest: () => string;
+}
+
+interface AnswersOptions {
+  readonly requests: Omit<IdempotencyStores, 'secret'>;
+  /** Returns Unix milliseconds, the time that typed content is built for. */
+  readonly now: () => number;
+  /** Audits a refusal and returns the error for the caller. */
+  readonly refuse: (caller: Caller, call: Call, method: string, failure: Failure) => Promise<Failure>;
+  readonly limits?: Partial<ResponseCacheLimits> | undefined;
+}
+
+/** The cached requests of one SPIFFE ID. */
+class Workload {
+  readonly subject: string;
+  /** Keyed by `Slot.id`. */
+  readonly slots = new Map<string, Slot>();
+  readonly line = new LinkedList<Slot>();
+  bytes = 0;
+
+  constructor(subject: string) {
+    this.subject = subject;
+  }
+}
+
+/**
+ * One cached request. Tens of thousands live for minutes, and the garbage collector visits every object that they hold.
+ * So a slot drops its request once it has the response, and stores bytes as strings, which take one heap object instead
+ * of three.
+ */
+class Slot {
+  /** `id` and `digest` are copied from the `RetryState`. */
+  readonly id: string;
+  readonly digest: string;
+  readonly workload: Workload;
+  readonly workloadNode: ListNode<Slot>;
+  readonly globalNode: ListNode<Slot>;
+  /** A `performance.now()` time. */
+  readonly expiresAt: number;
+  state: RetryState | CachedResponse;
+  /** Callbacks of the calls that wait for the running try. Undefined if no try is running. */
+  waiting: (() => void)[] | undefined;
+  bytes = 0;
+
+  constructor(use: RetryState, workload: Workload, all: LinkedList<Slot>, expiresAt: number) {
+    this.id = use.id;
+    this.digest = use.digest;
+    this.state = use;
+    this.workload = workload;
+    this.workloadNode = workload.line.append(this);
+    this.globalNode = all.append(this);
+    this.expiresAt = Math.ceil(expiresAt);
+    workload.slots.set(use.id, this);
+  }
+}
+
+/**
+ * A cached response with flat fields. It copies its bytes, because a view would keep a whole frame or Buffer pool slab
+ * alive.
+ */
+class CachedResponse {
+  readonly released: RepeatableResult;
+  /** The total length of its string and byte fields. */
+  readonly length: number = 0;
+  readonly #fields: Record<string, unknown>;
+  /** A bitmask, in field order, of the fields that hold bytes. */
+  readonly #areBytes: number = 0;
+
+  constructor(answer: object, released: RepeatableResult) {
+    this.released = released;
+    this.#fields = { ...answer };
+    let bit = 1;
+    for (const name in this.#fields) {
+      const value = this.#fields[name];
+      if (value instanceof Uint8Array || typeof value === 'string') this.length += value.length;
+      if (value instanceof Uint8Array) {
+        this.#fields[name] = asBuffer(value).toString('latin1');
+        this.#areBytes |= bit;
+      }
+      bit <<= 1;
+    }
+  }
+
+  get answer(): object {
+    return Object.fromEntries(
+      Object.entries(this.#fields).map(([name, value], index) => [
+        name,
+        (this.#areBytes >> index) & 1 ? Buffer.from(value as string, 'latin1') : value,
+      ]),
+    );
+  }
+}
+
+/**
+ * Makes requests idempotent by `request_id`. A retry gets the first response, or completes the request with the first
+ * try's reservations.
+ *
+ * Responses are cached only in this process's memory, because they can contain plaintexts and keys.
+ */
+export class ResponseCache {
+  readonly #options: AnswersOptions;
+  readonly #limits: ResponseCacheLimits;
+  readonly #workloads = new Map<string, Workload>();
+  #all = new LinkedList<Slot>();
+  readonly #counted = new WeakSet<Caller['identity']>();
+  #bytes = 0;
+  #sweep: NodeJS.Timeout | undefined;
+
+  constructor(options: AnswersOptions) {
+    this.#options = options;
+    this.#limits = { ...ANSWER_LIMITS, ...options.limits };
+  }
+
+  get size(): number {
+    return this.#all.size;
+  }
+
+  /**
+   * Runs a request, or returns its cached response. At most one try of a request runs at a time.
+   *
+   * @param run finds the request's state in `call.request`, and must resolve to an object with flat fields
+   * @throws the error from `run`. `performed` is never `no` if an earlier try may have used the key.
+   */
+  async once<T extends object>(
+    caller: Caller,
+    call: Call,
+    asked: IdempotentRequest,
+    run: () => Promise<T>,
+  ): Promise<T> {
+    if (asked.id.length === 0) return run();
+    if (asked.id.length < MIN_REQUEST_ID_BYTES || asked.id.length > MAX_REQUEST_ID_BYTES) {
+      const text = `request_id must be ${MIN_REQUEST_ID_BYTES} to ${MAX_REQUEST_ID_BYTES} bytes`;
+      throw await this.#options.refuse(caller, call, asked.method, new Failure('REQUEST_INVALID', text));
+    }
+    const subject = caller.identity.spiffeId.id;
+    const id = asBuffer(asked.id).toString('base64url');
+    const digest = asked.digest();
+    let slot = this.#find(subject, id);
+    for (; slot !== undefined; slot = this.#find(subject, id)) {
+      if (!sameBytes(Buffer.from(slot.digest), Buffer.from(digest)))
+        throw await this.#options.refuse(caller, call, asked.method, requestIdReused());
+      if (slot.waiting === undefined) break;
+      await waitForRunningTry(slot.waiting, call);
+    }
+    slot ??= this.#open(
+      new RetryState({ subject, id, digest }, this.#options.now(), this.#options.requests),
+      call,
+      caller,
+    );
+    const { state } = slot;
+    if (state instanceof CachedResponse) {
+      await state.released.handOut(caller, call);
+      return state.answer as T;
+    }
+    const waiting: (() => void)[] = [];
+    slot.waiting = waiting;
+    call.request = state;
+    try {
+      const answer = await (this.#options.requests.isShared === true
+        ? this.#runInCluster(slot, call, run)
+        : run());
+      const { released } = call.request;
+      if (released === undefined) this.#drop(slot);
+      else this.#keep(slot, new CachedResponse(answer, released));
+      return answer;
+    } catch (error) {
+      const { earlier } = call.request;
+      // The request had no effect, so a retry starts afresh.
+      if (earlier === undefined) this.#drop(slot);
+      throw earlier === undefined ? error : asMaybePerformed(error);
+    } finally {
+      slot.waiting = undefined;
+      for (const over of waiting) over();
+    }
+  }
+
+  /**
+   * Runs a request in a cluster. A failed run has caught up with other brokers' writes, and restarts if they advanced
+   * this request.
+   */
+  async #runInCluster<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
+    for (let overtaken = 0; ; overtaken++) {
+      const use = call.request!;
+      try {
+        return await run();
+      } catch (error) {
+        if (!(await use.isOvertaken())) throw overtaken === 0 ? error : asMaybePerformed(error);
+        call.request = new RetryState(use, this.#options.now(), this.#options.requests);
+        slot.state = call.request;
+        const isOver = call.aborted || performance.now() >= call.deadline;
+        if (isOver || overtaken === MAX_OVERTAKEN) throw asMaybePerformed(error);
+      }
+    }
+  }
+
+  close(): void {
+    clearInterval(this.#sweep);
+    this.#sweep = undefined;
+    // Drop everything at once, because requests wait for this during an upgrade.
+    this.#all = new LinkedList();
+    this.#workloads.clear();
+  }
+
+  #find(subject: string, id: string): Slot | undefined {
+    return this.#workloads.get(subject)?.slots.get(id);
+  }
+
+  #open(use: RetryState, call: Call, { identity }: Caller): Slot {
+    const workload = this.#workloads.getOrInsertComputed(use.subject, (subject) => new Workload(subject));
+    const slot = new Slot(
+      use,
+      workload,
+      this.#all,
+      Math.max(performance.now() + CACHE_TTL_MS, call.deadline),
+    );
+    this.#count(slot, SLOT_BYTES);
+    if (identity.credential.type === 'issued' && !this.#counted.has(identity)) {
+      this.#counted.add(identity);
+      this.#count(slot, CREDENTIAL_BYTES);
+    }
+    this.#evict(workload);
+    this.#sweep ??= setInterval(() => this.#forgetExpired(), SWEEP_MS).unref();
+    return slot;
+  }
+
+  #keep(slot: Slot, kept: CachedResponse): void {
+    slot.state = kept;
+    this.#count(slot, kept.released.bytes + kept.length);
+    this.#evict(slot.workload);
+  }
+
+  #count(slot: Slot, bytes: number): void {
+    slot.bytes += bytes;
+    this.#bytes += bytes;
+    slot.workload.bytes += bytes;
+  }
+
+  /** Evicts the oldest slots, except running ones. Admission control bounds the number of those. */
+  #evict(workload: Workload): void {
+    const { perWorkload, bytesPerWorkload, total, bytes } = this.#limits;
+    this.#dropOldest(
+      workload.line,
+      () => workload.line.size > perWorkload || workload.bytes > bytesPerWorkload,
+    );
+    this.#dropOldest(this.#all, () => this.#all.size > total || this.#bytes > bytes);
+  }
+
+  #dropOldest(line: LinkedList<Slot>, isTooMuch: () => boolean): void {
+    for (let node = line.first; node !== undefined && isTooMuch(); ) {
+      const slot = node.value;
+      node = node.next;
+      if (slot.waiting === undefined) this.#drop(slot);
+    }
+  }
+
+  #forgetExpired(): void {
+    const now = performance.now();
+    for (const slot of this.#all) if (slot.waiting === undefined && slot.expiresAt <= now) this.#drop(slot);
+    if (this.#all.size > 0) return;
+    clearInterval(this.#sweep);
+    this.#sweep = undefined;
+  }
+
+  #drop(slot: Slot): void {
+    const { workload, id, bytes } = slot;
+    // Already dropped, or cleared by `close`.
+    if (this.#find(workload.subject, id) !== slot) return;
+    workload.slots.delete(id);
+    workload.line.remove(slot.workloadNode);
+    this.#all.remove(slot.globalNode);
+    this.#count(slot, -bytes);
+    if (workload.slots.size === 0) this.#workloads.delete(workload.subject);
+  }
+}
+
+function asBuffer(bytes: Uint8Array): Buffer {
+  return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
+}
+
+/** Waits for another call's try to finish. @throws Failure if this call is cancelled or reaches its deadline first */
+async function waitForRunningTry(waiting: (() => void)[], call: Call): Promise<void> {
+  const { promise, resolve } = Promise.withResolvers<void>();
+  const timer = setTimeout(resolve, Math.max(0, call.deadline - performance.now()));
+  call.addEventListener('abort', resolve);
+  if (call.aborted) resolve();
+  waiting.push(resolve);
+  try {
+    await promise;
+  } finally {
+    clearTimeout(timer);
+    call.removeEventListener('abort', resolve);
+  }
+  const options = { performed: 'unknown' } as const;
+  if (call.aborted) throw new Failure('CANCELLED', 'the caller went away', options);
+  if (performance.now() >= call.deadline)
+    throw new Failure(
+      'DEADLINE_EXCEEDED',
+      'the deadline passed while the same request was still running',
+      options,
+    );
+}
+
+/** Changes `performed: no` to `unknown`, because an earlier try may have used the key. */
+function asMaybePerformed(error: unknown): unknown {
+  if (!(error instanceof Failure) || error.performed !== 'no') return error;
+  return new Failure(error.reason, error.message, {
+    performed: 'unknown',
+    metadata: { ...error.metadata },
+    cause: error,
+  });
+}

@@ -1,0 +1,339 @@
+/**
+ * Tracks a request with a `request_id` across its retries: its reservations, its built content and its attempts on
+ * tokens.
+ */
+
+import { hash as digestNow, randomUUID } from 'node:crypto';
+import type { Allowance } from '../../../policy/decision.ts';
+import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
+import { sameBytes } from '../../common/crypto/same-bytes.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import { digestOfBody, type RequestStore, type RequestTry } from '../../state/tables/request-rows.ts';
+import type { StateWriter, Write } from '../../state/tables/writes.ts';
+import type { Call } from './call.ts';
+import { rowOf, type StoredResult, storedRequest } from './stored-request.ts';
+
+/** A `request_id` is long enough to avoid chance collisions and short enough to fit in every audit entry. */
+export const MIN_REQUEST_ID_BYTES = 16;
+export const MAX_REQUEST_ID_BYTES = 64;
+
+/** A request's reservations under the deciding rule, encoded as in audit entries. */
+export interface ReservationRecord {
+  /** The rule's digest from `allowanceDigest`. The reservations can be reused only while it is unchanged. */
+  readonly costs: string;
+  readonly rule: string;
+  readonly charges: readonly EntryValue[];
+  readonly guards: readonly EntryValue[];
+  /** The approval use. `record` is the form that the audit entry cites. */
+  readonly approval?: { readonly id: string; readonly use: number; readonly record: EntryValue } | undefined;
+}
+
+/** The state left by earlier tries of a request. */
+interface EarlierTries {
+  /** Undefined if nothing was reserved or the record is no longer available. */
+  readonly record?: ReservationRecord | undefined;
+  /** The SHA-256 of built content that may have been signed. The request may not use any other content. */
+  readonly content?: Uint8Array | undefined;
+  /** Attempts that have not been audited yet. */
+  readonly attempts: readonly Attempt[];
+  /** The leaf index of the use's audit entry. */
+  readonly leafIndex?: number | undefined;
+  /**
+   * True if rate limit windows include the request, from this process or from the audit log. If not, the retry is
+   * charged.
+   */
+  readonly isCounted: boolean;
+  /** The rule whose limits counted the request. Set if only the audit log remembers the request. */
+  readonly countedBy?: string | undefined;
+}
+
+/** Finds the audit entry of a request that reserved or stored something, by SPIFFE ID and request id. */
+interface LoggedRequests {
+  find(
+    subject: string,
+    id: string,
+  ): { readonly leafIndex: number; readonly digest: string; readonly rule: string } | undefined;
+}
+
+/** The stores for idempotent requests, and the secret that keys their digests. */
+export interface IdempotencyStores {
+  readonly store: Pick<RequestStore, 'find' | 'isOvertaken'>;
+  /** True in a cluster, where other brokers write the same rows and the local replica can lag. */
+  readonly isShared?: boolean;
+  readonly writer: StateWriter;
+  readonly logged: LoggedRequests;
+  readonly secret: Uint8Array;
+}
+
+/** A result that was returned to the caller and can be returned again. */
+export interface RepeatableResult {
+  /** The memory that it occupies in addition to the response. */
+  readonly bytes: number;
+  /** Repeats the original checks for this caller, and audits the retry if they pass. @throws Failure */
+  handOut(caller: Caller, call: Call): Promise<void>;
+}
+
+interface RequestKey {
+  /** The caller's SPIFFE ID. Request ids are scoped to it. */
+  readonly subject: string;
+  /** In base64url, as in audit entries. */
+  readonly id: string;
+  /**
+   * A base64url digest, keyed with the broker's secret, of all request fields except the id and `wait_for_approval`.
+   */
+  readonly digest: string;
+}
+
+/**
+ * Decides whether a retry may reuse an earlier try's reservations.
+ *
+ * `Answers` owns each instance, runs one try at a time and exposes it as `call.request`. The request's row is written
+ * atomically with its reservations, before the token call. A crash therefore leaves either no reservation, or a record
+ * of it and of the content. The same holds if the store's acknowledgement is lost: the next try reads the row.
+ */
+export class RetryState implements RequestKey {
+  readonly subject: string;
+  readonly id: string;
+  readonly digest: string;
+  /** The time that the content is built for, in Unix milliseconds. */
+  at: number;
+  /** The random values in the built content, in the order requested. Every try uses the same ones. */
+  readonly randoms: Uint8Array[] = [];
+  earlier: EarlierTries | undefined;
+  result: StoredResult | undefined;
+  /** The key version of the last try, if known. */
+  version: number | undefined;
+  /** True for typed signing, where content with a different time or serial would be a different use. */
+  isBuilt = false;
+  /** Set once this process has returned a result. */
+  released: RepeatableResult | undefined;
+  readonly #memory: Omit<IdempotencyStores, 'secret'>;
+  #isLookedUp = false;
+  #isStored = false;
+  /** In a cluster, the condition for this try's writes. Set once the try relies on its row, or on the row's absence. */
+  #try: RequestTry | undefined;
+  #record: ReservationRecord | undefined;
+  #content: Uint8Array | undefined;
+  #attempts: readonly Attempt[] = [];
+
+  constructor({ subject, id, digest }: RequestKey, at: number, memory: Omit<IdempotencyStores, 'secret'>) {
+    this.subject = subject;
+    this.id = id;
+    this.digest = digest;
+    this.at = at;
+    this.#memory = memory;
+  }
+
+  /** The identifying fields in their stored form. */
+  get #stored(): { readonly subject: string; readonly id: Buffer; readonly digest: Buffer } {
+    const { subject, id, digest } = this;
+    return { subject, id: Buffer.from(id, 'base64url'), digest: Buffer.from(digest, 'base64url') };
+  }
+
+  /** True if the full result is stored, even if the rule reserves nothing. */
+  get isKept(): boolean {
+    return this.result !== undefined;
+  }
+
+  /**
+   * The key version that a retry must use, because approvers approved that version or the built content names it.
+   * Undefined if the retry may use any version.
+   */
+  get boundVersion(): number | undefined {
+    const record = this.earlier?.record;
+    const isBound = record?.approval !== undefined || (this.isBuilt && (this.isKept || record !== undefined));
+    return isBound ? this.version : undefined;
+  }
+
+  /**
+   * Loads the request's durable state, which outlives a restart or a cache eviction. Only uses that reserve something
+   * or store a result call this, so other uses need no storage access.
+   *
+   * @throws Failure REQUEST_INVALID if the id belongs to a different request; BUSY if the state cannot be read
+   */
+  async lookUp(): Promise<void> {
+    if (this.#isLookedUp || this.earlier !== undefined) return;
+    const { subject, id, digest } = this.#stored;
+    let row: ReturnType<typeof storedRequest> | undefined;
+    let logged: ReturnType<LoggedRequests['find']>;
+    try {
+      const found = await this.#memory.store.find(subject, id);
+      row = found && storedRequest(found);
+      this.#expectRow(found && digestOfBody(found));
+      logged = this.#memory.logged.find(subject, this.id);
+    } catch (cause) {
+      throw new Failure('BUSY', 'earlier attempts of this request cannot be looked up now', { cause });
+    }
+    if (
+      (row !== undefined && !sameBytes(row.digest, digest)) ||
+      (logged !== undefined && logged.digest !== this.digest)
+    )
+      throw requestIdReused();
+    this.#isLookedUp = true;
+    if (row !== undefined) {
+      this.at = row.at;
+      this.version = row.version;
+      this.randoms.splice(0, this.randoms.length, ...row.randoms);
+      this.result = row.result;
+      this.#isStored = true;
+      this.#record = row.record;
+      this.#content = row.content;
+      this.#attempts = row.attempts;
+    } else if (logged === undefined) return;
+    this.earlier = {
+      record: row?.record,
+      content: row?.content,
+      attempts: logged === undefined ? (row?.attempts ?? []) : [],
+      leafIndex: logged?.leafIndex,
+      isCounted: logged !== undefined,
+      countedBy: row?.record === undefined ? logged?.rule : undefined,
+    };
+  }
+
+  /**
+   * True if another broker has advanced the request. This try can then write nothing more, and the row must be
+   * reloaded.
+   */
+  async isOvertaken(): Promise<boolean> {
+    if (this.#try === undefined) return false;
+    return this.#memory.store.isOvertaken(this.subject, this.#stored.id, this.#try);
+  }
+
+  /** Returns the alternative whose earlier reservation this try can reuse, or undefined if it must make its own. */
+  reusableAllowance(alternatives: readonly Allowance[]): Allowance | undefined {
+    const { record, countedBy } = this.earlier ?? {};
+    if (record !== undefined)
+      return alternatives.find((allowance) => allowanceDigest(allowance) === record.costs);
+    if (countedBy === undefined) return undefined;
+    return alternatives.find(
+      ({ rule, guards, quorum }) => rule === countedBy && guards.length === 0 && quorum === undefined,
+    );
+  }
+
+  /** Records the reservations. Commit the returned writes atomically with the durable reservation. */
+  take(record: ReservationRecord): readonly Write[] {
+    this.#record = record;
+    return this.#put();
+  }
+
+  /** Updates the record after this try has reserved something that an earlier try did not. */
+  complete(record: ReservationRecord): void {
+    if (this.earlier !== undefined) this.earlier = { ...this.earlier, record };
+  }
+
+  /**
+   * Records that this content is about to be sent to this token. Commit the returned writes with the content's
+   * reservation, before the send. Returns none if the request has no stored row.
+   *
+   * @throws Failure POLICY_DENIED if an earlier try may have used different content
+   */
+  beforeSend(content: Uint8Array, token: string): readonly Write[] {
+    // The request digest already covers caller-supplied content. That content may be secret, so its hash is not stored.
+    if (this.isBuilt) {
+      const before = this.#content ?? this.earlier?.content;
+      if (before !== undefined && !sameBytes(before, content)) throw retryContentDiffers();
+      this.#content = Uint8Array.from(content);
+    }
+    if (!this.#isStored) return [];
+    this.#attempts = [...this.#attempts, interrupted(token)];
+    return this.#put();
+  }
+
+  /** Stores the result. Call it before writing the audit entry. */
+  async keep(result: StoredResult): Promise<void> {
+    this.result = result;
+    await this.#memory.writer.write(this.#put());
+  }
+
+  /** Undoes this try's record. Commit the returned writes atomically with the release of its reservations. */
+  forget(): readonly Write[] {
+    // An earlier try's reservations remain.
+    const isTaken = this.earlier !== undefined;
+    const isChanged = this.#record !== this.earlier?.record;
+    this.#record = this.earlier?.record;
+    if (isTaken) return this.#isStored && isChanged ? this.#put() : [];
+    this.#content = undefined;
+    this.#attempts = [];
+    if (!this.#isStored) return [];
+    this.#isStored = false;
+    return [...this.#condition(), { kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
+  }
+
+  /**
+   * Records a finished try that counts as a use, whatever its outcome. `leafIndex` is undefined if its entry could not
+   * be written.
+   */
+  used(
+    record: ReservationRecord | undefined,
+    attempts: readonly Attempt[],
+    leafIndex: number | undefined,
+  ): void {
+    this.earlier = {
+      record: record ?? this.earlier?.record,
+      content: this.#content ?? this.earlier?.content,
+      attempts: leafIndex === undefined ? attempts : [],
+      leafIndex: this.earlier?.leafIndex ?? leafIndex,
+      isCounted: true,
+      countedBy: this.earlier?.countedBy,
+    };
+  }
+
+  #expectRow(found: string | undefined): void {
+    if (this.#memory.isShared === true) this.#try = { writer: randomUUID(), found };
+  }
+
+  #condition(): readonly Write[] {
+    if (this.#try === undefined) this.#expectRow(undefined);
+    const by = this.#try;
+    return by === undefined ? [] : [{ kind: 'own-request', subject: this.subject, id: this.#stored.id, by }];
+  }
+
+  #put(): readonly Write[] {
+    this.#isStored = true;
+    const condition = this.#condition();
+    const row = rowOf(
+      {
+        ...this.#stored,
+        at: this.at,
+        version: this.version,
+        randoms: this.randoms,
+        record: this.#record,
+        content: this.#content,
+        attempts: this.#attempts,
+        result: this.result,
+      },
+      this.#try?.writer,
+    );
+    return [...condition, { kind: 'put-request', row }];
+  }
+}
+
+/**
+ * Returns a digest of a rule's limits, guards and quorum. It stays the same while the rule demands the same of the
+ * request.
+ */
+export function allowanceDigest({ rule, limits, guards, quorum }: Allowance): string {
+  const plain = JSON.stringify([rule, limits, guards, quorum ?? null], (_name, value: unknown) =>
+    typeof value === 'bigint' ? `${value}n` : value,
+  );
+  return digestNow('sha256', plain, 'base64url');
+}
+
+export function requestIdReused(): Failure {
+  return new Failure(
+    'REQUEST_INVALID',
+    'request_id was already used for a different request: choose a new one for each request',
+  );
+}
+
+export function retryContentDiffers(): Failure {
+  return new Failure('POLICY_DENIED', 'a retry must use the identical bytes');
+}
+
+/**
+ * An attempt with an unknown outcome. It is stored before the send, in case the broker stops before the token responds.
+ */
+function interrupted(token: string): Attempt {
+  return { token, outcome: 'failed', performed: 'unknown', reason: 'INTERRUPTED', micros: 0 };
+}

@@ -1,0 +1,141 @@
+/** Checks that a key's purpose, state and algorithms suit a request that the policy has already allowed. */
+
+import { type Algorithm, parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import type { Decision } from '../../policy/decision.ts';
+import type { Operation } from '../../policy/operations.ts';
+import { operationsReturning, PURPOSE_OF } from '../../policy/operations.ts';
+import { Failure } from '../common/errors/failure.ts';
+import type { KeyCatalog, KeyVersion } from '../keys/key-catalog.ts';
+import { isCompromised, type KeyState, STATE_USES } from '../keys/key-state.ts';
+import type { Reason } from '../proto/reasons.ts';
+import { type Permitted, type RefusalHandler, Refused, type Use } from './use.ts';
+
+/** Operations that only check existing output, and so still work with a version that may no longer produce any. */
+const READING = operationsReturning('verdict');
+
+type Step = Pick<Use, 'operation' | 'opened'>;
+
+/** True if the step decrypts, in which case the ciphertext selects the key version. */
+export function isDecrypting({ operation, opened }: Step): boolean {
+  return operation === 'decrypt' || (operation === 're-encrypt' && opened === undefined);
+}
+
+function isReading(step: Step): boolean {
+  return READING.has(step.operation) || isDecrypting(step);
+}
+
+/** True if the caller pinned a version for new output. In `re-encrypt`, the named version is the one that decrypts. */
+export function isVersionPinned(use: Use): boolean {
+  return use.circumstances.version !== 0 && use.operation !== 're-encrypt' && !isReading(use);
+}
+
+/** True if the version's state allows this step. */
+function isInUse({ state }: KeyVersion, step: Step): boolean {
+  const { makes, reads } = STATE_USES[state];
+  return isReading(step) ? reads : makes;
+}
+
+/** True if the version's purpose and state allow the operation. For `re-encrypt`, checks the encrypting half. */
+export function canPerform(version: KeyVersion, operation: Operation): boolean {
+  const step = { operation: operation === 're-encrypt' ? 'encrypt' : operation } as const;
+  return version.purpose === PURPOSE_OF[operation] && isInUse(version, step) && !onlyDecrypts(version, step);
+}
+
+function onlyDecrypts({ decryptOnly }: KeyVersion, step: Step): boolean {
+  return decryptOnly && PURPOSE_OF[step.operation] === 'encrypt' && !isDecrypting(step);
+}
+
+/**
+ * Returns an error if the version's state has changed since the use was permitted and now forbids it. A caller that
+ * named no version can retry and get the successor, unless its request is bound to the original version.
+ *
+ * @param stage `before` the key is used; `used` while the broker checks the result; `released` when a cached result is
+ * returned
+ */
+export function checkKeyState(
+  permitted: Permitted,
+  catalog: Pick<KeyCatalog, 'find' | 'versions' | 'isNextAwaited'>,
+  stage: 'before' | 'used' | 'released',
+): Failure | undefined {
+  const { call, version } = permitted;
+  if (version === undefined) return undefined;
+  const now = catalog.find(version.name, version.version);
+  // Version objects are immutable, so any change produces a different object.
+  if (now === version) return undefined;
+  if (now !== undefined && (stage === 'before' ? isInUse(now, permitted) : STATE_USES[now.state].reads))
+    // The version has just been marked compromised. Force a retry, so that the audit entry carries the mark.
+    return stage === 'released' || isCompromised(now.state) === isCompromised(version.state)
+      ? undefined
+      : new Failure('BUSY', JUST_COMPROMISED);
+  const isAnother = stage === 'released' || call.request?.boundVersion !== undefined;
+  return !isReading(permitted) && !isVersionPinned(permitted) && !isAnother
+    ? noActiveVersion(version.name, catalog, now?.state)
+    : unusable(now?.state ?? 'destroyed');
+}
+
+const JUST_COMPROMISED = 'the key has just been marked as compromised';
+const ACTIVATING = 'a new version of the key is being activated';
+
+/**
+ * True if the error tells the caller to retry because versions are changing, and the retry will need an active version.
+ */
+export function needsSuccessor({ operation }: Step, { message }: Failure): boolean {
+  return message === ACTIVATING || (message === JUST_COMPROMISED && operation !== 'decrypt');
+}
+
+/** An upper bound on the time to activate an existing version. */
+const ACTIVATION_MS = 10_000;
+
+/**
+ * Returns the error for a request that names no version and cannot use the active one. It is BUSY, and so retryable, if
+ * a successor is active or about to be.
+ *
+ * @param state the state of the previously active version, if any
+ */
+export function noActiveVersion(
+  key: string,
+  catalog: Pick<KeyCatalog, 'versions' | 'isNextAwaited'>,
+  state?: KeyState,
+): Failure {
+  const versions = catalog.versions(key);
+  const isReplaced =
+    catalog.isNextAwaited(key) ||
+    versions.some((version) => version.state === 'active') ||
+    // A pre-active version can wait for days, so expect its activation only if some version has just changed state.
+    (versions.some((version) => version.state === 'pre-activation') &&
+      versions.some(({ stateSince }) => Date.now() - Date.parse(stateSince) < ACTIVATION_MS));
+  if (isReplaced) return new Failure('BUSY', ACTIVATING);
+  return state === undefined
+    ? new Failure('KEY_UNUSABLE', 'no version of the key is active')
+    : unusable(state);
+}
+
+const unusable = (state: KeyState): Failure =>
+  new Failure('KEY_UNUSABLE', `this version of the key is ${state}`);
+
+/**
+ * Checks the version's state and purpose, and returns the algorithm to use. Passes each refusal to `onRefusal`, which
+ * normally throws. If it does not throw and no algorithm fits, returns undefined.
+ */
+export function resolveKeyAlgorithm(
+  use: Use,
+  version: KeyVersion,
+  decision: Decision,
+  onRefusal: RefusalHandler,
+): Algorithm | undefined {
+  const { operation } = use;
+  const refuse = (reason: Reason, text: string): undefined =>
+    void onRefusal(new Refused(use, new Failure(reason, text), decision));
+  const { state, purpose, algorithms } = version;
+  if (!isInUse(version, use)) onRefusal(new Refused(use, unusable(state), decision));
+  if (onlyDecrypts(version, use))
+    refuse('KEY_UNUSABLE', 'the key only decrypts: its use count outside Lastmile is unknown');
+  if (purpose !== PURPOSE_OF[operation]) return refuse('REQUEST_INVALID', `the key is for ${purpose}`);
+  // The ciphertext names its own algorithm, which is checked against the key when the ciphertext is parsed.
+  if (isDecrypting(use)) return algorithms[0];
+  const only = algorithms.length === 1 ? algorithms[0] : undefined;
+  const jose = use.algorithm === '' ? only : parseAlgorithm(use.algorithm);
+  return jose !== undefined && algorithms.includes(jose)
+    ? jose
+    : refuse('REQUEST_INVALID', `algorithm does not fit the key, which is for ${algorithms.join(', ')}`);
+}

@@ -1,0 +1,113 @@
+/**
+ * Dry-runs a hypothetical request for `policy explain`. It follows the steps of a real request but reserves and writes
+ * nothing.
+ */
+
+import { randomBytes } from 'node:crypto';
+import type { DecisionInputs, KeyUseQuery, PolicySet, RuleVerdict } from '../../../policy/decision.ts';
+import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import type { Caller } from '../../identity/caller.ts';
+import type { Reason } from '../../proto/reasons.ts';
+import { type ContentForApprovers, contentForApprovers } from '../content-for-approvers.ts';
+import type { Enforcer } from '../enforcement/enforcer.ts';
+import { Call } from '../idempotency/call.ts';
+import { signingProblem } from '../request-validation.ts';
+import type { KeyUseSteps } from '../steps.ts';
+import { type RefusalHandler, Refused, type Use } from '../use.ts';
+
+interface DryRunResult {
+  /** The deciding rule, or empty if there is none. */
+  readonly rule: string;
+  readonly policyHash: string;
+  readonly considered: readonly RuleVerdict[];
+  /** All reasons to refuse the request. A real caller would get the first. Empty if the request would be served. */
+  readonly refusals: readonly { readonly reason: Reason; readonly text: string }[];
+}
+
+export class KeyUseDryRun {
+  readonly #steps: KeyUseSteps;
+  readonly #policy: () => PolicySet;
+  readonly #consumption: Enforcer;
+
+  constructor(steps: KeyUseSteps, policy: () => PolicySet, consumption: Enforcer) {
+    this.#steps = steps;
+    this.#policy = policy;
+    this.#consumption = consumption;
+  }
+
+  async foresee(question: KeyUseQuery & { readonly circumstances: DecisionInputs }): Promise<DryRunResult> {
+    const { operation, key, algorithm, circumstances } = question;
+    const { version } = circumstances;
+    const refusals: Refused[] = [];
+    const onRefusal: RefusalHandler = (refused) => void refusals.push(refused);
+    const caller = hypotheticalCaller(question.spiffeId, circumstances);
+    const call = new Call(Number.POSITIVE_INFINITY);
+    const use: Use = { caller, call, operation, key, algorithm, circumstances };
+    const { considered, policyHash } = this.#policy().explain({
+      ...question,
+      frozenRules: this.#steps.frozenRules,
+      viewAgeMs: this.#steps.viewAgeMs,
+      algorithm: this.#steps.withOnlyAlgorithm(use, version).algorithm,
+    });
+    let rule = '';
+    try {
+      // As in the CLI, an empty algorithm means the key's only algorithm.
+      const isBare = (operation === 'sign' || operation === 'verify') && algorithm !== '';
+      const problem = (): string | undefined =>
+        isBare ? signingProblem(circumstances.content, algorithm) : undefined;
+      this.#steps.validateRequest(use, problem, onRefusal);
+      const permitted =
+        operation === 'random'
+          ? { ...use, decision: this.#steps.decide(use, onRefusal), version: undefined }
+          : this.#steps.permit(use, version, onRefusal);
+      rule = refusals.at(-1)?.decision?.rule ?? permitted?.decision.rule ?? '';
+      if (permitted?.decision.effect === 'allow') {
+        const consumed = await this.#steps.consume(
+          permitted,
+          () => hypotheticalContent(use),
+          this.#consumption.dryRun(),
+        );
+        rule = consumed.rule;
+        // Use random content, because guards always admit content that was signed before.
+        await consumed.reserve(() => randomBytes(32), '');
+      }
+    } catch (error) {
+      if (error instanceof Refused) onRefusal(error);
+      else if (error instanceof Failure) onRefusal(new Refused(use, error));
+      else throw error;
+    }
+    return { rule, considered, policyHash, refusals: refusals.map(forOperators) };
+  }
+}
+
+/**
+ * Returns a caller whose credential has no fingerprint or expiry, so that only freezes on the described identity apply.
+ */
+function hypotheticalCaller(spiffeId: string, { attested }: DecisionInputs): Caller {
+  return {
+    identity: {
+      spiffeId: spiffeIdOrUndefined(spiffeId) ?? { id: spiffeId, trustDomain: '', segments: [] },
+      credential: {
+        ...(attested === undefined ? { type: 'x509-svid', serialNumber: '' } : { type: 'issued', attested }),
+        sha256: '',
+        notAfter: Number.POSITIVE_INFINITY,
+        notBefore: 0,
+        authority: '',
+      },
+    },
+    peer: '',
+  };
+}
+
+/** The real content is unknown, so only an approval that covers any content can match. */
+function hypotheticalContent({ operation, circumstances: { content } }: Use): ContentForApprovers {
+  return content === 'message' || operation.startsWith('sign-')
+    ? { content: { kind: 'any' } }
+    : contentForApprovers({ kind: 'digest', bytes: new Uint8Array() });
+}
+
+/** Prefers the operator-only explanation to the message that a caller would get. */
+function forOperators({ failure, operatorDetail }: Refused): DryRunResult['refusals'][number] {
+  return { reason: failure.reason, text: operatorDetail === '' ? failure.message : operatorDetail };
+}

@@ -1,0 +1,108 @@
+/**
+ * Validates request fields without consulting keys, policy or tokens. Each `*Problem` function returns a message for
+ * the caller, or undefined if the input is valid.
+ */
+
+import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
+import type { DigestedContent } from '../audit/entry/entry.ts';
+import { Failure } from '../common/errors/failure.ts';
+import { FACTS, sha256Text } from '../keys/algorithms.ts';
+import { RESERVED_PREFIX } from '../keys/key-self-test.ts';
+
+const MAX_MESSAGE_BYTES = 1024 * 1024;
+export const MAX_PLAINTEXT_BYTES = 64 * 1024;
+const MAX_ASSOCIATED_DATA_BYTES = 64 * 1024;
+
+export interface Content {
+  readonly kind: 'message' | 'digest';
+  readonly bytes: Uint8Array;
+}
+
+function isReservedInput(bytes: Uint8Array): boolean {
+  return (
+    bytes.length >= RESERVED_PREFIX.length &&
+    RESERVED_PREFIX.equals(bytes.subarray(0, RESERVED_PREFIX.length))
+  );
+}
+
+export function messageProblem(message: Uint8Array, advice: string): string | undefined {
+  if (message.length > MAX_MESSAGE_BYTES) return `message is over 1 MiB. ${advice}`;
+  if (isReservedInput(message)) return 'message begins with a prefix that is reserved for key self-tests';
+  return undefined;
+}
+
+/** Checks that the algorithm can sign this kind of content, without reading the content. */
+export function signingProblem(kind: string, algorithm: string): string | undefined {
+  const jose = parseAlgorithm(algorithm);
+  if (jose === undefined || FACTS[jose].purpose !== 'sign')
+    return 'algorithm is not a signature algorithm: use its JOSE name, such as ES256';
+  return kind === 'digest' && FACTS[jose].hash === undefined
+    ? `${jose} signs messages, not digests`
+    : undefined;
+}
+
+export function contentProblem(
+  content: Content | undefined,
+  algorithm: string,
+  der: boolean,
+): string | undefined {
+  if (content === undefined) return 'neither message nor digest is given';
+  const problem = signingProblem(content.kind, algorithm);
+  if (problem !== undefined) return problem;
+  const jose = parseAlgorithm(algorithm)!;
+  const facts = FACTS[jose];
+  if (der && facts.curve === undefined) return 'only ECDSA signatures have a DER form';
+  if (content.kind === 'digest') {
+    if (content.bytes.length !== facts.digestBytes)
+      return `digest must be ${facts.digestBytes} bytes for ${jose}`;
+    return undefined;
+  }
+  return messageProblem(
+    content.bytes,
+    facts.hash === undefined
+      ? `${jose} takes the whole message: sign a digest or manifest of it as the message`
+      : `Send its ${facts.hash.toUpperCase()} digest instead`,
+  );
+}
+
+/**
+ * Returns the message, for a token object that permits only hash-and-sign mechanisms (CKA_ALLOWED_MECHANISMS).
+ *
+ * @throws Failure REQUEST_INVALID if the caller sent a digest
+ */
+export function requireMessage({ kind, bytes }: Content): Uint8Array {
+  if (kind === 'message') return bytes;
+  throw new Failure(
+    'REQUEST_INVALID',
+    'this key only allows hashing on the token: send the message (at most 1 MiB) instead of a digest',
+  );
+}
+
+export function associatedDataProblem(bytes: Uint8Array): string | undefined {
+  if (bytes.length > MAX_ASSOCIATED_DATA_BYTES) return 'associated data is over 64 KiB';
+  if (isReservedInput(bytes))
+    return 'associated data begins with a prefix that is reserved for key self-tests';
+  return undefined;
+}
+
+/**
+ * Describes content for the audit entry by its SHA-256. A digest from another hash is hashed again, so it cannot pass
+ * as a SHA-256.
+ */
+export function describeContent(
+  content: Content,
+  hash: string | undefined,
+  data: Uint8Array,
+): DigestedContent {
+  const { kind, bytes } = content;
+  if (hash === 'sha256')
+    return { kind, bytes: bytes.length, sha256: Buffer.from(data).toString('base64url') };
+  return { kind, bytes: bytes.length, sha256: sha256Text(bytes) };
+}
+
+/** Validates the list of algorithms that a verifier says it accepts. */
+export function acceptsProblem(accepts: readonly string[]): string | undefined {
+  return accepts.length > 32 || !accepts.every((name) => /^[\w+-]{1,32}$/.test(name))
+    ? 'accepts is a list of at most 32 algorithms, one name in each item'
+    : undefined;
+}

@@ -1,0 +1,95 @@
+/**
+ * Implements `lastmile cluster leave`, which converts a stopped cluster member's state to a standalone one and audits
+ * the change.
+ */
+
+import { existsSync } from 'node:fs';
+import { join } from 'node:path';
+import { auditedChange } from '../../audit/entry/audited-change.ts';
+import { sumsOf } from '../../audit/publish/pruned-sums.ts';
+import { CliError, EXIT } from '../../common/errors/cli-error.ts';
+import { createLog } from '../../common/telemetry/log.ts';
+import { KeyCatalog } from '../../keys/key-catalog.ts';
+import { isOfCluster, LEAVE_OPERATION } from '../../state/cluster/of-cluster.ts';
+import { Replica } from '../../state/cluster/replica.ts';
+import { openState } from '../../state/open-state.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { KeyRows } from '../../state/tables/key-rows.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { numberFloorAt, RestoreRows } from '../../state/tables/restore-rows.ts';
+import { type LastmileConfig, loadConfig } from '../config/config.ts';
+import { PolicyHistory, readPolicyFile } from '../policy/history.ts';
+import { lifetimeAllowancesOf, loadValidPolicy, planExhaustion } from '../recovery/exhaust.ts';
+import { checkLogFormat } from '../upgrade/log-format.ts';
+import { openSignedLog } from '../wiring/signed-log.ts';
+import type { ExhaustedAllowances, LeaveOptions } from './reports.ts';
+
+const MAX_REASON_BYTES = 256;
+
+/**
+ * The conversion is atomic.
+ * @throws CliError, ConfigError, PolicyError, StateError, AuditError
+ */
+export async function leaveCluster(
+  options: LeaveOptions,
+): Promise<ExhaustedAllowances & { readonly leafIndex: number }> {
+  const { configPath, reason, isNothingLost } = options;
+  if (reason.trim() === '' || Buffer.byteLength(reason) > MAX_REASON_BYTES)
+    throw new CliError(EXIT.usage, `--reason must give a reason of at most ${MAX_REASON_BYTES} bytes`);
+  const config = loadConfig(configPath);
+  const file = join(config.state, 'state.db');
+  // Check first, because opening would create the database.
+  if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
+  await using opened = new AsyncDisposableStack();
+  const store = opened.adopt(await openState(config.state), (open) => open.close());
+  if (!isOfCluster(store))
+    throw new CliError(EXIT.failed, `the state in ${config.state} does not belong to a cluster`);
+  const counting = isNothingLost ? undefined : lifetimeAllowancesOf(await rulesOf(config, store));
+  await checkLogFormat(config.audit.directory);
+  const catalog = await KeyCatalog.open(portOf(KeyRows, store));
+  const signedLog = await openSignedLog({ config, store, catalog, log: createLog() });
+  opened.defer(() => signedLog.close());
+
+  const replica = new Replica(store);
+  const restores = new RestoreRows(store);
+  const at = new Date().toISOString();
+  const leave = (): ExhaustedAllowances => {
+    replica.leave();
+    // This log now numbers the key status lists, and the numbers must stay above the cluster's.
+    const before = restores.last();
+    const sums = before?.sums ?? JSON.stringify(sumsOf(undefined));
+    restores.put({
+      origin: config.audit.origin,
+      predecessor: '',
+      at,
+      numberFloor: numberFloorAt(at, before),
+      sums,
+    });
+    if (counting === undefined) return { voidApprovals: 0, spentRules: [], frozenRules: [] };
+    const { calls, usedUp } = planExhaustion(store, counting, {
+      ofApprovals: 'this broker has left its cluster',
+      ofFreezes: 'this broker has left its cluster: its guards do not know what the others have signed since',
+      at,
+    });
+    for (const call of calls) replica.run(call);
+    restores.stopEncrypting();
+    return usedUp;
+  };
+  const detail = { why: reason, nothingLost: isNothingLost, version: replica.position.version };
+  const { value, leafIndex } = await auditedChange(
+    signedLog.audit,
+    { kind: 'method', subject: 'lastmile', operation: LEAVE_OPERATION, decision: 'allow', detail },
+    () => store.transaction(leave),
+  );
+  return { ...value, leafIndex };
+}
+
+/** Returns the rules of the active policy and of the policy file, which may become active at the next start. */
+async function rulesOf(config: LastmileConfig, store: StateStore) {
+  const { inForce } = new PolicyRows(store).known();
+  const kept =
+    inForce && (await (await PolicyHistory.open(join(config.state, 'policies'))).read(inForce.hash));
+  const { rules } = loadValidPolicy(await readPolicyFile(config.policy), config.policy);
+  return kept === undefined ? rules : [...rules, ...loadValidPolicy(kept, 'the active policy').rules];
+}

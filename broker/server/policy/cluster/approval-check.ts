@@ -1,0 +1,82 @@
+/**
+ * Verifies the approvers' signatures on a policy change instead of trusting the broker that counted them. Freezes and
+ * the time of approval cannot be rechecked, because only that broker knows them.
+ */
+
+import { governanceQuorum } from '../../../../policy/decide/rule-quorum.ts';
+import { type ApprovalPolicy, type ApproverKey, GOVERNANCE_RULE } from '../../../../policy/quorum.ts';
+import { passkeyOriginOf } from '../../../approvals/audit/logged-use.ts';
+import {
+  ActError,
+  type ApprovalRequest,
+  approvalId,
+  contentProblem,
+  parseApprovalRequest,
+  type VoteSignature,
+} from '../../../approvals/request/approval-request.ts';
+import { type CastVote, countingVotes, meetsQuorum } from '../../../approvals/signatures/tally.ts';
+import {
+  type VerifiedVote,
+  VoteFormatError,
+  verifyVote,
+} from '../../../approvals/signatures/vote-signature.ts';
+import type { Activation, Agreement } from '../../../state/tables/activated-rows.ts';
+import { changeHeading, POLICY_ACTIVATE } from '../proposal.ts';
+
+/**
+ * @returns the problem, phrased to follow "the activation", or undefined if the change is approved or needs no approval
+ */
+export async function checkActivationApproval(
+  inForce: ApprovalPolicy,
+  { hash, by, agreement }: Pick<Activation, 'hash' | 'by' | 'agreement'>,
+): Promise<string | undefined> {
+  if (inForce.governance === undefined) return undefined;
+  const quorum = governanceQuorum(inForce.governance);
+  if (agreement === undefined) return 'has no approval, which `governance` requires';
+  let act: ApprovalRequest;
+  try {
+    act = parseApprovalRequest(agreement.act);
+  } catch (error) {
+    if (error instanceof ActError) return `has an approval whose request ${error.message}`;
+    throw error;
+  }
+  const isOfThis =
+    approvalId(agreement.act) === agreement.id &&
+    act.operation === POLICY_ACTIVATE &&
+    act.rule === GOVERNANCE_RULE &&
+    act.requester === by &&
+    approvedText(act, agreement).startsWith(changeHeading(inForce.hash, hash));
+  if (!isOfThis) return 'has an approval for a different change';
+  const verified = await verifiedVotes(agreement);
+  const context = { policy: inForce, isFrozen: () => false, isBrokerHeldKey: () => false };
+  const counting = countingVotes([...verified.keys()], quorum, act, context, (vote) => verified.get(vote));
+  return meetsQuorum(counting, quorum)
+    ? undefined
+    : `has ${counting.length} of the ${quorum.approvals} signatures that \`governance\` requires`;
+}
+
+function approvedText({ content }: ApprovalRequest, { attached = '' }: Agreement): string {
+  if (content.kind === 'shown') return content.text;
+  const bytes = Buffer.from(attached, 'base64');
+  const isAttached = content.kind === 'attached' && contentProblem(content, bytes) === undefined;
+  return isAttached ? bytes.toString() : '';
+}
+
+async function verifiedVotes({ act, votes }: Agreement): Promise<ReadonlyMap<CastVote, VerifiedVote>> {
+  const verified = new Map<CastVote, VerifiedVote>();
+  for (const row of votes) {
+    const key = JSON.parse(row.key) as ApproverKey;
+    const signature = JSON.parse(row.signature) as VoteSignature;
+    // Take the relying party from the signature, since another broker's approval pages may have a different host name.
+    const page = passkeyOriginOf(signature);
+    try {
+      const party = page && { id: page.hostname, origins: [page.origin] };
+      const verification = await verifyVote(signature, key, act, party);
+      if (verification !== undefined)
+        verified.set({ approver: row.approver, key, signature, leafIndex: 0 }, verification);
+    } catch (error) {
+      if (!(error instanceof VoteFormatError)) throw error;
+    }
+  }
+  return verified;
+}

@@ -1,0 +1,251 @@
+/**
+ * Proposes and activates a cluster's policy. A change rolls out in one of three ways: as a restrictive change, all at
+ * once, or in stages.
+ */
+
+import { randomUUID } from 'node:crypto';
+import { quorumForPolicyChange } from '../../../../policy/decide/governance.ts';
+import type {
+  ApprovalRequirement,
+  ApprovalUse,
+  ProposalApprovals,
+} from '../../../approvals/request/approval-requirement.ts';
+import { commandName } from '../../../common/command-hint.ts';
+import { Failure } from '../../../common/errors/failure.ts';
+import type { Activated, Activation, Agreement, StagePlan } from '../../../state/tables/activated-rows.ts';
+import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
+import { firstDifferences } from '../activations.ts';
+import { policyHash } from '../history.ts';
+import { type PolicyProposal, rethrowAsInvalidRequest } from '../policy-holder.ts';
+import { policyApprovalRequirement } from '../proposal.ts';
+import { compileInSlices } from '../reader.ts';
+import type { VerifiedActivations } from './chain.ts';
+import { activeStage, type PolicyFollower, type PolicyFollowerOptions } from './policy-follower.ts';
+import { withNextStage } from './staged-rollout.ts';
+import { activatedText, compressPolicy } from './texts.ts';
+
+export interface ClusterPolicyChangesOptions extends PolicyFollowerOptions {
+  /** Returns undefined until the approval service has started. */
+  readonly approvals: () => ProposalApprovals | undefined;
+  readonly votes: Pick<ApprovalStore, 'find' | 'votes'>;
+}
+
+/** If undefined, a restrictive change applies at once and any other change is rejected. */
+export type Rollout = StagePlan | 'at-once' | undefined;
+
+/**
+ * Added to the differences that approvers sign, so that approving a staged rollout does not also approve an immediate
+ * one.
+ */
+const AT_ONCE = 'may come into force at all brokers at once, without stages';
+/** A stage that is shorter than this, or requires no traffic, needs the same approval as an immediate rollout. */
+const LEAST_HOLD_MS = 60_000;
+/**
+ * The rollout for a tenant's change. It needs no traffic, because the tenant's keys may have none, and is short because
+ * it blocks other changes.
+ */
+const AMENDMENT: StagePlan = { steps: [1], holdMs: LEAST_HOLD_MS, minRequests: 0, expectsDenials: false };
+
+interface ActivationRequest {
+  readonly by: string;
+  readonly why: string;
+  readonly rollout: Rollout;
+  /** True for a tenant's change, which may not cancel another rollout. */
+  readonly isAmendment: boolean;
+}
+
+interface Change {
+  readonly differences: readonly string[];
+  /** Why the change may be permissive, or undefined if it is provably restrictive. */
+  readonly gain: string | undefined;
+  readonly governed:
+    | { readonly petition: ApprovalRequirement; readonly approvals: ProposalApprovals }
+    | undefined;
+}
+
+export class ClusterPolicyChanges {
+  readonly #options: ClusterPolicyChangesOptions;
+  readonly #following: PolicyFollower;
+
+  constructor(options: ClusterPolicyChangesOptions, following: PolicyFollower) {
+    this.#options = options;
+    this.#following = following;
+  }
+
+  /** @throws Failure REQUEST_INVALID listing every error in the policy; STATE_UNAVAILABLE */
+  async propose(bytes: Uint8Array, by: string, why: string, isAtOnce: boolean): Promise<PolicyProposal> {
+    const { inForce } = await this.#readChain();
+    const hash = policyHash(bytes);
+    if (hash === inForce.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
+    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, isAtOnce);
+    const { id, isApproved } =
+      (await governed?.approvals.ask({ ...governed.petition, why })) ?? NO_APPROVAL_NEEDED;
+    await this.#options.store.propose(await compressPolicy(bytes));
+    return { policyHash: hash, differences, approval: id, isApproved, possibleGain: gain };
+  }
+
+  /**
+   * Resolves once the policy is active on this broker or its staged rollout has started.
+   * @throws Failure CONFLICT, REQUEST_INVALID, APPROVAL_REQUIRED, STATE_UNAVAILABLE
+   */
+  async activate(bytes: Uint8Array, by: string, why: string, rollout: Rollout): Promise<Activation> {
+    return this.#activate(await this.#readChain(), bytes, { by, why, rollout, isAmendment: false });
+  }
+
+  /**
+   * Activates the result of applying `edit` to the active policy: at once if restrictive, otherwise through a short
+   * staged rollout.
+   */
+  async amend(edit: (inForce: Uint8Array) => Uint8Array, by: string, why: string): Promise<Activation> {
+    const believed = await this.#readChain();
+    refuseDuringStage(believed.latest);
+    // The caller was authorised by this broker's policy, so that must match the cluster's.
+    if (this.#options.holder.current.hash !== believed.inForce.hash)
+      throw new Failure('CONFLICT', 'another policy is being activated');
+    const bytes = edit(await activatedText(this.#options.store, believed.inForce.hash));
+    return this.#activate(believed, bytes, { by, why, rollout: undefined, isAmendment: true });
+  }
+
+  async #activate(
+    { latest, inForce, objection }: VerifiedActivations,
+    bytes: Uint8Array,
+    request: ActivationRequest,
+  ): Promise<Activation> {
+    const { by, why, rollout, isAmendment } = request;
+    const hash = policyHash(bytes);
+    if (hash === inForce.hash && objection === undefined) {
+      refuseDuringStage(latest);
+      return inForce;
+    }
+    const countsAsImmediate =
+      typeof rollout !== 'object' || rollout.holdMs < LEAST_HOLD_MS || rollout.minRequests === 0;
+    const { differences, gain, governed } = await this.#examine(bytes, inForce, by, countsAsImmediate);
+    const chosen = rollout ?? (gain === undefined ? 'at-once' : isAmendment ? AMENDMENT : undefined);
+    if (chosen === undefined)
+      throw new Failure(
+        'REQUEST_INVALID',
+        `this policy may grant new access (${gain}), so it needs a staged rollout: pass --stage 1,all, or --at-once`,
+      );
+    const plan = chosen === 'at-once' ? undefined : chosen;
+    const way = plan !== undefined ? 'staged' : gain === undefined ? 'narrower' : 'at-once';
+    const overtakes = way === 'narrower' && !isAmendment;
+    if (!overtakes) refuseDuringStage(latest);
+    if (way === 'staged' && !this.#options.cluster.peers().some(({ isLive }) => isLive))
+      throw new Failure(
+        'CONFLICT',
+        'no other broker is running to compare a stage with: start one, or pass --at-once',
+      );
+    const { origin } = this.#options.cluster;
+    const asked = { id: randomUUID(), hash, before: inForce.hash, way, by, why, origin } as const;
+    const approval = await governed?.approvals.take(governed.petition);
+    let activation: Activation;
+    try {
+      const agreement = approval && (await this.#agreement(approval.id, governed!.petition));
+      activation = { ...asked, ...firstDifferences(differences), agreement };
+      // Do not publish an activation that the other brokers would reject.
+      const lack = await this.#options.chain.objection(inForce, activation, latest.number + 1);
+      if (lack !== undefined) throw new Failure('CONFLICT', lack);
+      if (approval !== undefined) this.#following.approvals.set(activation.id, approval);
+      await this.#commit(latest.inForce, activation, { plan, overtakes, bytes, approval });
+    } catch (error) {
+      if (error instanceof Failure && error.performed === 'no') await approval?.giveBack();
+      else approval?.keep();
+      throw error;
+    }
+    approval?.keep();
+    await this.#following.catchUp().catch((cause: unknown) => {
+      const message = `the cluster has activated the policy, but this broker does not enforce it yet: ${commandName('status')} shows why`;
+      throw new Failure('STATE_UNAVAILABLE', message, { performed: 'yes', cause });
+    });
+    return activation;
+  }
+
+  async #readChain(): Promise<VerifiedActivations> {
+    await this.#options.store.freshNumber();
+    return this.#options.chain.read();
+  }
+
+  async #examine(bytes: Uint8Array, inForce: Activation, by: string, isAtOnce: boolean): Promise<Change> {
+    const { store, chain, holder } = this.#options;
+    const hash = policyHash(bytes);
+    const reading = await holder.examine(bytes, await activatedText(store, inForce.hash));
+    await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
+    if (!reading.isCompared)
+      throw new Failure('CONFLICT', 'this broker cannot read the active policy: use another broker');
+    const { differences, possibleGain: gain } = reading;
+    const allowance = quorumForPolicyChange(await chain.policy(inForce.hash), { hash });
+    if (allowance === undefined) return { differences, gain, governed: undefined };
+    const approvals = this.#options.approvals();
+    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
+    const shown = isAtOnce && gain !== undefined ? [AT_ONCE, ...differences] : differences;
+    const petition = policyApprovalRequirement({
+      by,
+      before: inForce.hash,
+      after: hash,
+      differences: shown,
+      allowance,
+    });
+    return { differences: shown, gain, governed: { petition, approvals } };
+  }
+
+  async #agreement(id: string, { attachment }: ApprovalRequirement): Promise<Agreement> {
+    const { votes: rows } = this.#options;
+    const act = (await rows.find(id))?.act ?? '';
+    const votes = (await rows.votes([id])).map(({ approver, key, signature }) => ({
+      approver,
+      key,
+      signature,
+    }));
+    // Use base64, because truncation may have split a character.
+    return { id, act, votes, attached: attachment && Buffer.from(attachment).toString('base64') };
+  }
+
+  /** Commits with compare-and-swap, retrying as long as only the rollout's progress has changed. */
+  async #commit(
+    seen: Activation,
+    activation: Activation,
+    how: {
+      readonly plan: StagePlan | undefined;
+      readonly overtakes: boolean;
+      readonly bytes: Uint8Array;
+      readonly approval: ApprovalUse | undefined;
+    },
+  ): Promise<void> {
+    const { plan, overtakes, bytes, approval } = how;
+    const { store } = this.#options;
+    const text = await compressPolicy(bytes);
+    for (let isDone = false; !isDone; ) {
+      const latest = (await store.from(await store.number())).at(-1)!;
+      const { id, hash, by, origin } = latest.inForce;
+      if (id !== seen.id)
+        throw new Failure(
+          'CONFLICT',
+          `${by} has activated ${hash} at ${origin} in the meantime: that policy is now active`,
+        );
+      if (!overtakes) refuseDuringStage(latest);
+      const objection = approval?.objection();
+      if (objection !== undefined) throw objection;
+      isDone = await store.change(changed(latest, activation, plan), text);
+    }
+  }
+}
+
+const NO_APPROVAL_NEEDED = { id: '', isApproved: true } as const;
+
+function changed(latest: Activated, activation: Activation, plan: StagePlan | undefined): Activated {
+  if (plan !== undefined)
+    return withNextStage(latest, { activation, plan, step: 0, brokers: [], finding: '' });
+  const stage = activeStage(latest);
+  if (stage === undefined) return { ...latest, number: latest.number + 1, inForce: activation };
+  const finding = `by the narrower policy ${activation.hash}`;
+  return { ...withNextStage(latest, { ...stage, outcome: 'overtaken', finding }), inForce: activation };
+}
+
+function refuseDuringStage(latest: Activated): void {
+  const staged = activeStage(latest)?.activation;
+  if (staged !== undefined)
+    throw new Failure(
+      'CONFLICT',
+      `${latest.inForce.hash} is active, and ${staged.by} is staging ${staged.hash}: wait for the rollout to finish, or cancel it with ${commandName('policy abort')}`,
+    );
+}

@@ -1,0 +1,259 @@
+/** Keeps this broker's active policy in sync with the policy that the cluster has activated or staged on it. */
+
+import { setTimeout as sleep } from 'node:timers/promises';
+import type { Log } from '../../../common/telemetry/log.ts';
+import { messageOf } from '../../../common/unknown.ts';
+import type { Cluster } from '../../../state/cluster/cluster.ts';
+import {
+  type Activated,
+  ActivatedRows,
+  type ActivatedStore,
+  type Activation,
+  type Stage,
+} from '../../../state/tables/activated-rows.ts';
+import type { ActivationNote, PolicyLog } from '../activations.ts';
+import type { PolicyHolder } from '../policy-holder.ts';
+import { compileInSlices, compileWhileServing } from '../reader.ts';
+import { CanaryRun, simulateRecentRequests } from './canary.ts';
+import type { ActivationChain, VerifiedActivations } from './chain.ts';
+import { activatedText } from './texts.ts';
+
+export interface PolicyFollowerOptions {
+  readonly cluster: Cluster;
+  readonly store: ActivatedStore;
+  readonly chain: ActivationChain;
+  readonly holder: PolicyHolder;
+  readonly audit: PolicyLog & { readonly size: number };
+  /** Monotonic milliseconds. */
+  readonly now: () => number;
+  readonly log: Log;
+}
+
+/** The name of a broker's `StageReport` in its heartbeat. */
+export const STAGE_REPORT = 'policyStage';
+/**
+ * After losing contact for this long, a canary broker rolls back by itself, and the other brokers roll back the stage
+ * without it.
+ */
+export const SILENCE_TIMEOUT_MS = 10_000;
+/** `Cluster.catchUp` waits no longer than this for a large policy to load. */
+const LOAD_MS = 500;
+/** Delay before retrying a policy that failed to load. */
+const RETRY_MS = 2000;
+const LOADING = 'the activated policy is still loading';
+const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
+
+export function activeStage({ stage }: Activated): Stage | undefined {
+  return stage?.outcome === undefined ? stage : undefined;
+}
+
+/** @param own hash of this broker's active policy */
+export function activationNoteOf(
+  activation: Activation,
+  { stage }: Activated,
+  own: string | undefined,
+): ActivationNote {
+  const { by, why, way, origin, agreement, differences, furtherDifferences } = activation;
+  const isBack =
+    stage !== undefined && own === stage.activation.hash && activation.hash === stage.activation.before;
+  if (isBack) return { by: 'lastmile', differences: [], cluster: { way: 'went-back', origin } };
+  return {
+    by,
+    // The differences are relative to the previous policy, which a broker that was offline may have skipped.
+    ...(activation.before === own ? { differences, furtherDifferences } : { differences: [] }),
+    cluster: { way, origin, why, ...(agreement === undefined ? {} : { approvalId: agreement.id }) },
+  };
+}
+
+export class PolicyFollower {
+  readonly #options: PolicyFollowerOptions;
+  readonly #ended = new AbortController();
+  believed: VerifiedActivations;
+  trial: CanaryRun | undefined;
+  /** Why this broker is not enforcing the cluster's policy, or undefined if it is. */
+  trouble: string | undefined;
+  /** Approvals for activations requested on this broker, by activation ID. Each is cited in one audit entry. */
+  readonly approvals = new Map<string, NonNullable<ActivationNote['approval']>>();
+  #tail: Promise<unknown> = Promise.resolve();
+  #preparing: Promise<unknown> = Promise.resolve();
+  /** Number of queued or running sync operations. */
+  #open = 0;
+  #retryAt = 0;
+  #listening: Disposable | undefined;
+  /** Number of the last change whose rollout progress has been audited. */
+  #recorded: number;
+  #recordedStage: string;
+
+  constructor(options: PolicyFollowerOptions, believed: VerifiedActivations) {
+    this.#options = options;
+    this.believed = believed;
+    this.#recorded = believed.latest.number;
+    this.#recordedStage = stagePosition(believed.latest.stage);
+  }
+
+  /** @throws if this broker cannot enforce the cluster's policy */
+  async start(): Promise<void> {
+    const stage = activeStage(this.believed.latest);
+    // The staged policy may have caused a crash, and the traffic counters are lost.
+    if (stage?.brokers.includes(this.#options.cluster.origin) === true)
+      this.#trialOf(stage).fault = 'was restarted during the stage';
+    await this.#enqueueSync();
+    this.#listen();
+  }
+
+  /** Syncs after a local change, for which the cluster sends no notification. */
+  async catchUp(): Promise<void> {
+    try {
+      await this.#enqueueSync();
+    } catch (error) {
+      // Resubscribe to trigger retries. The replica's staleness grows until one succeeds.
+      this.#listen();
+      throw error;
+    } finally {
+      this.#options.cluster.announce();
+    }
+  }
+
+  /** Rolls this broker back to the previous policy and reports `fault` until the rollout ends. */
+  giveUp(trial: CanaryRun, fault: string): void {
+    if (trial.fault !== undefined || this.#ended.signal.aborted) return;
+    trial.fault = fault;
+    this.#options.log('warn', 'staged policy rolled back on this broker', { why: fault });
+    // Failures are reported through `trouble`.
+    void Promise.allSettled([this.catchUp()]);
+  }
+
+  async close(): Promise<void> {
+    this.#ended.abort();
+    this.#listening?.[Symbol.dispose]();
+    await Promise.all([this.#tail, this.#preparing]);
+  }
+
+  #listen(): void {
+    this.#listening?.[Symbol.dispose]();
+    if (this.#ended.signal.aborted) return;
+    const { cluster, store } = this.#options;
+    this.#listening = cluster.follow(ActivatedRows, async () => {
+      const isSame = (await store.number()) === this.believed.latest.number && this.#open === 0;
+      if (isSame && this.trouble === undefined) return;
+      if (isSame && performance.now() < this.#retryAt) throw new Error(this.trouble);
+      if (this.#open > 1) throw new Error(LOADING);
+      const done = new AbortController();
+      const turn = this.#enqueueSync().finally(() => done.abort());
+      const isLate = sleep(LOAD_MS, true, { signal: done.signal }).catch(() => false);
+      if (await Promise.race([turn, isLate])) throw new Error(LOADING);
+      await turn;
+    });
+  }
+
+  #enqueueSync(): Promise<void> {
+    this.#open++;
+    const turn = this.#tail.then(async () => {
+      try {
+        if (!this.#ended.signal.aborted) await this.#sync();
+        this.trouble = undefined;
+      } catch (error) {
+        this.trouble = messageOf(error);
+        this.#retryAt = performance.now() + RETRY_MS;
+        throw error;
+      } finally {
+        this.#open--;
+      }
+    });
+    this.#tail = Promise.allSettled([turn]);
+    return turn;
+  }
+
+  async #sync(): Promise<void> {
+    const { cluster, store, chain, holder } = this.#options;
+    const believed = await chain.read();
+    const { latest, inForce, objection } = believed;
+    const stage = objection === undefined ? activeStage(latest) : undefined;
+    const trial = stage && this.#trialOf(stage, believed);
+    if (trial === undefined) this.trial = undefined;
+    const isStaged = stage?.brokers.includes(cluster.origin) === true;
+    if (isStaged && trial !== undefined) trial.fault ??= await this.#refusal(inForce, stage, latest);
+    const wanted = isStaged && trial?.fault === undefined ? stage.activation : inForce;
+    try {
+      if (wanted.hash !== holder.current.hash) {
+        const note = {
+          ...activationNoteOf(wanted, latest, holder.current.hash),
+          approval: this.approvals.get(wanted.id),
+        };
+        await holder.adopt(await activatedText(store, wanted.hash), note);
+        this.approvals.clear();
+      }
+      if (stage !== undefined) trial?.enter(stage.step);
+    } finally {
+      // Update even on failure, because a leader that cannot load a policy must still roll back stages.
+      this.believed = believed;
+    }
+    await holder.setClusterPolicy(inForce.hash);
+    await this.#recordStages();
+    if (objection !== undefined) throw new Error(objection);
+  }
+
+  async #refusal(
+    inForce: Activation,
+    { activation }: Stage,
+    { number }: Activated,
+  ): Promise<string | undefined> {
+    const objection = await this.#options.chain.objection(inForce, activation, number);
+    return objection && `refuses it: ${objection}`;
+  }
+
+  #trialOf(stage: Stage, believed: VerifiedActivations = this.believed): CanaryRun {
+    if (this.trial?.id === stage.activation.id) return this.trial;
+    const trial = new CanaryRun(stage.activation.id, this.#options.now);
+    this.trial = trial;
+    this.#preparing = this.#preparing
+      .then(() => this.#prepare(trial, stage, believed))
+      .catch((error) => this.giveUp(trial, `cannot load it: ${String(error).slice(0, 512)}`));
+    return trial;
+  }
+
+  /** Validates the staged policy as a new one, against this broker's issuers and administrators, and simulates it. */
+  async #prepare(
+    trial: CanaryRun,
+    stage: Stage,
+    { inForce: before, latest }: VerifiedActivations,
+  ): Promise<void> {
+    const { cluster, store, holder, audit } = this.#options;
+    if (trial !== this.trial || trial.fault !== undefined) return;
+    const refusal = await this.#refusal(before, stage, latest);
+    if (refusal !== undefined) return this.giveUp(trial, refusal);
+    const { hash } = stage.activation;
+    const { loaded } = await holder.examine(await activatedText(store, hash));
+    const staged = await compileInSlices(loaded, hash);
+    const inForce =
+      holder.current.hash === before.hash
+        ? holder.current
+        : (await compileWhileServing(await activatedText(store, before.hash), {})).policy;
+    trial.foreseen = await simulateRecentRequests(audit, { inForce, staged }, this.#ended.signal);
+    cluster.announce();
+  }
+
+  /**
+   * Audits each rollout step. Every broker does this, because the one that decided the step may crash right afterwards.
+   */
+  async #recordStages(): Promise<void> {
+    const { store, audit, log } = this.#options;
+    for (const { number, stage } of await store.from(this.#recorded + 1)) {
+      if (stage !== undefined && stagePosition(stage) !== this.#recordedStage) {
+        const { activation, plan, step, brokers, outcome } = stage;
+        const { hash: after, before, by, why, origin, agreement } = activation;
+        const detail = { before, after, by, why, origin, approvalId: agreement?.id, ...plan, step, brokers };
+        const finding = { outcome, finding: stage.finding.slice(0, 1024) };
+        await audit.append({ ...STAGE_ENTRY, detail: { ...detail, ...finding } });
+        if (outcome === 'went-back')
+          log('warn', 'staged policy rolled back', { hash: after, why: stage.finding });
+      }
+      this.#recorded = number;
+      this.#recordedStage = stagePosition(stage);
+    }
+  }
+}
+
+function stagePosition(stage: Stage | undefined): string {
+  return stage === undefined ? '' : `${stage.activation.id} ${stage.step} ${stage.outcome}`;
+}

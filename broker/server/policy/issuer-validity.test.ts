@@ -1,0 +1,152 @@
+import { afterAll, beforeAll, describe, expect, it } from 'vitest';
+import { CertificateFixture, DAY, issue, NOW, ROOT, SELF } from '../../../test/fakes/certificate-fixture.ts';
+import { typedSigner } from '../../../test/fakes/typed-signer.ts';
+import {
+  checkNextIssuerKey,
+  issuerKeyWarnings,
+  issuerValidityPeriods,
+  issuerWarnings,
+} from './issuer-validity.ts';
+import { profileFindingsOf } from './profile-check.ts';
+
+/** F5: what ends is told of before it is an error, by file and profile. */
+
+let fixture: CertificateFixture;
+const next = typedSigner('ES256');
+beforeAll(async () => {
+  fixture = await CertificateFixture.make();
+});
+afterAll(() => fixture.close());
+
+const START = Math.floor(NOW / 1000) * 1000;
+const days = (count: number): number => START + count * DAY * 1000;
+const iso = (time: number): string => new Date(time).toISOString().replace('.000Z', 'Z');
+/** Of the root, or of the next key, valid from one day on until another. */
+const certificate = async (from: number, until: number, signer = fixture.root, cn = 'Example root') =>
+  (
+    await issue(
+      signer,
+      { ...ROOT, subject: { CN: cn }, validity: { max: (until - from) * DAY } },
+      SELF,
+      0,
+      days(from),
+    )
+  ).toString();
+const warnings = async (
+  issuer: string | readonly Promise<string>[],
+  at: number,
+): Promise<readonly string[]> =>
+  issuerWarnings(
+    fixture.web({ issuer: typeof issuer === 'string' ? issuer : (await Promise.all(issuer)).join('') }),
+    days(at),
+  );
+
+describe('F5: the issuer of a certificate profile', () => {
+  it('has for each key the term of its renewed certificate, before a gap and after the end too', async () => {
+    const pems = [certificate(0, 90), certificate(80, 200), certificate(300, 400), certificate(0, 30, next)];
+    const profile = fixture.web({ issuer: (await Promise.all(pems)).join('') });
+    const ends = (at: number) => issuerValidityPeriods(profile, days(at)).map(({ notAfter }) => notAfter);
+    expect(ends(10)).toEqual([days(200), days(30)]);
+    expect(ends(500)).toEqual([days(400), days(30)]);
+    expect(ends(250), 'in the gap, none is valid').toEqual([days(200), days(30)]);
+  });
+
+  it('is told of from a third of its life on, and again when it has ended', async () => {
+    const issuer = await certificate(0, 90);
+    expect(await warnings(issuer, 59)).toEqual([]);
+    const [soon] = await warnings(issuer, 61);
+    expect(soon).toBe(
+      `the certificate profile \`web\`: the issuer's certificate of CN=Example root expires at ${iso(days(90))}, in 29 days: then nothing can be issued; add a renewed one`,
+    );
+    const [over] = await warnings(issuer, 91);
+    expect(over).toContain(`expired at ${iso(days(90))}: nothing can be issued until you add a renewed one`);
+  });
+
+  it('is told of when it ends before what it is usually asked for does', async () => {
+    const profile = { ...fixture.web({ issuer: await certificate(0, 90) }), validity: { max: 60 * DAY } };
+    expect(issuerWarnings(profile, days(29))).toEqual([]);
+    expect(issuerWarnings(profile, days(31))).toEqual([
+      expect.stringContaining('requests are already refused unless they ask for a shorter lifetime than 60d'),
+    ]);
+  });
+
+  it('is as good as the renewed certificates beside it, in whatever order, without a gap', async () => {
+    const [old, renewed] = [certificate(0, 90), certificate(80, 400)];
+    for (const both of [
+      [old, renewed],
+      [renewed, old],
+    ]) {
+      expect(await warnings(both, 70)).toEqual([]);
+      expect(await warnings(both, 91)).toEqual([]);
+      expect(await warnings(both, 380)).toEqual([expect.stringContaining(iso(days(400)))]);
+    }
+    const late = [old, certificate(100, 400)];
+    expect(await warnings(late, 80)).toEqual([expect.stringContaining(`expires at ${iso(days(90))}`)]);
+    expect(await warnings(late, 95)).toEqual([
+      expect.stringContaining(`is not valid before ${iso(days(100))}`),
+    ]);
+  });
+
+  it('of several keys says which of them issues no more', async () => {
+    const both = [certificate(0, 90), certificate(0, 400, next, 'Next')];
+    expect(await warnings(both, 91)).toEqual([
+      expect.stringMatching(/of CN=Example root expired at .*: nothing can be issued with its key until/),
+    ]);
+    expect(await warnings(both, 401)).toHaveLength(2);
+  });
+
+  it('that is the key that signs has no end', () => {
+    expect(issuerWarnings(ROOT, days(100_000))).toEqual([]);
+  });
+
+  it('stands in the findings of a file, at its line', async () => {
+    const indented = (await certificate(0, 90)).replaceAll('\n', '\n      ').trimEnd();
+    const policy = Buffer.from(`version: 1
+certificateProfiles:
+  - id: web
+    issuer: |
+      ${indented}
+    names: {}
+    validity: { max: 1d }
+    keyUsage: [digitalSignature]
+`);
+    expect(await profileFindingsOf(policy, 'p.yaml', days(1))).toEqual({ issues: [], warnings: [] });
+    expect(await profileFindingsOf(policy, 'p.yaml', days(89))).toMatchObject({
+      issues: [],
+      warnings: [{ file: 'p.yaml', line: 4, message: expect.stringContaining('`web`') }],
+    });
+  });
+});
+
+describe('F2: an issuer that is another key on each of its tokens', () => {
+  const several = (...signers: (typeof next)[]) => [
+    { id: 'ca/workloads#1', publicKeys: signers.map(({ key }) => key.publicKey) },
+  ];
+
+  it('F2: is told of where a certificate of one of them is missing, by file, profile and key', async () => {
+    const third = typedSigner('ES256');
+    const one = fixture.web({ issuer: fixture.rootPem });
+    const [told] = issuerKeyWarnings(one, several(fixture.root, next, third));
+    expect(told).toBe(
+      'the certificate profile `web`: ca/workloads#1 is a different key on each of its tokens, and the issuer has certificates for 1 of the 3: the other tokens cannot issue; get a certificate for each key that `lastmile public-key ca/workloads --all` prints',
+    );
+    const all = [fixture.rootPem, await certificate(0, 90, next), await certificate(0, 90, third)].join('');
+    expect(issuerKeyWarnings(fixture.web({ issuer: all }), several(fixture.root, next, third))).toEqual([]);
+    expect(issuerKeyWarnings(one, several(next, third))).toEqual([]);
+    expect(issuerKeyWarnings(fixture.web({ issuer: 'self' }), several(next, third))).toEqual([]);
+  });
+});
+
+it('an issuer goes over to a key that is certified, and to no other', async () => {
+  const [first, second] = [fixture.root, next].map(({ key }) => key.publicKey) as [Uint8Array, Uint8Array];
+  const following = { id: 'ca/workloads#2', publicKeys: [second] };
+  const before = fixture.web({ issuer: fixture.rootPem });
+  expect(checkNextIssuerKey([before], following, [first])).toBe(
+    "the certificate profile `web` has no certificate for ca/workloads#2: `lastmile keys csr ca/workloads` writes the request for the parent CA; add the resulting certificate to the issuer's others",
+  );
+  const after = fixture.web({ issuer: `${fixture.rootPem}${await certificate(0, 90, next)}` });
+  expect(checkNextIssuerKey([after], following, [first])).toBeUndefined();
+  // A key that issues nothing, and a profile whose issuer is the key that signs.
+  expect(checkNextIssuerKey([before], following, [typedSigner('ES256').key.publicKey])).toBeUndefined();
+  expect(checkNextIssuerKey([fixture.web({ issuer: 'self' })], following, [first])).toBeUndefined();
+});

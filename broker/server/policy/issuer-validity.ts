@@ -1,0 +1,194 @@
+/**
+ * Warns before the issuer of a certificate profile expires, since the profile then stops issuing. Expiry never
+ * invalidates a policy, because a restrictive change must not have to wait for a renewed certificate.
+ */
+
+import { createHash, X509Certificate } from 'node:crypto';
+import type { CertificateProfile } from '../../../policy/decision.ts';
+import { formatDuration } from '../../../policy/names/duration.ts';
+import { isProfileFor } from '../../../policy/tenant.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import { pastedDer } from '../../common/text/pem.ts';
+import type { PerTokenKeys } from '../../keys/public-keys.ts';
+
+/** A validity period, in milliseconds since the epoch. */
+interface Term {
+  readonly notBefore: number;
+  readonly notAfter: number;
+}
+
+/** The interchangeable certificates of one issuer key. */
+interface IssuerKey {
+  /** Digest of the SubjectPublicKeyInfo. */
+  readonly sha256: string;
+  readonly subject: string;
+  readonly terms: readonly Term[];
+  /** The certificates' subject key identifiers, in hex. */
+  readonly identifiers: ReadonlySet<string>;
+}
+
+/** Warn when this fraction of the lifetime remains, as for other certificates. */
+const WARNING_FRACTION = 1 / 3;
+const DAY_MS = 86_400_000;
+/** Caches each profile's parsed issuer for the lifetime of its policy. */
+const known = new WeakMap<CertificateProfile, readonly IssuerKey[]>();
+
+/** Returns the issuer warnings that `policy check` and `status` show. `now` is in milliseconds. */
+export function issuerWarnings(profile: CertificateProfile, now: number): readonly string[] {
+  return [...termWarnings(profile, now), ...identifierWarnings(profile)];
+}
+
+function identifierWarnings(profile: CertificateProfile): readonly string[] {
+  return issuerKeys(profile)
+    .filter(({ identifiers }) => identifiers.size > 1)
+    .map(
+      ({ subject, identifiers }) =>
+        `the certificate profile \`${profile.id}\`: certificates of one key of ${subject} have different subject key identifiers (${[...identifiers].join(', ')}), so a certificate issued under one does not chain through the other; have the parent CA keep the identifier, or keep distributing both`,
+    );
+}
+
+function termWarnings(profile: CertificateProfile, now: number): readonly string[] {
+  const keys = issuerKeys(profile);
+  const isAlone = keys.length === 1;
+  return keys.flatMap(({ subject, terms }) => {
+    const which = `the certificate profile \`${profile.id}\`: the issuer's certificate${subject === '' ? '' : ` of ${subject}`}`;
+    const what = isAlone ? 'nothing can be issued' : 'nothing can be issued with its key';
+    const { end, lifetimeMs, next } = coverage(terms, now);
+    if (end === undefined && next !== undefined)
+      return [`${which} is not valid before ${at(next)}: until then ${what}`];
+    if (end === undefined)
+      return [
+        `${which} expired at ${at(Math.max(...terms.map(({ notAfter }) => notAfter)))}: ${what} until you add a renewed one`,
+      ];
+    const left = end - now;
+    const usualMs = (profile.validity.default ?? profile.validity.max) * 1000;
+    if (left >= usualMs && left >= lifetimeMs * WARNING_FRACTION) return [];
+    const already =
+      left < usualMs
+        ? `, and requests are already refused unless they ask for a shorter lifetime than ${formatDuration(usualMs)}`
+        : '';
+    return [
+      `${which} expires at ${at(end)}, in ${formatRemaining(left)}: then ${what}${already}; add a renewed one`,
+    ];
+  });
+}
+
+/**
+ * Returns, per issuer key, the validity of the certificate whose expiry stops or has stopped issuance. Omits keys that
+ * have never been valid.
+ */
+export function issuerValidityPeriods(profile: CertificateProfile, now: number): readonly Term[] {
+  return issuerKeys(profile).flatMap(({ terms }) => {
+    const { end, lifetimeMs } = coverage(terms, now);
+    if (end !== undefined) return { notBefore: end - lifetimeMs, notAfter: end };
+    const ended = terms.filter(({ notAfter }) => notAfter < now);
+    return ended.sort((a, b) => a.notAfter - b.notAfter).slice(-1);
+  });
+}
+
+/**
+ * Warns if an issuer has a different key on each token and some of those keys lack a certificate. Such tokens cannot
+ * sign for the profile.
+ */
+export function issuerKeyWarnings(
+  profile: CertificateProfile,
+  keys: readonly PerTokenKeys[],
+): readonly string[] {
+  const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
+  return keys.flatMap(({ id, publicKeys }) => {
+    const there = publicKeys.filter((spki) => certified.has(digest(spki))).length;
+    const key = id.slice(0, id.lastIndexOf('#'));
+    if (there === 0 || there === publicKeys.length || !isProfileFor(profile, key)) return [];
+    return [
+      `the certificate profile \`${profile.id}\`: ${id} is a different key on each of its tokens, and the issuer has certificates for ${there} of the ${publicKeys.length}: the other tokens cannot issue; get a certificate for each key that ${lastmile`public-key ${key} --all`} prints`,
+    ];
+  });
+}
+
+/**
+ * Returns an error message if an issuer key's next version has no certificate and so could not issue anything,
+ * otherwise undefined.
+ */
+export function checkNextIssuerKey(
+  profiles: readonly CertificateProfile[],
+  next: PerTokenKeys,
+  earlier: readonly Uint8Array[],
+): string | undefined {
+  const key = next.id.slice(0, next.id.lastIndexOf('#'));
+  for (const profile of profiles.filter((one) => isProfileFor(one, key))) {
+    const certified = new Set(issuerKeys(profile).map(({ sha256 }) => sha256));
+    if (!earlier.some((spki) => certified.has(digest(spki)))) continue;
+    if (next.publicKeys.some((spki) => certified.has(digest(spki)))) continue;
+    return `the certificate profile \`${profile.id}\` has no certificate for ${next.id}: ${lastmile`keys csr ${key}`} writes the request for the parent CA; add the resulting certificate to the issuer's others`;
+  }
+  return undefined;
+}
+
+function digest(spki: Uint8Array): string {
+  return createHash('sha256').update(spki).digest('hex');
+}
+
+/**
+ * Returns the identifier in hex. Searches for the extension's DER prefix, because `X509Certificate` does not expose it
+ * and this module loads no ASN.1 parser.
+ */
+function subjectKeyIdentifierOf({ raw }: X509Certificate): string | undefined {
+  // OBJECT IDENTIFIER 2.5.29.14, then an OCTET STRING that wraps another.
+  const at = raw.indexOf('0603551d0e04', 0, 'hex');
+  return at < 0 || raw[at + 7] !== 0x04 ? undefined : raw.toString('hex', at + 9, at + 9 + raw[at + 8]!);
+}
+
+function issuerKeys(profile: CertificateProfile): readonly IssuerKey[] {
+  const seen = known.get(profile);
+  if (seen !== undefined) return seen;
+  const byKey = new Map<
+    string,
+    { sha256: string; subject: string; terms: Term[]; identifiers: Set<string> }
+  >();
+  for (const der of pastedDer(profile.issuer, 'CERTIFICATE')) {
+    const certificate = new X509Certificate(der);
+    const sha256 = digest(certificate.publicKey.export({ format: 'der', type: 'spki' }));
+    const subject = certificate.subject?.replaceAll('\n', ', ') ?? '';
+    const key = byKey.get(sha256) ?? { sha256, subject, terms: [], identifiers: new Set<string>() };
+    byKey.set(sha256, key);
+    const identifier = subjectKeyIdentifierOf(certificate);
+    if (identifier !== undefined) key.identifiers.add(identifier);
+    key.terms.push({
+      notBefore: certificate.validFromDate.getTime(),
+      notAfter: certificate.validToDate.getTime(),
+    });
+  }
+  const keys = [...byKey.values()];
+  known.set(profile, keys);
+  return keys;
+}
+
+/**
+ * Computes the continuous validity from `now`. `end` is when it stops, or undefined if no certificate is valid now.
+ * `lifetimeMs` is the last certificate's lifetime, and `next` is the earliest future start.
+ */
+function coverage(
+  terms: readonly Term[],
+  now: number,
+): { readonly end: number | undefined; readonly lifetimeMs: number; readonly next: number | undefined } {
+  let end: number | undefined;
+  let lifetimeMs = 0;
+  for (const { notBefore, notAfter } of terms.toSorted((a, b) => a.notBefore - b.notBefore)) {
+    if (notBefore > (end ?? now) || notAfter < now || (end !== undefined && notAfter <= end)) continue;
+    end = notAfter;
+    lifetimeMs = notAfter - notBefore;
+  }
+  const later = terms.map(({ notBefore }) => notBefore).filter((begin) => begin > now);
+  return { end, lifetimeMs, next: later.length === 0 ? undefined : Math.min(...later) };
+}
+
+function at(time: number): string {
+  return new Date(time).toISOString().replace('.000Z', 'Z');
+}
+
+function formatRemaining(ms: number): string {
+  const days = Math.floor(ms / DAY_MS);
+  if (days >= 2) return `${days} days`;
+  const hours = Math.floor(ms / 3_600_000);
+  return hours >= 2 ? `${hours} hours` : `${Math.max(1, Math.floor(ms / 60_000))} minutes`;
+}

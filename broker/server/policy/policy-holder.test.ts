@@ -1,0 +1,419 @@
+import { mkdir, mkdtemp, readFile, rename, rm, symlink, truncate, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, it } from 'vitest';
+import type { KnownNames } from '../../../policy/load/lint-rules.ts';
+import { FakePolicyLog } from '../../../test/fakes/fake-policy-log.ts';
+import { ALICE, hashOf, UNGOVERNED } from '../../../test/fakes/governance-fixture.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { StateStore } from '../../state/sqlite/database.ts';
+import { asPort } from '../../state/sqlite/port.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import { PolicyHistory } from './history.ts';
+import { type CompiledPolicy, compileActivePolicy, PolicyHolder } from './policy-holder.ts';
+
+const API = 'spiffe://example.org/ns/payments/sa/api';
+
+function policy(operations: string): string {
+  return `version: 1
+rules:
+  - id: signs
+    workloads: [${API}]
+    keys: [payments/jwt]
+    operations: [${operations}]
+`;
+}
+
+const [ONE, TWO] = [policy('sign'), policy('sign, verify')];
+
+let directory: string;
+let file: string;
+let log: FakePolicyLog;
+let rows: PolicyRows;
+let holder: PolicyHolder | undefined;
+
+async function open(names?: Partial<KnownNames>, compiled?: CompiledPolicy): Promise<PolicyHolder> {
+  holder?.close();
+  holder = await PolicyHolder.open({
+    file,
+    history: await PolicyHistory.open(join(directory, 'policies')),
+    administrators: [ALICE],
+    trustDomain: 'example.org',
+    compiled,
+    audit: log,
+    store: asPort(rows),
+    names: names && (() => names),
+    log: () => undefined,
+  });
+  return holder;
+}
+
+const nextEntry = (): Promise<void> =>
+  new Promise((resolve) => {
+    log.onAppend = () => resolve();
+  });
+
+beforeEach(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'policy-holder-'));
+  file = join(directory, 'policy.yaml');
+  log = new FakePolicyLog();
+  rows = new PolicyRows(new StateStore(':memory:'));
+  await writeFile(file, ONE);
+});
+afterEach(async () => {
+  holder?.close();
+  holder = undefined;
+  await rm(directory, { recursive: true });
+});
+
+describe('the policy in force', () => {
+  it('L2: says which of its rules are about keys that there are none of', async () => {
+    const keys = ['payments/other'];
+    const held = await open({ knownKeys: keys });
+    expect(await held.ruleWarnings()).toEqual(['the rule `signs` matches no existing key']);
+    keys.push('payments/jwt');
+    expect(await held.ruleWarnings()).toEqual([]);
+    await writeFile(file, policy('sign').replace('payments/jwt', 'payments/*/*'));
+    await held.reload();
+    expect(await held.ruleWarnings()).toHaveLength(1);
+    expect(await (await open()).ruleWarnings()).toEqual([]);
+  });
+
+  it('reports the lifecycle methods that a rule leaves unguarded', async () => {
+    const rule =
+      '{ id: new, methods: [Admin.CreateKey], quorum: { approvals: 1, of: security, within: 1d } }';
+    await writeFile(file, `${UNGOVERNED}lifecycle: [${rule}]\n`);
+    const held = await open({ knownKeys: ['k'] });
+    expect(await held.ruleWarnings()).toEqual([
+      expect.stringMatching(/`new` leaves .*DestroyKeyVersion unguarded/),
+    ]);
+  });
+
+  it('stays when the file grows past the limit, and the file is not read', async () => {
+    const held = await open();
+    await truncate(file, 2 ** 36);
+    for (const attempt of [() => held.reload(), () => held.readFile(), () => open()])
+      await expect(attempt()).rejects.toThrow('larger than 8388608 bytes');
+    expect(held.refusal).toContain('larger than');
+    expect(held.current.hash).toBe(hashOf(ONE));
+  });
+
+  it('has the hash of the bytes of the file, not of its decoded text', async () => {
+    const text = `\ufeff${ONE.replaceAll('\n', '\r\n')}`;
+    await writeFile(file, text);
+    expect((await open()).current.hash).toBe(hashOf(text));
+  });
+
+  it('is taken over in an upgrade as the old broker left it, though a file with a mistake was saved meanwhile', async () => {
+    const old = await open();
+    const compiled = compileActivePolicy(Buffer.from(ONE), {
+      file,
+      administrators: [ALICE],
+      trustDomain: 'example.org',
+    });
+    await writeFile(file, TWO);
+    await old.reload();
+    await writeFile(file, policy('sing'));
+    const held = await open(undefined, compiled);
+    expect(held.current.hash).toBe(hashOf(TWO));
+    await Promise.all([nextEntry(), held.startWatching()]);
+    expect(held.refusal).toContain('sing');
+  });
+
+  it('is on record from the first start on, once', async () => {
+    await open();
+    expect(log.entries).toMatchObject([
+      { kind: 'policy', decision: 'allow', detail: { before: '', after: hashOf(ONE), rules: 1 } },
+    ]);
+    await open();
+    expect(log.entries).toHaveLength(1);
+  });
+
+  it('that was changed while the broker was away is on record with the differences', async () => {
+    await open();
+    await writeFile(file, TWO);
+    await open();
+    expect(log.entries[1]?.detail).toEqual({
+      before: hashOf(ONE),
+      after: hashOf(TWO),
+      rules: 1,
+      differences: [
+        'rule signs changed',
+        '  operations: ["sign"] becomes ["sign","verify"]',
+        `${API} gains verify with payments/jwt, by signs`,
+      ],
+    });
+  });
+
+  it('changes with the file, after it is kept and on record', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    log.onAppend = () => expect(held.current.hash).toBe(hashOf(ONE));
+    expect((await held.reload()).hash).toBe(hashOf(TWO));
+    expect(held.current.hash).toBe(hashOf(TWO));
+    expect(Buffer.from((await held.read(''))!).toString()).toBe(TWO);
+    expect(Buffer.from((await held.read(hashOf(ONE)))!).toString()).toBe(ONE);
+  });
+
+  it('survives an upgrade despite newly invalid rules, reports them, and cannot be reactivated', async () => {
+    const NEVER = `${ONE}  - id: evil
+    effect: deny
+    workloads: [${API}]
+    keys: [payments/jwt]
+    operations: [sign-jwt]
+    when: 'request.jwt.aud == "https://evil"'
+`;
+    await writeFile(file, NEVER);
+    await expect(open()).rejects.toThrow('is a list of strings, and is never equal to a string');
+    // As the version before it left it.
+    const activated = { hash: hashOf(NEVER), isGoverned: false };
+    await log.append({
+      kind: 'policy',
+      operation: 'activate',
+      decision: 'allow',
+      performed: 'yes',
+      subject: 'lastmile',
+      detail: { before: '', after: hashOf(NEVER), rules: 2 },
+    });
+    rows.begin(undefined, activated);
+    rows.settle(activated);
+    const held = await open();
+    expect(held.current.hash).toBe(hashOf(NEVER));
+    expect(held.tolerated).toMatchObject([
+      { line: 12, message: expect.stringContaining('is never equal to a string') },
+    ]);
+    await writeFile(file, NEVER.replace('[sign]', '[sign, verify]'));
+    await expect(held.reload()).rejects.toThrow('is never equal to a string');
+    expect(held.current.hash).toBe(hashOf(NEVER));
+    await writeFile(file, ONE);
+    await held.reload();
+    expect(held.tolerated).toEqual([]);
+    // What changed is told, although the policy before would not be taken up any more.
+    expect(log.entries.at(-1)?.detail).toMatchObject({
+      differences: expect.arrayContaining(['rule evil removed']),
+    });
+    await expect(held.activate(hashOf(NEVER), ALICE)).rejects.toThrow('can no longer be activated');
+  });
+
+  it('keeps its windows, limits and conditions on the way from the thread', async () => {
+    const held = await open();
+    await writeFile(
+      file,
+      `${ONE}    when: 'request.bytes <= 64'
+    windows: [{ days: mon-fri, from: "08:00", to: "18:00", zone: Europe/Berlin }]
+    limits: [{ max: 5, per: 1s, by: workload }]
+`,
+    );
+    await held.reload();
+    const decide = (bytes: number, now: string) =>
+      held.current.decide({
+        spiffeId: API,
+        key: 'payments/jwt',
+        operation: 'sign',
+        algorithm: 'ES256',
+        circumstances: {
+          now: Date.parse(now),
+          clockDoubtMs: 0,
+          bytes,
+          content: 'message',
+          version: 0,
+          evidence: ['x509-svid'],
+          peerAddress: '10.0.0.1',
+        },
+      });
+    expect(decide(64, '2026-11-23T12:00:00Z')).toMatchObject({
+      effect: 'allow',
+      alternatives: [{ limits: [{ max: 5 }] }],
+    });
+    expect(decide(65, '2026-11-23T12:00:00Z').effect).toBe('deny');
+    expect(decide(64, '2026-11-23T20:00:00Z').effect).toBe('deny');
+  });
+
+  it('stays when the new one cannot be recorded', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    log.failure = new AuditError('AUDIT_UNAVAILABLE', 'no space left');
+    await expect(held.reload()).rejects.toThrow(AuditError);
+    expect(held.current.hash).toBe(hashOf(ONE));
+    log.failure = undefined;
+    await held.reload();
+    expect(held.current.hash).toBe(hashOf(TWO));
+  });
+
+  it('stays when the new one has a mistake, and that is told once', async () => {
+    const held = await open();
+    await writeFile(file, 'version: 1\nrules: 7\n');
+    for (let i = 0; i < 2; i++) {
+      await expect(held.reload()).rejects.toMatchObject({ reason: 'REQUEST_INVALID' });
+    }
+    expect(held.refusal).toContain('policy.yaml:2:8: ');
+    expect(log.entries.filter(({ decision }) => decision === 'deny')).toHaveLength(1);
+    await writeFile(file, ONE);
+    await held.reload();
+    expect(held.refusal).toBe('');
+  });
+
+  it('is never half of two changes', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    const [first, second] = await Promise.all([held.reload(), held.activate(hashOf(ONE), ALICE)]);
+    expect([first.hash, second.hash]).toEqual([hashOf(TWO), hashOf(ONE)]);
+    expect(held.current.hash).toBe(hashOf(ONE));
+  });
+});
+
+describe('rolling back', () => {
+  it('puts an earlier version into force and into the file, by name of who did', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    await held.reload();
+    await held.activate(hashOf(ONE), ALICE);
+    expect(held.current.hash).toBe(hashOf(ONE));
+    expect(await readFile(file, 'utf8')).toBe(ONE);
+    expect(await held.activations(10)).toMatchObject([
+      { policyHash: hashOf(ONE), before: hashOf(TWO), by: ALICE, leafIndex: 2, isKept: true },
+      { policyHash: hashOf(TWO), before: hashOf(ONE), by: '', leafIndex: 1, isKept: true },
+      { policyHash: hashOf(ONE), before: '', by: '', leafIndex: 0, isKept: true },
+    ]);
+  });
+
+  it('repairs a file with a mistake', async () => {
+    const held = await open();
+    await writeFile(file, 'no policy');
+    await expect(held.reload()).rejects.toThrow();
+    await held.activate(hashOf(ONE), ALICE);
+    expect([held.refusal, await readFile(file, 'utf8')]).toEqual(['', ONE]);
+  });
+
+  it('is to what was in force here, and nothing else', async () => {
+    const held = await open();
+    await expect(held.activate(hashOf('version: 1\n'), ALICE)).rejects.toMatchObject({
+      reason: 'REQUEST_INVALID',
+    });
+  });
+
+  it('does nothing where it cannot be recorded', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    await held.reload();
+    log.failure = new AuditError('AUDIT_UNAVAILABLE', 'no space left');
+    await expect(held.activate(hashOf(ONE), ALICE)).rejects.toThrow(AuditError);
+    expect([held.current.hash, await readFile(file, 'utf8')]).toEqual([hashOf(TWO), TWO]);
+  });
+});
+
+describe('the file', () => {
+  it('is read when it changes', async () => {
+    const held = await open();
+    await held.startWatching();
+    const recorded = nextEntry();
+    await writeFile(file, TWO);
+    await recorded;
+    // Behind the change that is under way.
+    await held.reload();
+    expect(held.current.hash).toBe(hashOf(TWO));
+  });
+
+  it('is read when it is what it was before another was activated, however fast that goes', async () => {
+    const held = await open();
+    await writeFile(file, TWO);
+    await held.reload();
+    await held.startWatching();
+    await held.activate(hashOf(ONE), ALICE);
+    const recorded = nextEntry();
+    await writeFile(file, TWO);
+    await recorded;
+    await held.reload();
+    expect(held.current.hash).toBe(hashOf(TWO));
+  });
+
+  it('is read when a directory on its way is swapped, as a kubelet does with a ConfigMap', async () => {
+    const at = (...names: string[]): string => join(directory, 'volume', ...names);
+    const write = async (version: string, text: string): Promise<void> => {
+      await mkdir(at(version), { recursive: true });
+      await writeFile(at(version, 'policy.yaml'), text);
+      await symlink(version, at('..data_tmp'));
+      await rename(at('..data_tmp'), at('..data'));
+    };
+    await write('..1', ONE);
+    await symlink('..data/policy.yaml', at('policy.yaml'));
+    await rm(file);
+    await symlink('volume/policy.yaml', file);
+    const held = await open();
+    await held.startWatching();
+    const recorded = nextEntry();
+    await write('..2', TWO);
+    await recorded;
+    await held.reload();
+    expect(held.current.hash).toBe(hashOf(TWO));
+  });
+
+  it('of ten thousand rules is read without holding the event loop up', async () => {
+    const held = await open();
+    const rules = Array.from(
+      { length: 10_000 },
+      (_, i) => `  - id: rule-${i}
+    workloads: [spiffe://example.org/ns/n${i % 97}/sa/w${i}]
+    keys: [team-${i % 89}/key-${i}]
+    operations: [sign, verify]
+`,
+    );
+    await writeFile(file, `version: 1\nrules:\n${rules.join('')}`);
+    // Of this thread's own processor time: how long others keep the machine busy says nothing of it.
+    const spentMs = (): number => {
+      const { user, system } = process.threadCpuUsage();
+      return (user + system) / 1000;
+    };
+    let longestMs = 0;
+    let last = spentMs();
+    const timer = setInterval(() => {
+      longestMs = Math.max(longestMs, spentMs() - last);
+      last = spentMs();
+    }, 5);
+    const before = process.cpuUsage();
+    const policyOfMany = await held.reload();
+    const { user, system } = process.cpuUsage(before);
+    clearInterval(timer);
+    longestMs = Math.max(longestMs, spentMs() - last);
+    expect(policyOfMany.ruleCount).toBe(10_000);
+    // A worker thread parses the file, which is most of the processor time of the reload.
+    expect(longestMs / ((user + system) / 1000)).toBeLessThan(0.25);
+  });
+});
+
+describe('a certificate profile that cannot be used', () => {
+  const PROFILE = `certificateProfiles:
+  - id: web
+    issuer: |
+      -----BEGIN CERTIFICATE-----
+      AAAA
+      -----END CERTIFICATE-----
+    subject: {}
+    names: { dns: ["*.example.org"] }
+    validity: { max: 1d }
+    keyUsage: [digitalSignature]
+`;
+
+  it('refuses the policy where it stands, when it is loaded and at a start', async () => {
+    const held = await open();
+    await writeFile(file, `${TWO}${PROFILE}`);
+    await expect(held.reload()).rejects.toThrow(
+      /policy\.yaml:9:13: a certificate of the issuer cannot be read/,
+    );
+    expect(held.current.hash).toBe(hashOf(ONE));
+    await expect(open()).rejects.toThrow(/policy\.yaml:9:13: a certificate of the issuer cannot be read/);
+  });
+
+  it('is told of by a check, with the names that are known', async () => {
+    const held = await open({ knownKeys: ['payments/other'], knownWorkloads: [API] });
+    expect((await held.check(Buffer.from(`${TWO}${PROFILE}`), 'new.yaml')).issues).toMatchObject([
+      { file: 'new.yaml', line: 9, message: expect.stringContaining('cannot be read') },
+    ]);
+    expect(await held.check(Buffer.from(TWO), 'new.yaml')).toMatchObject({
+      issues: [],
+      warnings: [{ file: 'new.yaml', line: 5, message: expect.stringContaining('key') }],
+      summary: { allowRules: 1, denyRules: 0, roles: 0 },
+    });
+    expect(held.current.hash).toBe(hashOf(ONE));
+  });
+});

@@ -1,0 +1,721 @@
+/**
+ * Holds the active policy and replaces it. Security depends on the order of the steps: validate, approve, store the
+ * text, update the state, audit, and only then enforce.
+ */
+
+import { compileLoadedPolicy } from '../../../policy/decide/compile.ts';
+import { quorumForPolicyChange } from '../../../policy/decide/governance.ts';
+import type { PolicySet } from '../../../policy/decision.ts';
+import { describeCheck, type PolicyCheck } from '../../../policy/load/check.ts';
+import type { KnownNames } from '../../../policy/load/lint-rules.ts';
+import { type LoadedPolicy, loadPolicy, MAX_POLICY_BYTES } from '../../../policy/load/load.ts';
+import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
+import type {
+  ApprovalRequirement,
+  ApprovalUse,
+  ProposalApprovals,
+} from '../../approvals/request/approval-requirement.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { commandName } from '../../common/command-hint.ts';
+import { Failure } from '../../common/errors/failure.ts';
+import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { messageOf } from '../../common/unknown.ts';
+import type { PerTokenKeys } from '../../keys/public-keys.ts';
+import type { KnownPolicy, PolicyStore } from '../../state/tables/policy-rows.ts';
+import {
+  type ActivationNote,
+  activationEntry,
+  governedPolicy,
+  lastActivatedPolicy,
+  listActivations,
+  type PolicyActivation,
+  type PolicyLog,
+} from './activations.ts';
+import {
+  type PolicyHistoryStore,
+  policyHash,
+  readPolicyFile,
+  requireWritable,
+  writePolicyFile,
+} from './history.ts';
+import { profileFindings } from './profile-check.ts';
+import { policyApprovalRequirement } from './proposal.ts';
+import { compileInSlices, compileWhileServing, type PolicyReadResult, readPolicy } from './reader.ts';
+
+interface PolicyHolderOptions {
+  readonly file: string;
+  readonly history: PolicyHistoryStore;
+  readonly administrators: readonly string[];
+  readonly trustDomain: string;
+  readonly audit: PolicyLog;
+  /** Records the active policy in the state, independently of the audit log. */
+  readonly store: PolicyStore;
+  /** Known keys and workloads, used to warn about rules that match none of them. */
+  readonly names?: (() => Pick<KnownNames, 'trustDomains' | 'knownKeys' | 'knownWorkloads'>) | undefined;
+  /**
+   * A new policy that requires other evidence is rejected. An already active one stays, and the affected rules do not
+   * match.
+   */
+  readonly evidenceSources?: KnownNames['evidenceSources'];
+  /** Keys that have different material on each of their tokens. */
+  readonly severalKeys?: (() => readonly PerTokenKeys[]) | undefined;
+  /** Provides the approvals that governance requires. Without it, a governed policy cannot change. */
+  readonly approvals?: (() => ProposalApprovals | undefined) | undefined;
+  /** A policy precompiled by the new process during an upgrade. Used if it turns out to be the active one. */
+  readonly compiled?: CompiledPolicy | undefined;
+  /** Set if the broker's cluster already has a policy. */
+  readonly shared?: SharedStart | undefined;
+  readonly log: Log;
+}
+
+/**
+ * The cluster's policy, which replaces the file at startup, and the note to audit if it differs from the previous
+ * policy.
+ */
+export interface SharedStart {
+  readonly bytes: Uint8Array;
+  readonly note: ActivationNote;
+}
+
+export interface CompiledPolicy {
+  readonly loaded: LoadedPolicy;
+  readonly policy: PolicySet;
+}
+
+/** @throws PolicyError */
+export function compileActivePolicy(
+  bytes: Uint8Array,
+  names: Pick<PolicyHolderOptions, 'file' | 'administrators' | 'trustDomain'>,
+): CompiledPolicy {
+  const loaded = loadPolicy(bytes, { ...names, isInForce: true });
+  return { loaded, policy: compileLoadedPolicy(loaded, policyHash(bytes)) };
+}
+
+export interface PolicyProposal {
+  readonly policyHash: string;
+  /** ID of its pending or granted approval. */
+  readonly approval: string;
+  /** True if the proposer can now activate it. */
+  readonly isApproved: boolean;
+  readonly differences: readonly string[];
+  /** In a cluster, why the change needs a staged rollout. Undefined if it grants no new access. */
+  readonly possibleGain?: string | undefined;
+}
+
+const RETRY_MS = 1000;
+
+/**
+ * Holds the active policy and applies changes one at a time. A new file is validated in full first. If it is invalid,
+ * the old policy stays, and the rejection is audited and shown in `status` until a valid file appears.
+ * A policy takes effect only after its text is stored and its audit entry is durable, so the rules behind every
+ * decision can be shown.
+ * Under `governance`, the last activated policy stays active across restarts regardless of the file. A replacement must
+ * be proposed, approved and activated by hash. In a cluster the file is also ignored: `cluster/` decides and calls
+ * `adopt`.
+ */
+export class PolicyHolder {
+  #options: PolicyHolderOptions;
+  #policy: PolicySet;
+  /** The last activation in the audit log. It differs from `#policy` if writing the file failed afterwards. */
+  #recorded: KnownPolicy | undefined;
+  #seenHash: string;
+  /** Hash of the cluster-wide policy, or undefined on a standalone broker. */
+  #clusterHash: string | undefined;
+  /** Hash of the previous policy. A file that still contains it may be overwritten with the cluster's policy. */
+  #superseded: string | undefined;
+  #refusal = '';
+  /** Why the last activated policy could not be written to the file, or empty. */
+  #writeError = '';
+  #loadedAt = new Date().toISOString();
+  #watched: WatchedFiles | undefined;
+  #reloadTimer: NodeJS.Timeout | undefined;
+  #tail: Promise<unknown> = Promise.resolve();
+  /** Issues in the active policy that would be errors in a new one. */
+  #tolerated: readonly SourceIssue[] = [];
+  /** Caches the result of `ruleWarnings` until its inputs change. */
+  #ruleWarnings: { readonly question: string; readonly rules: readonly string[] } = {
+    question: '',
+    rules: [],
+  };
+  #isClosed = false;
+  readonly #listeners: (() => void)[] = [];
+
+  private constructor(options: PolicyHolderOptions, policy: PolicySet) {
+    this.#options = options;
+    this.#policy = policy;
+    this.#seenHash = policy.hash;
+  }
+
+  /**
+   * @throws PolicyError if there is no valid policy, without which the broker does not start
+   * @throws AuditError if the policy changed and the change cannot be audited
+   * @throws StateError if the log and the state disagree about the active policy, or a governed policy's text is
+   * missing
+   */
+  static async open(options: PolicyHolderOptions): Promise<PolicyHolder> {
+    const { administrators, trustDomain, file, history, compiled, shared } = options;
+    const names = { file, administrators, trustDomain };
+    const last = await lastActivatedPolicy(options.audit, await options.store.known());
+    await options.store.settle(last);
+    const governed = shared === undefined ? await governedPolicy(last, history) : undefined;
+    // During an upgrade, leave the file to `startWatching`, so that a recently saved error cannot stop the service.
+    const handedOver = compiled && last && (await history.read(last.hash));
+    // No requests are being served yet, so compile on the main thread.
+    const bytes = shared?.bytes ?? governed ?? handedOver ?? (await readPolicyFile(file));
+    const { loaded, policy } =
+      compiled?.policy.hash === policyHash(bytes) ? compiled : compileActivePolicy(bytes, names);
+    await history.keep(bytes);
+    const holder = new PolicyHolder(options, policy);
+    holder.#recorded = last;
+    holder.#superseded = last?.hash;
+    holder.#tolerated = loaded.tolerated;
+    if (governed !== undefined) await holder.#checkFile();
+    if (last?.hash !== policy.hash) {
+      const before = last?.hash ?? '';
+      if (shared !== undefined) {
+        await holder.#record({ ...shared.note, before, policy });
+        return holder;
+      }
+      // A previously active policy may stay, but a new one must pass the full checks as of now.
+      const { issues } = loadPolicy(bytes, {
+        ...names,
+        evidenceSources: options.evidenceSources,
+        now: Date.now(),
+      });
+      const profiles = await profileFindings(bytes, file, loaded, undefined);
+      const all = [...issues, ...profiles.issues];
+      if (all.length > 0) throw new PolicyError(all);
+      const differences = before === '' ? [] : (await holder.#read(bytes, before)).differences;
+      await holder.#record({ before, policy, differences, by: '' });
+    }
+    return holder;
+  }
+
+  /** Registers a callback for policy changes. */
+  follow(follower: () => void): void {
+    this.#listeners.push(follower);
+  }
+
+  /**
+   * Also retries a rejected policy file, which may have been saved just before the issuer that it names was configured.
+   */
+  setEvidenceSources(evidenceSources: KnownNames['evidenceSources']): void {
+    this.#options = { ...this.#options, evidenceSources };
+    void this.#serialize(async () => {
+      if (this.#refusal === '') return;
+      this.#seenHash = this.#policy.hash;
+      this.#reloadSoon(0);
+    });
+  }
+
+  get current(): PolicySet {
+    return this.#policy;
+  }
+
+  get loadedAt(): string {
+    return this.#loadedAt;
+  }
+
+  /**
+   * Issues that an older version accepted and this one would reject, with their source positions. The policy stays
+   * active.
+   */
+  get tolerated(): readonly SourceIssue[] {
+    return this.#tolerated;
+  }
+
+  /** Why the latest policy file is not active, or empty if it is. */
+  get refusal(): string {
+    return this.#refusal;
+  }
+
+  /** Starts watching the policy file. Once this resolves, any kind of change is detected. */
+  startWatching(): Promise<void> {
+    const { file, log } = this.#options;
+    this.#watched = new WatchedFiles({
+      paths: [file],
+      maxBytes: MAX_POLICY_BYTES,
+      // Report a missing or oversized file once.
+      changed: async ([found]) => {
+        if (found?.bytes === undefined) await this.#reloadQuietly();
+      },
+      // Compare with the last processed hash instead of the last poll, because an activation also writes this file.
+      looked: ([found]) => {
+        if (found?.bytes !== undefined && `sha256:${found.sha256}` !== this.#seenHash)
+          void this.#reloadQuietly();
+      },
+      onTrouble: (message, error) => log('warn', message, { error: String(error) }),
+    });
+    return this.#watched.start();
+  }
+
+  /**
+   * Reloads the policy file now.
+   * @throws Failure REQUEST_INVALID listing every error with its line and column
+   * @throws AuditError if the change cannot be audited; the old policy stays active and the reload is retried
+   */
+  reload(): Promise<PolicySet> {
+    return this.#serialize(async () => {
+      let hash = '';
+      try {
+        const bytes = await readPolicyFile(this.#options.file);
+        hash = policyHash(bytes);
+        const policy = await this.#applyFile(bytes, hash);
+        this.#refusal = '';
+        this.#seenHash = hash;
+        return policy;
+      } catch (cause) {
+        if (cause instanceof AuditError) {
+          this.#reloadSoon(RETRY_MS);
+          throw cause;
+        }
+        const why = messageOf(cause);
+        if (this.#refusal === '' || this.#seenHash !== hash) {
+          this.#options.log('error', 'changed policy refused: the old one stays active', { why });
+          this.#recordRefusal({ offered: hash, why: why.slice(0, 512) });
+        }
+        this.#refusal = why;
+        this.#seenHash = hash;
+        throw new Failure('REQUEST_INVALID', `policy refused, the old one stays active: ${why}`, { cause });
+      }
+    });
+  }
+
+  async #applyFile(bytes: Uint8Array, hash: string): Promise<PolicySet> {
+    if (this.#clusterHash !== undefined) {
+      if (hash !== this.#clusterHash && hash !== this.#policy.hash) throw new Error(CLUSTER_FILE_MESSAGE);
+      return this.#policy;
+    }
+    if (quorumForPolicyChange(this.#policy, { hash }) !== undefined) throw new Error(GOVERNED_FILE_MESSAGE);
+    return this.#replaceBy(bytes, hash, '', async () => undefined);
+  }
+
+  readFile(): Promise<Uint8Array> {
+    return readPolicyFile(this.#options.file).catch(rethrowAsInvalidRequest);
+  }
+
+  /** Validates a policy as a new one, without applying it. */
+  examine(bytes: Uint8Array, before?: Uint8Array): Promise<PolicyReadResult> {
+    return this.#readAgainst(bytes, before, true);
+  }
+
+  /**
+   * Activates a policy that the cluster has activated or staged on this broker.
+   * @throws PolicyError, AuditError, in which case nothing has changed
+   */
+  adopt(bytes: Uint8Array, note: ActivationNote): Promise<void> {
+    return this.#serialize(async () => {
+      const { file, administrators, trustDomain, history, log } = this.#options;
+      const { loaded, policy } = await compileWhileServing(bytes, { file, administrators, trustDomain });
+      await history.keep(bytes);
+      await this.#record({ ...note, before: this.#policy.hash, policy });
+      this.#enforce(policy, loaded.tolerated);
+      log('info', 'policy activated', { hash: policy.hash, rules: policy.ruleCount });
+    });
+  }
+
+  /**
+   * Records the cluster's policy, after which the file has no effect. A file that contains the previous policy is
+   * updated. An edited file is kept and reported.
+   */
+  async setClusterPolicy(hash: string): Promise<void> {
+    const { file, history, log } = this.#options;
+    const superseded = this.#clusterHash ?? this.#superseded;
+    // Recheck a file with another hash, since it may contain a policy that was staged here until now.
+    if (hash === this.#clusterHash && this.#seenHash === hash) return;
+    this.#clusterHash = hash;
+    await this.#serialize(async () => {
+      try {
+        const bytes = superseded === hash ? undefined : await history.read(hash);
+        if (bytes !== undefined && policyHash(await readPolicyFile(file)) === superseded)
+          await this.#writeFile(bytes);
+      } catch (error) {
+        log('warn', 'policy activated, but the policy file could not be updated', { error: String(error) });
+      }
+    });
+    await this.#checkFile();
+  }
+
+  /** Returns the text of a stored policy, or undefined. An empty hash selects the active policy. */
+  read(hash: string): Promise<Uint8Array | undefined> {
+    return this.#options.history.read(hash === '' ? this.#policy.hash : hash);
+  }
+
+  /** Returns a policy's errors and warnings, using this broker's known names, without applying it. */
+  async check(bytes: Uint8Array, file: string): Promise<PolicyCheck> {
+    const { administrators, trustDomain, evidenceSources, names } = this.#options;
+    const options = { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() };
+    const several = this.#options.severalKeys?.();
+    const { loaded } = await readPolicy({ bytes, options, before: undefined, several });
+    return describeCheck(loaded, options);
+  }
+
+  /**
+   * Warnings about the active policy for `status`: lifecycle methods that are left unguarded, and rules that match no
+   * existing key. To a workload, a missing key looks the same as a forbidden one.
+   */
+  async ruleWarnings(): Promise<readonly string[]> {
+    const knownKeys = this.#options.names?.().knownKeys;
+    if (knownKeys === undefined) return [];
+    const { hash } = this.#policy;
+    const question = `${hash} ${knownKeys.join(' ')}`;
+    if (this.#ruleWarnings.question !== question) {
+      const bytes = await this.#options.history.read(hash);
+      const { file, administrators, trustDomain } = this.#options;
+      const options = { file, administrators, trustDomain, knownKeys };
+      const warnings =
+        bytes === undefined ? [] : (await readPolicy({ bytes, options, before: undefined })).loaded.warnings;
+      const rules = warnings
+        .filter(({ path }) => /\.keys$|^lifecycle.*\.methods$/.test(path))
+        .map(({ message }) => message);
+      this.#ruleWarnings = { question, rules };
+    }
+    return this.#ruleWarnings.rules;
+  }
+
+  /** Newest first; `limit` is 1 to 1000. */
+  activations(limit: number): Promise<readonly PolicyActivation[]> {
+    return listActivations(this.#options.audit, this.#options.history, limit);
+  }
+
+  /**
+   * Validates and stores a proposed policy, and requests the approval that `governance` requires.
+   * @param content defaults to the current policy file
+   * @param by SPIFFE ID of the proposer, who cannot approve it
+   * @param why the justification shown to approvers
+   * @throws Failure REQUEST_INVALID listing every error in the policy, or if no approval is required
+   */
+  propose(content: Uint8Array | undefined, by: string, why = ''): Promise<PolicyProposal> {
+    return this.#serialize(async () => {
+      const bytes = content ?? (await this.readFile());
+      const hash = policyHash(bytes);
+      if (hash === this.#policy.hash) throw new Failure('REQUEST_INVALID', 'this policy is already active');
+      if (this.#policy.governance === undefined) {
+        throw new Failure('REQUEST_INVALID', 'the active policy has no `governance`: change the policy file');
+      }
+      const reading = await this.#read(bytes, this.#policy.hash);
+      const policy = await compileInSlices(reading.loaded, hash).catch(rethrowAsInvalidRequest);
+      const governed = this.#approvalRequirement(policy, reading, by);
+      // An approval that was already granted is returned without being consumed.
+      const { id, isApproved } =
+        governed === undefined
+          ? { id: '', isApproved: true }
+          : await governed.approvals.ask({ ...governed.petition, why });
+      // Store it only now, so that a requester who exceeds the approval quota cannot evict other proposals.
+      await this.#options.history.keepProposed(bytes);
+      return { policyHash: hash, differences: reading.differences, approval: id, isApproved };
+    });
+  }
+
+  /**
+   * Activates an earlier or proposed policy and writes it to the policy file.
+   * @param by SPIFFE ID of the caller, who must be the proposer under `governance`
+   * @throws Failure REQUEST_INVALID if the policy is not stored or no longer valid for this broker; APPROVAL_REQUIRED,
+   * with `approval`, until the quorum is met
+   */
+  activate(hash: string, by: string): Promise<PolicySet> {
+    return this.#serialize(async () => {
+      const bytes = await this.#options.history.read(hash);
+      if (bytes === undefined)
+        throw new Failure(
+          'REQUEST_INVALID',
+          'no policy with this hash was ever activated or proposed on this broker',
+        );
+      try {
+        const policy = await this.#replaceBy(bytes, hash, by, () => this.#writeFile(bytes));
+        this.#refusal = this.#writeError;
+        // If the write failed, the file is unchanged and `#seenHash` still describes it.
+        if (this.#writeError === '') this.#seenHash = hash;
+        return policy;
+      } catch (cause) {
+        if (!(cause instanceof PolicyError)) throw cause;
+        throw new Failure('REQUEST_INVALID', `this version can no longer be activated: ${cause.message}`, {
+          cause,
+        });
+      }
+    });
+  }
+
+  /**
+   * Applies `edit` to the active policy, activates the result and writes the policy file. This is one serialised step,
+   * so concurrent edits cannot undo each other.
+   * @throws PolicyError; Failure CONFLICT if the file has an unapplied change that would be overwritten;
+   * APPROVAL_REQUIRED
+   */
+  amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<PolicySet> {
+    return this.#serialize(async () => {
+      const before = await readPolicyFile(this.#options.file);
+      if (policyHash(before) !== this.#policy.hash) throw new Failure('CONFLICT', UNAPPLIED_CHANGE_MESSAGE);
+      await requireWritable(this.#options.file);
+      const bytes = edit(before);
+      const policy = await this.#replaceBy(bytes, policyHash(bytes), by, () => this.#writeFile(bytes));
+      this.#refusal = this.#writeError;
+      if (this.#writeError === '') this.#seenHash = policy.hash;
+      return policy;
+    });
+  }
+
+  /**
+   * Validates the active policy against a new `administrators` list from lastmile.yaml. Under `governance`, additions
+   * are rejected while the broker runs, since they would grant a role without approval. Removals need no approval.
+   */
+  async tryAdministrators(
+    administrators: readonly string[],
+  ): Promise<{ readonly objections: readonly string[]; readonly loaded?: LoadedPolicy }> {
+    const { file, trustDomain, history } = this.#options;
+    const added = administrators.filter((id) => !this.#options.administrators.includes(id));
+    if (added.length > 0 && this.#policy.governance !== undefined)
+      return {
+        objections: [
+          `administrators: the policy has \`governance\`, so ${added.join(', ')} cannot be added while the broker is running: grant them a role with ${commandName('policy propose')}`,
+        ],
+      };
+    const bytes = await history.read(this.#policy.hash);
+    if (bytes === undefined) return { objections: [`administrators: ${CANNOT_COMPARE_MESSAGE}`] };
+    const options = { file, administrators, trustDomain, isInForce: true };
+    const { loaded } = await readPolicy({ bytes, options, before: undefined });
+    return {
+      loaded,
+      objections: loaded.issues.map((issue) => `administrators: ${formatSourceIssue(issue)}`),
+    };
+  }
+
+  /**
+   * Prepares a change of administrators, blocking other policy changes until `commit` or `undo` is called.
+   * @throws Error listing the reasons for rejection
+   */
+  prepareAdministrators(administrators: readonly string[]): Promise<{ commit(): void; undo(): void }> {
+    return new Promise((prepared, refused) => {
+      this.#serialize(async () => {
+        const { objections, loaded } = await this.tryAdministrators(administrators);
+        if (loaded === undefined || objections.length > 0) throw new Error(objections.join('; '));
+        const policy = await compileInSlices(loaded, this.#policy.hash);
+        await new Promise<void>((decided) => {
+          const commit = (): void => {
+            this.#options = { ...this.#options, administrators };
+            this.#policy = policy;
+            decided();
+          };
+          prepared({ commit, undo: decided });
+        });
+      }).catch(refused);
+    });
+  }
+
+  async #writeFile(bytes: Uint8Array): Promise<void> {
+    const { file, log } = this.#options;
+    const kept = await writePolicyFile(file, bytes, this.#options.history);
+    if (kept !== undefined)
+      log('warn', 'saved the previous policy file, which was never activated', { hash: kept });
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    clearTimeout(this.#reloadTimer);
+    this.#watched?.close();
+  }
+
+  /**
+   * @param hash the hash of `bytes`
+   * @throws PolicyError, AuditError, or the error from `write`; the active policy is then unchanged
+   */
+  async #replaceBy(
+    bytes: Uint8Array,
+    hash: string,
+    by: string,
+    write: () => Promise<void>,
+  ): Promise<PolicySet> {
+    if (this.#clusterHash !== undefined)
+      throw new Failure('CONFLICT', 'a broker in a cluster cannot change its policy independently');
+    const before = this.#policy.hash;
+    this.#writeError = '';
+    if (hash === before) {
+      await write();
+      return this.#policy;
+    }
+    const reading = await this.#read(bytes, before);
+    const { loaded, differences } = reading;
+    const policy = await compileInSlices(loaded, hash);
+    const governed = this.#approvalRequirement(policy, reading, by);
+    for (const warning of loaded.warnings)
+      this.#options.log('warn', 'warning in the new policy', { what: formatSourceIssue(warning) });
+    const approval = await governed?.approvals.take(governed.petition);
+    // Audit first, so that an unaudited policy never grants access.
+    try {
+      await this.#options.history.keep(bytes);
+      await this.#record({ before, policy, differences, by, approval }, approval);
+      approval?.keep();
+    } catch (error) {
+      await approval?.giveBack();
+      throw error;
+    }
+    try {
+      await write();
+    } catch (error) {
+      if (policy.governance !== undefined && approval !== undefined) {
+        // Under governance the audit log is authoritative, so a failed file write does not stop the activation.
+        this.#enforce(policy);
+        this.#writeError = `the policy file cannot be written and differs from the active policy: ${String(error)}`;
+        this.#options.log('warn', 'policy activated, but the policy file could not be updated', {
+          error: String(error),
+        });
+        return policy;
+      }
+      this.#recordRefusal({
+        offered: hash,
+        why: `the policy file cannot be written: ${String(error)}`.slice(0, 512),
+      });
+      throw error;
+    }
+    this.#enforce(policy);
+    this.#options.log('info', 'policy activated', { hash, rules: policy.ruleCount });
+    return policy;
+  }
+
+  #enforce(policy: PolicySet, tolerated: readonly SourceIssue[] = []): void {
+    this.#policy = policy;
+    this.#tolerated = tolerated;
+    this.#loadedAt = new Date().toISOString();
+    for (const follower of this.#listeners) follower();
+  }
+
+  /** Durably records an activation in the audit log and the state. */
+  async #record(activation: Parameters<typeof activationEntry>[0], approval?: ApprovalUse): Promise<void> {
+    const { audit, store, log } = this.#options;
+    const next = { hash: activation.policy.hash, isGoverned: activation.policy.governance !== undefined };
+    await store.begin(this.#recorded, next);
+    // The approval may have been rejected during the state write. Recheck it in the same tick as the append.
+    const objection = approval?.objection();
+    if (objection !== undefined) throw objection;
+    await audit.append(activationEntry(activation));
+    this.#recorded = next;
+    try {
+      await store.settle(next);
+    } catch (error) {
+      // The next startup recovers this from the pending record and the audit log.
+      log('warn', 'cannot record the active policy in the state yet', { error: String(error) });
+    }
+  }
+
+  /**
+   * Returns the approval requirement for a change, with the approval service, or undefined if none applies.
+   * @throws Failure BUSY if approvals are unavailable; REQUEST_INVALID if the differences cannot be computed for
+   * approvers
+   */
+  #approvalRequirement(
+    policy: PolicySet,
+    { isCompared, differences }: PolicyReadResult,
+    by: string,
+  ): { readonly petition: ApprovalRequirement; readonly approvals: ProposalApprovals } | undefined {
+    const allowance = quorumForPolicyChange(this.#policy, policy);
+    if (allowance === undefined) return undefined;
+    if (!isCompared) throw new Failure('REQUEST_INVALID', CANNOT_COMPARE_MESSAGE);
+    const approvals = this.#options.approvals?.();
+    if (approvals === undefined) throw new Failure('BUSY', 'approvals cannot be looked up now');
+    const petition = policyApprovalRequirement({
+      by,
+      before: this.#policy.hash,
+      after: policy.hash,
+      differences,
+      allowance,
+    });
+    return { petition, approvals };
+  }
+
+  /**
+   * Reports a policy file that differs from the active policy. Used in a cluster and after a governed startup, where
+   * the file has no effect.
+   */
+  async #checkFile(): Promise<void> {
+    try {
+      await this.reload();
+    } catch (error) {
+      if (!(error instanceof Failure)) throw error;
+    }
+  }
+
+  async #read(bytes: Uint8Array, before: string): Promise<PolicyReadResult> {
+    return this.#readAgainst(bytes, await this.#options.history.read(before), false);
+  }
+
+  async #readAgainst(
+    bytes: Uint8Array,
+    before: Uint8Array | undefined,
+    asksForGain: boolean,
+  ): Promise<PolicyReadResult> {
+    const { file, administrators, trustDomain, evidenceSources, names } = this.#options;
+    if (bytes.length > MAX_POLICY_BYTES)
+      return { loaded: tooLarge(file), isCompared: false, differences: [] };
+    return readPolicy({
+      bytes,
+      options: { file, administrators, trustDomain, evidenceSources, now: Date.now(), ...names?.() },
+      before,
+      asksForGain,
+      several: this.#options.severalKeys?.(),
+    });
+  }
+
+  #recordRefusal(detail: Record<string, string | number>): void {
+    this.#options.audit
+      .append({
+        kind: 'policy',
+        subject: 'lastmile',
+        operation: 'activate',
+        decision: 'deny',
+        performed: 'no',
+        detail,
+      })
+      .catch((error) =>
+        this.#options.log('error', 'cannot audit a refused policy', { error: String(error) }),
+      );
+  }
+
+  #reloadSoon(delayMs: number): void {
+    if (this.#isClosed) return;
+    clearTimeout(this.#reloadTimer);
+    this.#reloadTimer = setTimeout(() => void this.#reloadQuietly(), delayMs);
+  }
+
+  async #reloadQuietly(): Promise<void> {
+    try {
+      const hash = await readPolicyFile(this.#options.file).then(policyHash, (error: unknown) => {
+        // `reload` audits the rejection of an oversized file.
+        if (!(error instanceof PolicyError)) throw error;
+      });
+      if (hash !== this.#seenHash) await this.reload();
+    } catch (error) {
+      // `reload` has already logged any Failure. A briefly missing file is audited only if it comes back invalid.
+      if (!(error instanceof Failure))
+        this.#options.log('warn', 'policy file was not applied', { error: String(error) });
+    }
+  }
+
+  #serialize<T>(change: () => Promise<T>): Promise<T> {
+    const turn = this.#tail.then(change);
+    // The next change runs whether or not this one succeeds.
+    this.#tail = turn.then(
+      () => undefined,
+      () => undefined,
+    );
+    return turn;
+  }
+}
+
+const CANNOT_COMPARE_MESSAGE =
+  'the active policy is no longer among the stored policies, so the differences cannot be shown: restore the policies directory from a copy';
+const UNAPPLIED_CHANGE_MESSAGE =
+  'the policy file has an unapplied change: try again after an operator has activated or reverted it';
+const GOVERNED_FILE_MESSAGE =
+  'the policy file differs from the active policy, and `governance` does not allow changes by file: propose it, or revert the file';
+const CLUSTER_FILE_MESSAGE = `the policy file differs from the cluster's policy, which a file cannot change: submit it with ${commandName('policy propose')}, or replace it with the output of ${commandName('policy show')}`;
+
+/** Rethrows a PolicyError as REQUEST_INVALID for the caller who submitted the policy. */
+export function rethrowAsInvalidRequest(cause: unknown): never {
+  if (!(cause instanceof PolicyError)) throw cause;
+  throw new Failure('REQUEST_INVALID', `policy refused: ${cause.message}`, { cause });
+}
+
+function tooLarge(file: string): LoadedPolicy {
+  return loadPolicy(new Uint8Array(MAX_POLICY_BYTES + 1), { file });
+}

@@ -1,0 +1,29 @@
+import { constants } from 'node:os';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import { waitForStopSignal } from './signals.ts';
+
+// Nobody else listens for it here, and nobody sends it.
+const SIGNAL = 'SIGUSR2';
+
+describe('N2: signalled', () => {
+  beforeEach(() => void vi.useFakeTimers());
+  afterEach(() => void vi.useRealTimers());
+
+  test('takes copies of a signal for the same wish, and leaves a later one to end the process', async () => {
+    const codes: number[] = [];
+    const first = waitForStopSignal([SIGNAL, 'SIGHUP'], (code) => codes.push(code));
+    process.emit(SIGNAL, SIGNAL);
+    expect(await first).toBe(SIGNAL);
+    expect(process.listenerCount(SIGNAL)).toBe(1);
+    process.emit(SIGNAL, SIGNAL);
+    vi.advanceTimersByTime(999);
+    process.emit('SIGHUP', 'SIGHUP');
+    expect([process.listenerCount(SIGNAL), process.listenerCount('SIGHUP')]).toEqual([1, 1]);
+    expect(codes).toEqual([]);
+    vi.advanceTimersByTime(1);
+    process.emit('SIGHUP', 'SIGHUP');
+    process.emit(SIGNAL, SIGNAL);
+    expect(codes).toEqual([129, 128 + constants.signals[SIGNAL]]);
+    expect([process.listenerCount(SIGNAL), process.listenerCount('SIGHUP')]).toEqual([0, 0]);
+  });
+});

@@ -1,0 +1,89 @@
+/**
+ * Exhausts all approvals, budgets and guards when their recent use is unknown, as after a restore or the loss of a
+ * cluster member.
+ */
+
+import { type LoadedPolicy, loadPolicy } from '../../../policy/load/load.ts';
+import type { LoadedRule } from '../../../policy/load/load-rule.ts';
+import { PolicyError } from '../../../policy/source/source-issue.ts';
+import { OPEN_STATES } from '../../approvals/open-approvals.ts';
+import { type Call, callOf } from '../../state/cluster/call.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { BudgetRows } from '../../state/tables/budget-rows.ts';
+import { FreezeRows } from '../../state/tables/freeze-rows.ts';
+
+/** The allowances that rules consume permanently. */
+export interface LifetimeAllowances {
+  /** Counters of lifetime limits. */
+  readonly budgets: Set<string>;
+  /** Ids of rules with guards. */
+  readonly guarded: Set<string>;
+}
+
+/** The reasons shown to callers who encounter a voided approval or a frozen rule. */
+interface ExhaustionReasons {
+  readonly ofApprovals: string;
+  readonly ofFreezes: string;
+  /** RFC 3339. */
+  readonly at: string;
+}
+
+/** Limit and guard IDs start with their rule's ID and a slash. */
+export const ruleOf = (id: string): string => id.split('/')[0] ?? '';
+
+/** @throws PolicyError if the policy is invalid, since it would yield no rules and so no budgets to exhaust */
+export function loadValidPolicy(bytes: Uint8Array, file: string): LoadedPolicy {
+  const policy = loadPolicy(bytes, { file, isInForce: true });
+  if (policy.issues.length > 0) throw new PolicyError(policy.issues);
+  return policy;
+}
+
+export function lifetimeAllowancesOf(
+  rules: readonly LoadedRule[],
+  used?: LifetimeAllowances,
+): LifetimeAllowances {
+  const limits = rules.flatMap(({ dynamic }) => dynamic?.limits ?? []);
+  const guarded = rules.filter(({ dynamic }) => (dynamic?.guards.length ?? 0) > 0);
+  return {
+    budgets: new Set([
+      ...limits.flatMap(({ id, perMs }) => (perMs === undefined ? [id] : [])),
+      ...(used?.budgets ?? []),
+    ]),
+    guarded: new Set([...guarded.map(({ id }) => id), ...(used?.guarded ?? [])]),
+  };
+}
+
+/**
+ * Returns the calls that exhaust the allowances, without running them. The caller applies them locally or through the
+ * cluster.
+ */
+export function planExhaustion(
+  store: StateStore,
+  { budgets: spent, guarded }: LifetimeAllowances,
+  reasons: ExhaustionReasons,
+) {
+  const { ofApprovals, ofFreezes, at } = reasons;
+  const ending = { state: 'expired', reason: ofApprovals, by: 'lastmile', at: Date.parse(at) } as const;
+  const open = new ApprovalRows(store).inStates(OPEN_STATES);
+  const closings = open.map(({ id }) => ({ id, from: OPEN_STATES, ending, notice: undefined }));
+  // Include the counters of removed rules, which may be added again.
+  const counters = new Set([...new BudgetRows(store).all().map(({ counter }) => counter), ...spent]);
+  const frozen = new Set(
+    new FreezeRows(store).all().flatMap(({ kind, subject }) => (kind === 'rule' ? [subject] : [])),
+  );
+  const calls: readonly Call[] = [
+    callOf(ApprovalRows, 'close', closings),
+    ...[...counters].map((counter) => callOf(BudgetRows, 'spend', counter)),
+    ...[...guarded.difference(frozen)].map((subject) =>
+      callOf(FreezeRows, 'put', { kind: 'rule', subject, reason: ofFreezes, by: 'lastmile', since: at }),
+    ),
+  ];
+  const usedUp = {
+    voidApprovals: open.length,
+    spentRules: [...new Set([...spent].map(ruleOf))],
+    // Include rules that are already frozen for another reason, because the operator who unfreezes them needs to know.
+    frozenRules: [...guarded],
+  };
+  return { calls, usedUp };
+}

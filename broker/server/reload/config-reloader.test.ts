@@ -1,0 +1,140 @@
+import { chmodSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it, vi } from 'vitest';
+import { FakeLog } from '../../../test/fakes/fake-log.ts';
+import { createTestPki } from '../../../test/fakes/pki.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { AuditError } from '../../audit/entry/entry.ts';
+import { loadConfig } from '../config/config.ts';
+import { ConfigReloader } from './config-reloader.ts';
+
+const FIRST = `${SMALLEST_CONFIG.replace('development', 'production')}tokens: [{ name: a, module: /m.so, label: a, pin: { file: pin } }]\n`;
+const NEXT = `${FIRST}limits: { max_deadline: 7s }\n`;
+let directory: string;
+let audit: FakeLog;
+let held: ConfigReloader;
+let steps: string[];
+const write = (text: string, name = 'lastmile.yaml') =>
+  writeFileSync(join(directory, name), text, { mode: 0o600 });
+
+beforeEach(async () => {
+  [directory, audit, steps] = [mkdtempSync(join(tmpdir(), 'lastmile-reload-')), new FakeLog(), []];
+  const { rootPem } = await createTestPki({ trustDomain: 'example.org' });
+  for (const name of ['bundle.pem', 'broker.pem', 'broker.key', 'policy.yaml']) write(rootPem, name);
+  write(FIRST);
+  const announce = async () => void steps.push(`generation ${held.current.limits.maxDeadlineMs}`);
+  held = new ConfigReloader({
+    config: loadConfig(join(directory, 'lastmile.yaml')),
+    audit,
+    announce,
+    log: () => undefined,
+  });
+  held.join({
+    prepare: async () => ({ commit: () => steps.push('commit'), undo: () => steps.push('undo') }),
+  });
+  await held.startWatching();
+});
+afterEach(async () => {
+  await held.close();
+  rmSync(directory, { recursive: true });
+});
+
+async function expectRefused(why: RegExp): Promise<void> {
+  await expect(held.reload('alice')).rejects.toMatchObject({
+    reason: 'CONFLICT',
+    message: expect.stringMatching(why),
+  });
+  expect(held.current.limits.maxDeadlineMs).toBe(30_000);
+  expect(steps).not.toContain('commit');
+  expect(held.warnings()).toEqual([expect.stringMatching(why)]);
+  expect(audit.entries.at(-1)).toMatchObject({
+    performed: 'no',
+    detail: { why: expect.stringMatching(why) },
+  });
+}
+
+it('a changed file comes into force once, on record, however many ask', async () => {
+  write(NEXT);
+  await Promise.all([held.reload('alice'), held.reload('bob')]);
+  expect(steps).toEqual(['commit', 'generation 7000']);
+  expect(audit.entries).toMatchObject([
+    { operation: 'configure', detail: { stage: 'begun', by: 'alice' } },
+    {
+      performed: 'yes',
+      detail: { configuration: held.current.sha256, changes: 'limits.max_deadline: (default) -> 7s' },
+    },
+  ]);
+});
+
+it('is noticed without being asked', async () => {
+  write(NEXT);
+  await vi.waitFor(() => expect(steps).toContain('commit'), 30_000);
+});
+
+it.each([
+  ['a mistake at its end', `${NEXT}telemetri: {}`, /lastmile.yaml:12:1: .*telemetry/],
+  [
+    'keys that need a restart',
+    `${NEXT.replace('state: state', 'state: other')}listen: { gateways: 2 }`,
+    /listen.gateways needs a restart.*state needs a restart/,
+  ],
+  ['a profile that checks less', NEXT.replace('production', 'development'), /profile needs a restart/],
+])('nothing is in force of a file with %s', async (_what, text, why) => {
+  write(text);
+  await expectRefused(why);
+  write(FIRST);
+  await held.reload('alice');
+  expect(held.warnings()).toEqual([]);
+});
+
+it('checks files as a start in production does, and tries the same text again when asked', async () => {
+  write('', 'other.so');
+  chmodSync(join(directory, 'other.so'), 0o664);
+  write(NEXT.replace('/m.so', join(directory, 'other.so')));
+  await expectRefused(/other.so can be changed by others/);
+  chmodSync(join(directory, 'other.so'), 0o644);
+  await held.reload('alice');
+  expect([steps[0], held.warnings()]).toEqual(['commit', []]);
+});
+
+const fail = (): never => {
+  throw new Error('not now');
+};
+it.each([
+  ['while it prepares', async () => fail()],
+  ['at its last check', async () => ({ check: fail, commit: () => steps.push('commit') })],
+])('a part that refuses %s has those before it undone', async (_when, prepare) => {
+  held.join({ prepare });
+  write(NEXT);
+  await expectRefused(/not now/);
+  expect(steps).toEqual(['undo']);
+});
+
+it('changes nothing while the log cannot be written, or once it is closed', async () => {
+  audit.rejection = () => new AuditError('AUDIT_UNAVAILABLE', 'the disk is full');
+  write(NEXT);
+  await expect(held.reload('alice')).rejects.toThrow('the disk is full');
+  await held.close();
+  audit.rejection = () => undefined;
+  await expect(held.reload('alice')).rejects.toMatchObject({ reason: 'BUSY' });
+  expect(steps).toEqual([]);
+});
+
+it('names a part that has fallen back, and has it try again when asked', async () => {
+  held.join({
+    prepare: async () => undefined,
+    revertedSettings: () => (steps.length === 0 ? ['it went back'] : []),
+  });
+  expect(held.warnings()).toEqual([expect.stringContaining('it went back')]);
+  await held.reload('alice');
+  expect(held.warnings()).toEqual([]);
+});
+
+it('tells a caller of diff nothing about the files of this machine', async () => {
+  expect(await held.diff(Buffer.from(FIRST.replace('broker.key', '/no/such/file')))).toMatchObject({
+    changes: [{ key: 'broker.key' }],
+    objections: [],
+  });
+  expect(steps).toEqual([]);
+});

@@ -1,0 +1,275 @@
+/**
+ * Updates the JWT verifier when the `attestation` settings, an issuer's JWK Set or a trust bundle's JWT keys change.
+ */
+
+import { hash } from 'node:crypto';
+import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { objectionTo } from '../../common/config/file-checks.ts';
+import { readContent } from '../../common/fs/file-content.ts';
+import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { decodeText } from '../../common/text/decode.ts';
+import type { Fetch } from '../../identity/bundles/fetcher/protocol.ts';
+import { MAX_JWKS_BYTES } from '../../identity/jwt/jwks.ts';
+import { readJwksUri } from '../../identity/oidc/discovery.ts';
+import type { JwksSource } from '../../identity/oidc/issuer.ts';
+import { type CachedJwks, JwksCache } from '../../identity/oidc/jwks-cache.ts';
+import { JwtAppraiser } from '../../identity/verifier/parent/jwt-appraiser.ts';
+import { VerifierProcess } from '../../identity/verifier/parent/verifier-process.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { configuredUsers } from '../config/process-users.ts';
+import type { PreparedReload, ReloadableComponent } from '../config/reloadable.ts';
+import type { TlsReloader } from './tls-reloader.ts';
+
+interface IssuersOptions {
+  readonly config: LastmileConfig;
+  readonly tls: Pick<TlsReloader, 'bundles' | 'follow' | 'missedJwtKey'> & {
+    readonly fetcher: { readonly fetch: Fetch };
+  };
+  readonly log: Log;
+  /** For tests. */
+  readonly timers?: Timers;
+  readonly verifier?: IssuerReloader['verifier'];
+}
+
+const FETCH_LIMIT_MS = 5_000;
+
+export class IssuerReloader implements ReloadableComponent {
+  readonly appraiser: JwtAppraiser;
+  readonly verifier: Pick<VerifierProcess, 'trust' | 'ask' | 'status'>;
+  readonly #options: IssuersOptions;
+  #attestation: LastmileConfig['attestation'];
+  /** Keyed by the JSON of the JWKS source, so that an issuer keeps its cached keys when its other settings change. */
+  #caches: ReadonlyMap<string, JwksCache> = new Map();
+  #watched: WatchedFiles | undefined;
+  #audit: Pick<AuditLog, 'append'> | undefined;
+  /** The digest of each issuer's keys in its latest audit entry. */
+  readonly #recorded = new Map<string, string>();
+  #logged: readonly string[] = [];
+
+  private constructor(options: IssuersOptions) {
+    const { config, log, timers = systemTimers } = options;
+    const user = configuredUsers(config.isolation).verifier;
+    this.#options = options;
+    this.#attestation = { ...config.attestation, jwtSvid: false, issuers: [] };
+    this.verifier = options.verifier ?? new VerifierProcess({ user, root: treeRoot(), timers, log });
+    this.appraiser = new JwtAppraiser(this.verifier);
+  }
+
+  /**
+   * Resolves after one attempt to load each JWK Set. A failure is only a warning, so that other workloads are still
+   * served.
+   */
+  static async open(options: IssuersOptions, held: IssuerReloader['held'] = {}): Promise<IssuerReloader> {
+    const opened = new IssuerReloader(options);
+    options.tls.follow(() => opened.#changed());
+    await opened.#apply(options.config.attestation, await opened.#cachesFor(options.config, held));
+    return opened;
+  }
+
+  /**
+   * Audits each issuer's keys now and whenever they change.
+   * @returns a function that stops the auditing
+   */
+  recordTo(audit: Pick<AuditLog, 'append'>): () => void {
+    this.#audit = audit;
+    this.#record();
+    return () => {
+      this.#audit = undefined;
+    };
+  }
+
+  /**
+   * The cached keys. An upgrade passes them to the new broker's `open`, in case a JWK Set is unreachable at that time.
+   */
+  get held(): Readonly<Record<string, CachedJwks>> {
+    return Object.fromEntries([...this.#caches].map(([id, cache]) => [id, cache.held]));
+  }
+
+  /** Loads every JWK Set now. */
+  async look(): Promise<void> {
+    await Promise.all([...this.#caches.values()].map((cache) => cache.refresh()));
+  }
+
+  warnings(): readonly string[] {
+    const found = this.#issuers().flatMap(({ issuer, cache: { keys, problem, skipped } }) => {
+      const at = `attestation.issuers[${issuer.name}]`;
+      if (keys.length === 0) {
+        const unusable = ['its JWK Set has no usable key', ...skipped.map(({ message }) => message)];
+        return [`${at}: its JWTs are refused: ${problem || unusable.join('; ')}`];
+      }
+      const lines = skipped.flatMap(({ message, isExpected }) => (isExpected ? [] : `${at}: ${message}`));
+      if (problem !== '') lines.push(`${at}: its cached keys stay valid for \`jwks_max_age\`: ${problem}`);
+      return lines;
+    });
+    if (
+      this.#attestation.jwtSvid &&
+      this.#options.tls.bundles.every(({ jwtAuthorities }) => jwtAuthorities.length === 0)
+    )
+      found.push(
+        'attestation.jwt_svid: JWT-SVIDs are refused: no trust bundle has JWT keys (PEM holds none)',
+      );
+    return found;
+  }
+
+  /** @throws Error if a JWK Set that `next` adds cannot be loaded */
+  async prepare(next: LastmileConfig): Promise<PreparedReload> {
+    const caches = await this.#cachesFor(next);
+    const undo = () => closeAllBut(caches, this.#caches);
+    for (const { name, jwks } of next.attestation.issuers) {
+      const { problem } = caches.get(JSON.stringify(jwks))!;
+      if (problem === '' || this.#caches.has(JSON.stringify(jwks))) continue;
+      undo();
+      throw new Error(`attestation.issuers[${name}]: ${problem}`);
+    }
+    return { undo, commit: () => this.#apply(next.attestation, caches) };
+  }
+
+  close(): Promise<void> {
+    return this.#apply({ ...this.#attestation, jwtSvid: false, issuers: [] }, new Map());
+  }
+
+  async #cachesFor(
+    { attestation }: LastmileConfig,
+    held: IssuerReloader['held'] = {},
+  ): Promise<ReadonlyMap<string, JwksCache>> {
+    const { timers = systemTimers } = this.#options;
+    const open = async (source: JwksSource) => {
+      const cache = new JwksCache(
+        {
+          source,
+          timers,
+          load: () => this.#load(source),
+          changed: () => void this.#changed(),
+        },
+        held[JSON.stringify(source)],
+      );
+      await cache.refresh();
+      return cache;
+    };
+    const sources = [...new Map(attestation.issuers.map(({ jwks }) => [JSON.stringify(jwks), jwks]))];
+    return new Map(
+      await Promise.all(
+        sources.map(async ([id, source]) => [id, this.#caches.get(id) ?? (await open(source))] as const),
+      ),
+    );
+  }
+
+  async #load(source: JwksSource): Promise<Buffer> {
+    const { file = '', url, caFile, tokenFile, discoveryOf, egress } = source;
+    if (url === undefined) return await this.#read('jwks', file);
+    const ca = caFile && decodeText(await this.#read('roots', caFile), caFile);
+    const token = tokenFile && decodeText(await this.#read('password', tokenFile), tokenFile).trim();
+    if (token !== undefined && !/^[!-~]+$/.test(token))
+      throw new Error(`${tokenFile} must contain one bearer token and nothing else`);
+    const get = (from: string, bearerToken: string | undefined) =>
+      this.#options.tls.fetcher
+        .fetch(from, { ca, bearerToken, egress, maxBytes: MAX_JWKS_BYTES, timeoutMs: FETCH_LIMIT_MS })
+        .catch((cause: Error) => {
+          // Node's message suggests a command-line option that users cannot pass to the fetcher.
+          throw new Error(
+            cause.message.replace(/; if the root CA is installed.*/, '; name its root in `jwks_ca`'),
+            { cause },
+          );
+        });
+    if (discoveryOf === undefined) return await get(url, token);
+    const uri = await get(url, token)
+      .then((document) => readJwksUri(document, discoveryOf))
+      .catch((cause: Error) => {
+        throw new Error(`OpenID discovery: ${cause.message}`, { cause });
+      });
+    // A Kubernetes API server advertises a different address for itself. Send the bearer token to another origin only
+    // if `jwks_ca` authenticates it as the same party.
+    return await get(uri.href, ca !== undefined || uri.origin === new URL(url).origin ? token : undefined);
+  }
+
+  async #read(kind: 'jwks' | 'roots' | 'password', path: string): Promise<Buffer> {
+    const { bytes, problem } = await readContent(path, MAX_JWKS_BYTES);
+    if (bytes === undefined) throw new Error(problem);
+    const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
+    if (objection !== undefined) throw new Error(objection);
+    return bytes;
+  }
+
+  async #apply(
+    attestation: LastmileConfig['attestation'],
+    caches: ReadonlyMap<string, JwksCache>,
+  ): Promise<void> {
+    closeAllBut(this.#caches, caches);
+    [this.#attestation, this.#caches] = [attestation, caches];
+    const ofFiles = this.#issuers().filter(({ file }) => file !== undefined);
+    this.#watched?.close();
+    this.#watched = new WatchedFiles({
+      paths: ofFiles.map(({ file }) => file!),
+      maxBytes: MAX_JWKS_BYTES,
+      changed: async () => void (await Promise.all(ofFiles.map(({ cache }) => cache.refresh()))),
+      onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
+    });
+    await Promise.all([this.#changed(), ofFiles.length > 0 && this.#watched.start()]);
+  }
+
+  #issuers() {
+    return this.#attestation.issuers.map(({ jwks, ...issuer }) => ({
+      issuer,
+      file: jwks.file,
+      cache: this.#caches.get(JSON.stringify(jwks))!,
+    }));
+  }
+
+  #changed(): Promise<void> {
+    const { tls, log } = this.#options;
+    const { audience, jwtSvid } = this.#attestation;
+    const warnings = this.warnings();
+    for (const warning of warnings) if (!this.#logged.includes(warning)) log('warn', warning);
+    const notes = this.#issuers().flatMap(({ issuer, cache }) =>
+      cache.skipped.flatMap(({ message, isExpected }) =>
+        isExpected ? `attestation.issuers[${issuer.name}]: ${message}` : [],
+      ),
+    );
+    for (const note of notes) if (!this.#logged.includes(note)) log('info', note);
+    this.#logged = [...warnings, ...notes];
+    this.#record();
+    return this.appraiser.trust({
+      audience,
+      bundles: jwtSvid ? tls.bundles : [],
+      issuers: this.#issuers(),
+      missedBundleKey: (trustDomain) => tls.missedJwtKey(trustDomain),
+    });
+  }
+
+  /**
+   * Does not wait for the audit write, so that a withdrawal takes effect immediately. Entries that depend on a new key
+   * still follow this one.
+   */
+  #record(): void {
+    for (const { issuer, cache } of this.#issuers()) {
+      const sha256 = hash('sha256', JSON.stringify(cache.keys));
+      if (this.#audit === undefined || this.#recorded.get(issuer.name) === sha256) continue;
+      this.#recorded.set(issuer.name, sha256);
+      const kids = cache.keys.map(({ kid = '' }) => kid.slice(0, 64).replace(/[^ -~]/g, '?'));
+      const detail = { issuer: issuer.name, kids, sha256 };
+      this.#audit
+        .append({
+          kind: 'method',
+          subject: 'lastmile',
+          operation: 'renew-issuer-keys',
+          decision: 'allow',
+          performed: 'yes',
+          detail,
+        })
+        .catch((error: unknown) => {
+          this.#recorded.delete(issuer.name);
+          this.#options.log('error', 'the keys of an issuer could not be written to the audit log', {
+            issuer: issuer.name,
+            error: String(error),
+          });
+        });
+    }
+  }
+}
+
+function closeAllBut(caches: ReadonlyMap<string, JwksCache>, kept: ReadonlyMap<string, JwksCache>): void {
+  for (const [id, cache] of caches) if (!kept.has(id)) cache.close();
+}

@@ -1,0 +1,140 @@
+/** Reloads related files atomically, and keeps the last valid set if the new one is invalid. */
+
+import { type Judging, objectionTo } from '../../common/config/file-checks.ts';
+import type { Place } from '../../common/config/paths.ts';
+import { type FileContent, readContent } from '../../common/fs/file-content.ts';
+import { decodeText, InputFileError } from '../../common/text/decode.ts';
+import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
+
+/** Rejects a set of files. The message tells the operator why. */
+export class NotTaken extends Error {
+  override readonly name = 'NotTaken';
+}
+
+export const MAX_FILE_BYTES: number = 1 << 20;
+
+/** Reads the files into the map by path that `ReloadableFileSet` expects. */
+export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<string, FileContent>> {
+  const contents = await Promise.all(places.map(({ path }) => readContent(path, MAX_FILE_BYTES)));
+  return new Map(contents.map((content) => [content.path, content]));
+}
+
+/** Describes files that must be applied together, such as a certificate and its key. */
+interface FileSetOptions<T> {
+  readonly places: readonly [Place, ...Place[]];
+  readonly judging: Judging;
+  /** The purpose of the certificates in the first file. Defaults to `serverAuth`. */
+  readonly purpose?: PemPurpose;
+  /**
+   * Parses and validates the files' text.
+   *
+   * @param before the active value, or undefined at startup
+   * @throws NotTaken
+   */
+  readonly read: (texts: readonly string[], before: T | undefined) => T;
+}
+
+/**
+ * The result of `offer`: no change (`kept`), applied (`taken`), rejected (`refused`), or restored to the active content
+ * after a rejection (`put-back`). A repeated rejection with the same content and reason is `kept`.
+ */
+export type Outcome = 'kept' | 'taken' | 'refused' | 'put-back';
+
+interface Contents<T> {
+  readonly value: T;
+  readonly sha256: readonly string[];
+  readonly warnings: readonly string[];
+}
+
+/** Holds the value parsed from the last valid version of the files. Invalid files change only `refusal`. */
+export class ReloadableFileSet<T> {
+  readonly #options: FileSetOptions<T>;
+  #active: Contents<T>;
+  #refusal = '';
+  #lastRefused = '';
+
+  /** @throws NotTaken if the files are invalid, since there is no previous value to fall back on */
+  constructor(options: FileSetOptions<T>, files: ReadonlyMap<string, FileContent>) {
+    this.#options = options;
+    this.#active = this.#read(files, undefined);
+  }
+
+  get value(): T {
+    return this.#active.value;
+  }
+
+  /** The reason why the files on disk were rejected, including a path. Empty if they are active. */
+  get refusal(): string {
+    return this.#refusal;
+  }
+
+  /** A warning for each unused PEM block in the first file. */
+  get warnings(): readonly string[] {
+    return this.#active.warnings;
+  }
+
+  get places(): readonly [Place, ...Place[]] {
+    return this.#options.places;
+  }
+
+  /** The hex SHA-256 of each file's active content. */
+  get sha256(): readonly string[] {
+    return this.#active.sha256;
+  }
+
+  /**
+   * Applies the files if they have changed and are valid. Offer rejected files again later, because the cause may have
+   * been the time or a file mode.
+   */
+  offer(files: ReadonlyMap<string, FileContent>): Outcome {
+    if (this.#digests(files).every((digest, i) => digest === this.#active.sha256[i])) {
+      const wasRefused = this.#refusal !== '';
+      this.#refusal = '';
+      this.#lastRefused = '';
+      return wasRefused ? 'put-back' : 'kept';
+    }
+    try {
+      this.#active = this.#read(files, this.#active.value);
+    } catch (error) {
+      if (!(error instanceof NotTaken)) throw error;
+      this.#refusal = error.message;
+      const refused = [error.message, ...this.#digests(files)].join(' ');
+      if (refused === this.#lastRefused) return 'kept';
+      this.#lastRefused = refused;
+      return 'refused';
+    }
+    this.#refusal = '';
+    this.#lastRefused = '';
+    return 'taken';
+  }
+
+  #digests(files: ReadonlyMap<string, FileContent>): readonly string[] {
+    return this.#options.places.map(({ path }) => files.get(path)?.sha256 ?? '');
+  }
+
+  #read(files: ReadonlyMap<string, FileContent>, before: T | undefined): Contents<T> {
+    const { places, judging, read, purpose = 'serverAuth' } = this.#options;
+    const contents = places.map((place) => {
+      const { bytes, problem } = files.get(place.path) ?? {
+        bytes: undefined,
+        problem: `${place.path} was not read`,
+      };
+      const objection = bytes === undefined ? problem : objectionTo(place, judging);
+      if (objection !== undefined) throw new NotTaken(objection);
+      return bytes ?? Buffer.alloc(0);
+    });
+    try {
+      const texts = contents.map((bytes, i) => decodeText(bytes, places[i]!.path));
+      const [{ key, path }, second] = places;
+      const warnings = pemCertificates(texts.slice(0, 1), purpose)
+        // A certificate and its key may share a file.
+        .unused.filter((why) => second?.path !== path || !/ (PRIVATE KEY|PARAMETERS)$/.test(why))
+        .map((why) => `${key}: ${path}: ${why}`);
+      return { value: read(texts, before), sha256: this.#digests(files), warnings };
+    } catch (error) {
+      if (error instanceof InputFileError) throw new NotTaken(error.message, { cause: error });
+      if (!(error instanceof NotTaken)) throw error;
+      throw new NotTaken(`${places[0].path}: ${error.message}`, { cause: error });
+    }
+  }
+}

@@ -1,0 +1,76 @@
+import { mkdirSync, mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { stat } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
+import type { Place, PlaceKind } from '../../common/config/paths.ts';
+import { StaleFileDetector } from './stale-files.ts';
+
+vi.mock('node:fs/promises', { spy: true });
+
+let directory: string;
+beforeEach(() => {
+  directory = mkdtempSync(join(tmpdir(), 'lastmile-files-'));
+});
+afterEach(() => rmSync(directory, { recursive: true }));
+
+const HOUR_MS = 3_600_000;
+
+function filesInForce(
+  kind: PlaceKind,
+  startedAt: number | undefined,
+  yaml: Place['yaml'] = ['tokens', 1, kind],
+) {
+  const path = join(directory, 'file');
+  writeFileSync(path, 'as it was');
+  const worker = startedAt === undefined ? undefined : { pid: 1, uid: 1, restarts: 0, startedAt };
+  const files = new StaleFileDetector({
+    config: () => ({
+      places: [{ kind, key: kind, yaml, path }],
+      tokens: [{ name: 'a' }, { name: 'b' }] as never,
+    }),
+    tokens: [{ name: 'b', worker }],
+  });
+  return { path, files };
+}
+
+describe('F4: what is read once, and changes in the field', () => {
+  test('is named with who has read it, whatever way it changed', async () => {
+    const { path, files } = filesInForce('module', Date.now() + HOUR_MS);
+    expect(await files.warnings()).toEqual([]);
+    const stale = filesInForce('module', Date.now() - HOUR_MS);
+    expect(await stale.files.warnings()).toEqual([
+      `module: ${path} has changed since the worker of token b read it: \`lastmile tokens swap-module b --reason '…'\` loads it`,
+    ]);
+  });
+
+  test('is that of the token whose worker read it', async () => {
+    const { files } = filesInForce('module', Date.now() - HOUR_MS, ['tokens', 1, 'module']);
+    expect(await files.warnings()).toEqual([expect.stringContaining('since the worker of token b read it')]);
+    const ofAnother = filesInForce('module', Date.now() - HOUR_MS, ['tokens', 0, 'module']);
+    expect(await ofAnother.files.warnings()).toEqual([]);
+  });
+
+  test('counts at once for what starts anew, is gone, or is no file', async () => {
+    expect(await filesInForce('module', undefined, ['tokens', 1, 'module']).files.warnings()).toEqual([]);
+    const { path, files } = filesInForce('module-variable', 0, ['tokens', 1, 'environment', 'DEBUG']);
+    renameSync(path, `${path}.away`);
+    expect(await files.warnings()).toEqual([]);
+    mkdirSync(path);
+    expect(await files.warnings()).toHaveLength(1);
+  });
+});
+
+test('a file system that hangs holds one thread, and leaves the others to the log', () => {
+  const path = join(directory, 'file');
+  const place: Place = { kind: 'module', key: 'module', yaml: ['tokens', 0, 'module'], path };
+  const files = new StaleFileDetector({
+    config: () => ({ places: Array(8).fill(place), tokens: [{ name: 'a' }] as never }),
+    tokens: [{ name: 'a', worker: { pid: 1, uid: 1, restarts: 0, startedAt: 0 } }],
+  });
+  vi.mocked(stat)
+    .mockClear()
+    .mockReturnValueOnce(new Promise(() => undefined));
+  void files.warnings();
+  expect(stat).toHaveBeenCalledOnce();
+});

@@ -1,0 +1,97 @@
+/**
+ * Detects changes to files that a worker reads only at startup. `status` lists them until the worker restarts, so that
+ * operators do not mistake them for applied changes.
+ */
+
+import { stat } from 'node:fs/promises';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { lastmile } from '../../common/command-hint.ts';
+import type { Place, PlaceKind } from '../../common/config/paths.ts';
+import type { LastmileConfig } from '../config/config.ts';
+
+interface StaleFileSources {
+  readonly config: () => Pick<LastmileConfig, 'places' | 'tokens'>;
+  readonly tokens: readonly Pick<TokenAdapter, 'name' | 'worker'>[];
+}
+
+/**
+ * The process that reads each kind of file once, at startup. Undefined if changes apply without a restart, or if only
+ * Lastmile writes the file.
+ */
+const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
+  // ConfigReloader, the policy reloader, TlsReloader and EgressReloader watch these files and report their own
+  // rejections.
+  configuration: undefined,
+  policy: undefined,
+  'witness-policy': undefined,
+  'trust-bundle': undefined,
+  certificate: undefined,
+  'private-key': undefined,
+  roots: undefined,
+  jwks: undefined,
+  'webhook-secret': undefined,
+  'webhook-credential': undefined,
+  // A running worker stays logged in, and its next login reads the PIN again.
+  pin: undefined,
+  'pin-credential': undefined,
+  'pin-command': undefined,
+  hook: undefined,
+  // Read at each connection.
+  password: undefined,
+  'password-credential': undefined,
+  module: 'worker',
+  'module-variable': 'worker',
+  'token-directory': undefined,
+  'token-log': undefined,
+  'state-directory': undefined,
+  'log-directory': undefined,
+  metrics: undefined,
+  'sink-file': undefined,
+};
+
+export class StaleFileDetector {
+  readonly #sources: StaleFileSources;
+
+  constructor(sources: StaleFileSources) {
+    this.#sources = sources;
+  }
+
+  /** Returns a warning for each changed file, with the command that applies the change. */
+  async warnings(): Promise<readonly string[]> {
+    const { places } = this.#sources.config();
+    const found: (string | undefined)[] = [];
+    // Check sequentially. On a hung file system each `stat` blocks one of the four pool threads that also write the
+    // audit log.
+    for (const place of places) found.push(await this.#warning(place));
+    return [...new Set(found.filter((warning) => warning !== undefined))];
+  }
+
+  async #warning(place: Place): Promise<string | undefined> {
+    if (READ_ONCE_BY[place.kind] === undefined) return undefined;
+    const [startedAt, name] = this.#worker(place);
+    // A stopped worker will read the current files when it starts.
+    if (startedAt === undefined || !(await hasChangedSince(place.path, startedAt))) return undefined;
+    return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} loads it`;
+  }
+
+  #worker({ yaml }: Place): [number | undefined, string] {
+    const name = this.#sources.config().tokens[Number(yaml[1])]?.name;
+    const token = this.#sources.tokens.find((candidate) => candidate.name === name);
+    return [token?.worker?.startedAt, name ?? ''];
+  }
+}
+
+/**
+ * Compares the ctime, which also changes on a rename or a new link. Does not read the content, because a module is
+ * large.
+ */
+async function hasChangedSince(path: string, time: number): Promise<boolean> {
+  try {
+    return (await stat(path)).ctimeMs > time;
+  } catch (error) {
+    const { code } = error as NodeJS.ErrnoException;
+    // An environment variable need not be a path, and the process that needs a missing file reports it.
+    if (code === 'ENOENT' || code === 'ENOTDIR' || code === 'ENAMETOOLONG') return false;
+    throw error;
+  }
+}

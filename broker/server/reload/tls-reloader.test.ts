@@ -1,0 +1,369 @@
+import { createHash } from 'node:crypto';
+import { chmod, mkdir, mkdtemp, rename, rm, symlink, writeFile } from 'node:fs/promises';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeAll, beforeEach, describe, expect, test, vi } from 'vitest';
+import { createTestPki, type IssuedSvid, type TestPki } from '../../../test/fakes/pki.ts';
+import { SMALLEST_CONFIG } from '../../../test/fakes/smallest-config.ts';
+import { type LastmileConfig, parseConfig } from '../config/config.ts';
+import { type TlsChange, TlsError, TlsReloader } from './tls-reloader.ts';
+
+const HOUR = 3_600_000;
+const ID = 'spiffe://example.org/lastmile/broker';
+const BASE = `${SMALLEST_CONFIG}tokens:
+  - { name: first, module: /lib/m.so, label: first, pin: { file: pin } }
+`;
+const PAGES = `listen:
+  pages: { name: approvals.example.org, certificate: pages.pem, key: pages.key }
+`;
+
+let old: TestPki;
+let next: TestPki;
+let first: IssuedSvid;
+let second: IssuedSvid;
+beforeAll(async () => {
+  old = await createTestPki({ trustDomain: 'example.org', subject: 'CN=old' });
+  next = await createTestPki({ trustDomain: 'example.org', subject: 'CN=next' });
+  first = await old.issue({ spiffeId: ID });
+  second = await next.issue({ spiffeId: ID });
+});
+
+let directory: string;
+let tls: TlsReloader;
+let now: number;
+let changes: TlsChange[];
+let lines: string[];
+const at = (name: string): string => join(directory, name);
+const put = (name: string, text: string): Promise<void> => writeFile(at(name), text, { mode: 0o600 });
+
+async function putPair(svid: IssuedSvid, name = 'broker'): Promise<void> {
+  await put(`${name}.pem`, svid.certificatePem);
+  await put(`${name}.key`, svid.keyPem);
+}
+
+function configOf(text: string): LastmileConfig {
+  return parseConfig(new TextEncoder().encode(text), { file: at('lastmile.yaml') });
+}
+
+async function open(text = BASE): Promise<TlsReloader> {
+  tls?.close();
+  tls = await TlsReloader.open({
+    config: configOf(text),
+    now: () => now,
+    log: (level, message, fields = {}) =>
+      lines.push(
+        `${level} ${message} ${fields['key']} ${fields['why'] ?? fields['left'] ?? ''}`.replaceAll(
+          directory,
+          '',
+        ),
+      ),
+  });
+  tls.follow((change) => changes.push(change));
+  return tls;
+}
+
+const warnings = (): string[] => tls.warnings().map((warning) => warning.replaceAll(directory, ''));
+
+/** What a look finds; without the watcher, whose tests are its own. */
+async function having(change: () => Promise<unknown>): Promise<string[]> {
+  await change();
+  await tls.look();
+  return warnings();
+}
+
+beforeEach(async () => {
+  directory = await mkdtemp(join(tmpdir(), 'lastmile-tls-'));
+  now = Date.now();
+  changes = [];
+  lines = [];
+  await putPair(first);
+  await put('bundle.pem', old.rootPem);
+});
+afterEach(async () => {
+  tls?.close();
+  await rm(directory, { recursive: true });
+});
+
+describe('F4: certificate and key of the broker', () => {
+  test('come into force together, without a restart', async () => {
+    await open();
+    expect(warnings()).toEqual([]);
+    const third = await old.issue({ spiffeId: ID });
+    expect(await having(() => putPair(third))).toEqual([]);
+    expect(tls.material('workload')).toMatchObject({ certificate: third.certificatePem, key: third.keyPem });
+    expect(changes).toEqual([{ isBundleNew: false }]);
+    expect(lines).toEqual(['info a file was reloaded broker.certificate ']);
+  });
+
+  test('are said to be in force when new connections get them, not before', async () => {
+    await open();
+    const { promise, resolve } = Promise.withResolvers<void>();
+    tls.follow(() => promise);
+    await having(async () => putPair(await old.issue({ spiffeId: ID })));
+    expect(changes).toHaveLength(1);
+    expect(lines).toEqual([]);
+    resolve();
+    await vi.waitFor(() => expect(lines).toHaveLength(1), 30_000);
+  });
+
+  test('do so as a kubelet swaps them, with the trust bundle, by events alone', async () => {
+    const volume = async (version: string, svid: IssuedSvid, root: string): Promise<void> => {
+      await mkdir(at(`..${version}`));
+      for (const [name, text] of [
+        ['broker.pem', svid.certificatePem],
+        ['broker.key', svid.keyPem],
+        ['bundle.pem', root],
+      ] as const)
+        await put(`..${version}/${name}`, text);
+      await symlink(`..${version}`, at('..tmp'));
+      await rename(at('..tmp'), at('..data'));
+    };
+    for (const name of ['broker.pem', 'broker.key', 'bundle.pem']) {
+      await rm(at(name));
+      await symlink(`..data/${name}`, at(name));
+    }
+    await volume('1', first, old.rootPem);
+    await open();
+    await tls.startWatching();
+    const seen = new Promise<TlsChange>((resolve) => void tls.follow(resolve));
+    await volume('2', second, old.rootPem + next.rootPem);
+    expect(await seen).toEqual({ isBundleNew: true });
+    expect(tls.material('control').certificate).toBe(second.certificatePem);
+    expect(tls.bundle.roots).toHaveLength(2);
+    expect(warnings()).toEqual([]);
+  });
+
+  test('are refused while only one of them is new, and taken when the other one is', async () => {
+    await open();
+    const third = await old.issue({ spiffeId: ID });
+    const found = await having(() => put('broker.pem', third.certificatePem));
+    expect(found).toEqual([
+      'broker.certificate: the file was rejected, and the previous version stays active: /broker.pem: the certificate is of another key: the two files do not belong together',
+    ]);
+    expect(tls.material('workload').certificate).toBe(first.certificatePem);
+    expect(tls.files().map(({ place, refusal }) => [place.key, refusal !== ''])).toEqual([
+      ['broker.certificate', true],
+      ['broker.key', true],
+      ['trust_bundle', false],
+    ]);
+    await tls.look();
+    await tls.look();
+    expect(lines.filter((line) => line.startsWith('error'))).toHaveLength(1);
+    expect(await having(() => put('broker.key', third.keyPem))).toEqual([]);
+    expect(changes).toHaveLength(1);
+  });
+
+  test('are as they were when a refused one is put back', async () => {
+    await open();
+    await having(() => put('broker.pem', 'hello'));
+    expect(warnings()[0]).toContain('holds no PEM certificate');
+    expect(await having(() => put('broker.pem', first.certificatePem))).toEqual([]);
+    expect(lines.at(-1)).toContain('info a file matches the active version again');
+    expect(changes).toEqual([]);
+  });
+
+  test.each<[string, () => Promise<unknown>, string]>([
+    ['gone', () => rm(at('broker.pem')), 'there is no file /broker.pem'],
+    ['empty', () => put('broker.pem', ''), 'holds no PEM certificate'],
+    [
+      'cut off',
+      () => put('broker.pem', second.certificatePem.slice(0, 300)),
+      'in the middle of a certificate',
+    ],
+    ['too large', () => put('broker.pem', 'x'.repeat((1 << 20) + 1)), 'larger than 1048576 bytes'],
+    [
+      'a directory',
+      () => rm(at('broker.key')).then(() => mkdir(at('broker.key'))),
+      '/broker.key is not a file',
+    ],
+    [
+      'of another SPIFFE ID',
+      async () => putPair(await old.issue({ spiffeId: `${ID}-2` })),
+      'clients know the broker as spiffe',
+    ],
+    [
+      'of no SPIFFE ID',
+      async () => putPair(await old.issue({ uris: [], dnsNames: ['a.example'] })),
+      'is for no SPIFFE ID',
+    ],
+    [
+      'that has ended',
+      async () => putPair(await old.issue({ spiffeId: ID, notAfter: new Date(now - HOUR / 2) })),
+      'expired at 20',
+    ],
+    [
+      'too weak for TLS',
+      async () => putPair(await old.issue({ spiffeId: ID, key: 'RSA-1024' })),
+      'ee key too small',
+    ],
+    [
+      'readable by others',
+      async () => {
+        await putPair(await old.issue({ spiffeId: ID }));
+        await chmod(at('broker.key'), 0o640);
+      },
+      'can be read or changed by others',
+    ],
+  ])('are refused when one is %s, and the old ones stay', async (_what, change, why) => {
+    await open();
+    const found = await having(change);
+    expect(found).toHaveLength(1);
+    expect(found[0]).toContain(why);
+    expect(tls.material('workload')).toMatchObject({ certificate: first.certificatePem, key: first.keyPem });
+    expect(changes).toEqual([]);
+  });
+
+  test('that are valid only later come into force then, and after `chmod`, without being written again', async () => {
+    await open();
+    const later = await old.issue({
+      spiffeId: ID,
+      notBefore: new Date(now + 60_000),
+      notAfter: new Date(now + 9 * HOUR),
+    });
+    expect((await having(() => putPair(later)))[0]).toContain('is not valid before');
+    now += 61_000;
+    await chmod(at('broker.key'), 0o644);
+    expect((await having(async () => undefined))[0]).toContain('can be read or changed by others');
+    expect(await having(() => chmod(at('broker.key'), 0o600))).toEqual([]);
+    expect(changes).toHaveLength(1);
+  });
+
+  test('are taken at the start even when they have ended, which is told at once', async () => {
+    await putPair(await old.issue({ spiffeId: ID, notAfter: new Date(now - 120_000) }));
+    await open();
+    expect(tls.hasEnded).toBe(true);
+    expect(lines).toEqual(['error a certificate has expired broker.certificate 2 minutes ago']);
+    expect(warnings()[0]).toMatch(
+      /^broker\.certificate: the certificate expired .*, 2 minutes ago \(\/broker\.pem\)/,
+    );
+    expect(await having(() => putPair(first))).toEqual([]);
+    expect(tls.hasEnded).toBe(false);
+  });
+
+  test('that do not belong together end the start', async () => {
+    await put('broker.key', second.keyPem);
+    await expect(open()).rejects.toThrow(TlsError);
+    await expect(open()).rejects.toThrow(/broker\.pem: the certificate is of another key/);
+  });
+});
+
+describe('F4: the pages’ certificate', () => {
+  test('is renewed like the broker’s, and goes to the control gateway alone', async () => {
+    const names = { dnsNames: ['approvals.example.org'], uris: [] };
+    await putPair(await old.issue(names), 'pages');
+    await open(BASE + PAGES);
+    const renewed = await next.issue(names);
+    expect(await having(() => putPair(renewed, 'pages'))).toEqual([]);
+    expect(tls.material('control').pages).toEqual({
+      certificate: renewed.certificatePem,
+      key: renewed.keyPem,
+    });
+    expect(tls.material('workload').pages).toBeUndefined();
+    const found = await having(() => put('pages.key', first.keyPem));
+    expect(found).toEqual([expect.stringMatching(/^listen\.pages\.certificate: the file was rejected/)]);
+  });
+});
+
+describe('F4: the trust bundle', () => {
+  test('comes into force with new roots, and without old ones', async () => {
+    await open();
+    await having(() => put('bundle.pem', old.rootPem + next.rootPem));
+    expect(tls.bundle.roots).toHaveLength(2);
+    await having(() => put('bundle.pem', next.rootPem));
+    expect(tls.bundle.roots.map(({ subject }) => subject)).toEqual(['CN=next']);
+    expect(changes).toEqual([{ isBundleNew: true }, { isBundleNew: true }]);
+  });
+
+  test('loses a root also while the certificate is a bad one', async () => {
+    await put('bundle.pem', old.rootPem + next.rootPem);
+    await open();
+    const found = await having(async () => {
+      await put('broker.key', 'half');
+      await put('bundle.pem', next.rootPem);
+    });
+    expect(found[0]).toContain('broker.certificate: the file was rejected');
+    expect(tls.bundle.roots).toHaveLength(1);
+  });
+
+  test.each<[string, () => Promise<unknown>, string]>([
+    ['gone', () => rm(at('bundle.pem')), 'there is no file'],
+    ['empty', () => put('bundle.pem', ''), 'has no PEM certificate'],
+    [
+      'cut off after its first root',
+      () => put('bundle.pem', next.rootPem + old.rootPem.slice(0, 200)),
+      'in the middle of a certificate',
+    ],
+    [
+      'of roots that have all ended',
+      async () =>
+        put(
+          'bundle.pem',
+          (await createTestPki({ trustDomain: 'example.org', notAfter: new Date(now - 60_000) })).rootPem,
+        ),
+      'all of its roots have expired',
+    ],
+  ])('is refused when it is %s, and the old one stays', async (_what, change, why) => {
+    await open();
+    const found = await having(change);
+    expect(found).toHaveLength(1);
+    expect(found[0]).toMatch(new RegExp(`^trust_bundle: the file was rejected.*${why}`));
+    expect(tls.bundle.roots.map(({ subject }) => subject)).toEqual(['CN=old']);
+  });
+});
+
+describe('F4: what ends soon', () => {
+  test('is warned of from a third of its life on and after its end, with its file; each in a few lines', async () => {
+    // The broker's has two hours of life, an hour of which is over.
+    await put(
+      'bundle.pem',
+      (await createTestPki({ trustDomain: 'example.org', notAfter: new Date(now + 90 * HOUR) })).rootPem,
+    );
+    await open();
+    const look = async (minutes: number): Promise<string[]> => {
+      now += minutes * 60_000;
+      return having(async () => undefined);
+    };
+    expect(await look(19)).toEqual([]);
+    const [ending, ...others] = await look(2);
+    expect(others).toEqual([]);
+    expect(ending).toMatch(
+      /^broker\.certificate: the certificate expires 20.*Z, in 3\d minutes \(\/broker\.pem\): once it has expired, clients and operators cannot connect/,
+    );
+    for (let minute = 0; minute < 20; minute++) await look(1);
+    expect(lines).toEqual([
+      expect.stringMatching(/^warn a certificate expires soon.* broker\.certificate in 3\d minutes$/),
+      expect.stringMatching(/^warn a certificate expires soon.* broker\.certificate in 19 minutes$/),
+    ]);
+    expect((await look(20))[0]).toMatch(
+      /^broker\.certificate: the certificate expired .*, 1 minute ago \(\/broker\.pem\)/,
+    );
+    expect(lines.at(-1)).toBe('error a certificate has expired broker.certificate 1 minute ago');
+  });
+
+  test('is, of roots, the last one to end, and those that connections rest on', async () => {
+    const soon = await createTestPki({
+      trustDomain: 'example.org',
+      subject: 'CN=soon',
+      notAfter: new Date(now + HOUR / 4),
+    });
+    await put('bundle.pem', old.rootPem + soon.rootPem);
+    await open();
+    const { roots } = tls.bundle;
+    expect(tls.endings().map(({ what }) => what)).toEqual(['the certificate', 'the root CN=old']);
+    expect(warnings()).toEqual([]);
+    let resting = 1;
+    tls.countConnectionsBy((authority) =>
+      authority === createHash('sha256').update(roots[1]!.raw).digest('hex') ? resting : 0,
+    );
+    expect(warnings()).toEqual([
+      expect.stringMatching(
+        /^trust_bundle: the root CN=soon expires .* in 1\d minutes \(\/bundle\.pem\): 1 open connection depends on it/,
+      ),
+    ]);
+    resting = 0;
+    now += HOUR * 0.9;
+    expect(warnings().filter((warning) => warning.startsWith('trust_bundle'))).toEqual([
+      expect.stringContaining('and no other root of the bundle lasts longer'),
+    ]);
+  });
+});

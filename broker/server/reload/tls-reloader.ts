@@ -1,0 +1,445 @@
+/** Holds the listeners' certificates, keys and trust bundles, and reloads them when their sources change. */
+
+import { hash } from 'node:crypto';
+import { isDeepStrictEqual } from 'node:util';
+import type { GatewayConfiguration, TlsMaterial } from '../../api/gateway/protocol.ts';
+import type { Place } from '../../common/config/paths.ts';
+import type { FileContent } from '../../common/fs/file-content.ts';
+import { WatchedFiles } from '../../common/fs/watched-files.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { authoritiesOf } from '../../identity/bundles/bundle-rollback.ts';
+import { Fetcher } from '../../identity/bundles/fetcher/parent/fetcher.ts';
+import type { JwtAuthority, SpiffeBundle } from '../../identity/bundles/spiffe-bundle.ts';
+import { validityStage } from '../../identity/x509/lifetime.ts';
+import type { ServerCertificate } from '../../identity/x509/server-certificate.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { configuredUsers } from '../config/process-users.ts';
+import type { PreparedReload } from '../config/reloadable.ts';
+import { TrustBundleAuditor } from './bundle-auditor.ts';
+import {
+  type CertificateExpiry,
+  certificateExpiry,
+  ExpiryLogger,
+  expiryWarning,
+  rootExpiries,
+} from './expiry.ts';
+import { MAX_FILE_BYTES, NotTaken, type Outcome, type ReloadableFileSet } from './reloadable-file-set.ts';
+import { formatValidityTime } from './replacement-certificate.ts';
+import { openTlsSources, type TlsSources } from './tls-sources.ts';
+import type { TrustContext, TrustSources } from './trust-sources.ts';
+
+/** The TLS files are unusable, so the broker cannot start. */
+export class TlsError extends Error {
+  override readonly name = 'TlsError';
+}
+
+interface TlsReloaderOptions {
+  readonly config: LastmileConfig;
+  /** Reads only files, without contacting bundle endpoints or the Workload API. */
+  readonly isOffline?: boolean;
+  readonly log: Log;
+  /** Returns milliseconds since the epoch. Uses the system clock, because TLS clients do too. */
+  readonly now?: () => number;
+}
+
+/** Describes how the active TLS material changed since followers were last called. */
+export interface TlsChange {
+  readonly isBundleNew: boolean;
+}
+
+/** The reload status of one file. */
+interface TlsFile {
+  readonly place: Place;
+  /** The hex SHA-256 of the active content. */
+  readonly inForce: string;
+  /** The reason why the file on disk was rejected, or empty if it is active. */
+  readonly refusal: string;
+}
+
+/** Called in the same event-loop turn as a change. The result settles when new connections use the new material. */
+type TlsFollower = (change: TlsChange) => unknown;
+
+/**
+ * Watches the trust bundles, and the certificates and keys of the broker, the approval pages and the publication
+ * listener.
+ *
+ * Each source reloads atomically. An invalid file is rejected and reported, and its previous version stays active.
+ * Sources reload independently, so an invalid certificate cannot delay the removal of a root.
+ */
+export class TlsReloader {
+  /** Fetches from bundle endpoints and issuers' JWKS URLs. */
+  readonly fetcher: Fetcher;
+  readonly record: TrustBundleAuditor;
+  readonly #log: Log;
+  readonly #now: () => number;
+  readonly #context: TrustContext;
+  /** `open` sets this field and the next. */
+  #sources!: TlsSources;
+  #watched!: WatchedFiles;
+  #isOpen = false;
+  /** The bundles as of the last notification to followers. */
+  #active: ReturnType<TrustSources['current']> = [];
+  #bundles: readonly SpiffeBundle[] = [];
+  #loggedProblems: readonly string[] = [];
+  #followed: Promise<unknown> = Promise.resolve();
+  readonly #followers = new Set<TlsFollower>();
+  readonly #counters = new Set<(authority: string) => number>();
+  readonly #expiryLogger: ExpiryLogger;
+
+  private constructor({ config, log, now = Date.now }: TlsReloaderOptions) {
+    this.#log = log;
+    this.#now = now;
+    this.#expiryLogger = new ExpiryLogger(log);
+    this.fetcher = new Fetcher(configuredUsers(config.isolation).fetcher, log);
+    this.record = new TrustBundleAuditor(() => this.#sources.trust, log);
+    this.#context = { fetch: this.fetcher.fetch, now, log, changed: () => this.#apply([]) };
+  }
+
+  #watcher(): WatchedFiles {
+    return new WatchedFiles({
+      paths: this.#all().flatMap(({ places }) => places.map(({ path }) => path)),
+      maxBytes: MAX_FILE_BYTES,
+      // Runs at every check, because a file rejected for its validity period or mode can become valid without its
+      // content changing.
+      looked: (contents) => {
+        this.#offer(contents);
+        this.#expiryLogger.tell(this.endings(), this.#now());
+      },
+      onTrouble: (message, error) => this.#log('warn', message, { error: String(error) }),
+    });
+  }
+
+  /**
+   * Loads all sources. A certificate outside its validity period is accepted with a warning.
+   * @throws TlsError if a required source is unusable
+   */
+  static async open(options: TlsReloaderOptions): Promise<TlsReloader> {
+    const opened = new TlsReloader(options);
+    try {
+      opened.#sources = await openTlsSources(options.config, opened.#context, options);
+    } catch (error) {
+      await opened.fetcher.close();
+      throw error instanceof NotTaken ? new TlsError(error.message, { cause: error }) : error;
+    }
+    opened.#watched = opened.#watcher();
+    opened.#isOpen = true;
+    opened.#apply([]);
+    opened.#expiryLogger.tell(opened.endings(), opened.#now());
+    return opened;
+  }
+
+  /** The bundle of the broker's own trust domain. */
+  get bundle(): SpiffeBundle {
+    return this.#bundles[0]!;
+  }
+
+  /** The bundles of all accepted trust domains. A change notifies followers with `isBundleNew`. */
+  get bundles(): readonly SpiffeBundle[] {
+    return this.#bundles;
+  }
+
+  /**
+   * The control listener accepts only the broker's own trust domain, to which all operators, auditors and approvers
+   * belong.
+   */
+  bundlesFor(role: GatewayConfiguration['role']): readonly SpiffeBundle[] {
+    return role === 'workload' ? this.#bundles : [this.bundle];
+  }
+
+  /** Returns the keys that sign a trust domain's JWT-SVIDs, or none if the trust domain is not accepted. */
+  jwtAuthorities(trustDomain: string): readonly JwtAuthority[] {
+    return this.bundles.find((bundle) => bundle.trustDomain === trustDomain)?.jwtAuthorities ?? [];
+  }
+
+  /**
+   * A hex SHA-256 over all bundles. For a single bundle, this is its digest in `trustDomains`. Otherwise it is the hash
+   * of one sorted `NAME DIGEST` line per bundle.
+   */
+  get bundleSha256(): string {
+    const lines = this.#active.map(({ bundle, sha256 }) => `${bundle.trustDomain} ${sha256}\n`);
+    return lines.length === 1 ? this.#active[0]!.sha256 : hash('sha256', lines.sort().join(''));
+  }
+
+  /** Returns `TrustDomainStatus` messages (admin.proto). */
+  trustDomains(): readonly object[] {
+    return this.#active.map(({ bundle, source, sha256 }) => ({
+      name: bundle.trustDomain,
+      source: source.path,
+      x509Authorities: bundle.roots.length,
+      jwtAuthorities: bundle.jwtAuthorities.length,
+      sequence: String(bundle.sequence ?? ''),
+      sha256,
+    }));
+  }
+
+  /** The child processes that have been started, by name. */
+  processes() {
+    const all = { fetcher: this.fetcher.process, 'workload API client': this.#sources.trust.agent?.process };
+    return Object.entries(all).flatMap(([name, child]) =>
+      child && child.state !== 'stopped' ? [{ name, child }] : [],
+    );
+  }
+
+  /**
+   * Returns the TLS material for a gateway role. A private key goes only to the processes that present its certificate.
+   */
+  material(role: GatewayConfiguration['role'] | 'publication'): TlsMaterial {
+    if (role === 'publication') {
+      if (this.#sources.publication === undefined) throw new Error('lastmile.yaml has no listen.publication');
+      const { certificate, key } = this.#sources.publication.value;
+      return { certificate, key, trustBundle: [] };
+    }
+    const { certificate, key } = this.#own;
+    const pages = role === 'control' ? this.#sources.pages?.value : undefined;
+    return {
+      certificate,
+      key,
+      trustBundle: this.bundle.roots.map(String),
+      federated: this.bundlesFor(role)
+        .slice(1)
+        .map(({ trustDomain, roots }) => ({ trustDomain, roots: roots.map(String) })),
+      ...(pages === undefined ? {} : { pages: { certificate: pages.certificate, key: pages.key } }),
+    };
+  }
+
+  /** The SPIFFE ID in the broker's own certificate; empty if it has none. */
+  get brokerId(): string {
+    return this.#own.uri ?? '';
+  }
+
+  get #own(): ServerCertificate {
+    const own = this.#sources.broker ?? this.#sources.svid;
+    if (own === undefined) throw new Error('the Workload API has not been asked');
+    return own.value;
+  }
+
+  /** True if the broker's own certificate has expired, so clients that verify it cannot connect. */
+  get hasEnded(): boolean {
+    return validityStage(this.#own, this.#now()) === 'ended';
+  }
+
+  /** Subscribes to changes, and returns a function that unsubscribes. */
+  follow(follower: TlsFollower): () => void {
+    this.#followers.add(follower);
+    return () => this.#followers.delete(follower);
+  }
+
+  /** Registers a function that counts the connections that depend on an authority, given the SHA-256 of its DER. */
+  countConnectionsBy(counter: (authority: string) => number): void {
+    this.#counters.add(counter);
+  }
+
+  async startWatching(): Promise<void> {
+    await this.#watched.start();
+    await this.#sources.trust
+      .prune()
+      .catch((error) => this.#log('warn', 'old bundles cannot be removed', { error: String(error) }));
+  }
+
+  /** Fetches from every bundle endpoint now. */
+  fetchBundles(): Promise<unknown> {
+    return Promise.all(this.#sources.trust.domains.map(({ endpoint }) => endpoint?.refresh()));
+  }
+
+  /**
+   * Called when a JWT-SVID is signed by an unknown key. Refreshes the trust domain's bundle if it comes from an
+   * endpoint.
+   */
+  async missedJwtKey(trustDomain: string): Promise<void> {
+    await this.#sources.trust.domains.find(({ config }) => config.name === trustDomain)?.endpoint?.missed();
+  }
+
+  /** Reads the files now. */
+  look(): Promise<void> {
+    return this.#watched.look();
+  }
+
+  /** Settles when new connections use the most recently applied material. */
+  followed(): Promise<unknown> {
+    return this.#followed;
+  }
+
+  /**
+   * Opens the sources that a reload changes. They must pass the same checks as a replaced file.
+   * @throws NotTaken
+   */
+  async prepare(config: LastmileConfig): Promise<PreparedReload | undefined> {
+    const before = this.#sources;
+    const keysOf = ({ trustDomains, workloadApi, broker, listen }: LastmileConfig) => [
+      trustDomains,
+      workloadApi,
+      broker,
+      listen,
+    ];
+    if (isDeepStrictEqual(keysOf(config), keysOf(before.config))) return undefined;
+    const next = await openTlsSources(config, this.#context, { before });
+    return {
+      undo: () => next.trust.close(before.trust),
+      commit: () => {
+        this.#sources = next;
+        const closed = before.trust.close(next.trust);
+        this.#watched.close();
+        this.#watched = this.#watcher();
+        this.#apply([], true);
+        return Promise.all([closed, this.#followed, this.startWatching()]);
+      },
+    };
+  }
+
+  /** Idempotent. Does not wait for the child processes to exit. */
+  close(): void {
+    this.#isOpen = false;
+    this.#watched.close();
+    this.#followers.clear();
+    void this.#sources.trust.close();
+    void this.fetcher.close();
+  }
+
+  files(): readonly TlsFile[] {
+    return this.#all().flatMap(({ places, sha256, refusal }) =>
+      places.map((place, i) => ({ place, inForce: sha256[i] ?? '', refusal })),
+    );
+  }
+
+  refusals(): readonly string[] {
+    return this.#all().flatMap(({ places: [place], refusal }) =>
+      refusal === ''
+        ? []
+        : [`${place.key}: the file was rejected, and the previous version stays active: ${refusal}`],
+    );
+  }
+
+  /** Warnings about the PEM blocks in the active files that are not used. */
+  unusedBlocks(): readonly string[] {
+    return this.#all().flatMap(({ warnings }) => warnings);
+  }
+
+  /** Lists the failures of bundle endpoints and the Workload API. Their last valid responses stay active. */
+  problems(): readonly string[] {
+    const { trust, svid } = this.#sources;
+    return [...trust.problems(), ...(svid?.refusal ? [svid.refusal] : [])];
+  }
+
+  warnings(): readonly string[] {
+    const now = this.#now();
+    const empty = this.#active.filter(
+      ({ bundle, isFile }) => (isFile || !this.#sources.isOffline) && authoritiesOf(bundle).length === 0,
+    );
+    return [
+      ...this.refusals(),
+      ...this.unusedBlocks(),
+      ...this.problems().map((problem) => `${problem} (its last valid response stays active)`),
+      ...empty.map(
+        ({ bundle, source }) =>
+          `${source.key}: no authority of ${bundle.trustDomain} is known: all its SVIDs are refused`,
+      ),
+      ...this.#active.flatMap(({ bundle: { skippedKeys = [] }, source }) =>
+        skippedKeys.map((line) => `${source.key}: ${line}`),
+      ),
+      ...this.endings().flatMap((ending) => expiryWarning(ending, now) ?? []),
+    ];
+  }
+
+  /** Lists the certificates and roots whose expiry would affect clients. */
+  endings(): readonly CertificateExpiry[] {
+    const { broker, svid, pages, publication, trust } = this.#sources;
+    const shown = [
+      [broker ?? svid, 'once it has expired, clients and operators cannot connect'],
+      [pages, 'once it has expired, browsers reject the approval pages'],
+      [publication, 'once it has expired, verifiers cannot fetch public keys'],
+    ] as const;
+    const count = (authority: string): number =>
+      [...this.#counters].reduce((sum, counter) => sum + counter(authority), 0);
+    return [
+      ...shown.flatMap(([one, consequence]) =>
+        one
+          ? certificateExpiry('places' in one ? one.places[0] : trust.agentPlace, one.value, consequence)
+          : [],
+      ),
+      ...this.#active.flatMap(({ source, bundle }) => rootExpiries(source, bundle, count)),
+    ];
+  }
+
+  #all(): readonly Pick<ReloadableFileSet<unknown>, 'places' | 'sha256' | 'refusal' | 'warnings'>[] {
+    const { broker, pages, publication, trust } = this.#sources;
+    const ofDomains = trust.domains.flatMap(({ file, ca }) => [file, ca]);
+    return [broker, pages, publication, ...ofDomains].filter((taken) => taken !== undefined);
+  }
+
+  #offer(contents: readonly FileContent[]): void {
+    const { broker, pages, publication, trust } = this.#sources;
+    const files = new Map(contents.map((content) => [content.path, content]));
+    const lines: (() => void)[] = [];
+    for (const domain of trust.domains) {
+      const [file, ca] = [domain.file, domain.ca].map(
+        (taken) =>
+          taken && this.#reloadFileSet(taken, files, lines, ({ roots }) => ({ roots: roots.length })),
+      );
+      if (file === 'taken') domain.startOver();
+      if (file === 'taken' || ca === 'taken') void domain.endpoint?.refresh();
+    }
+    for (const taken of [broker, pages, publication])
+      if (taken !== undefined)
+        this.#reloadFileSet(taken, files, lines, ({ notAfter }) => ({ ends: formatValidityTime(notAfter) }));
+    this.#apply(lines);
+  }
+
+  /**
+   * Applies the sources' current values, and notifies followers in the same event-loop turn. Logs `lines` once the
+   * followers have applied them.
+   */
+  #apply(lines: (() => void)[], areSourcesNew = false): void {
+    if (!this.#isOpen) return;
+    this.record.write();
+    const { trust, svid } = this.#sources;
+    const [before, sha256Before] = [this.#active, this.bundleSha256];
+    this.#active = trust.current();
+    const isBundleNew = this.bundleSha256 !== sha256Before;
+    if (isBundleNew) this.#bundles = this.#active.map(({ bundle }) => bundle);
+    for (const { bundle, source, sha256, isFile } of this.#active) {
+      const { trustDomain } = bundle;
+      if (isFile || before.some((old) => old.sha256 === sha256 && old.bundle.trustDomain === trustDomain))
+        continue;
+      const fields = { key: source.key, trustDomain, sha256, authorities: authoritiesOf(bundle).join(' ') };
+      lines.push(() => this.#log('info', 'a trust bundle was applied', fields));
+    }
+    if (svid?.look(this.#now()) === true)
+      lines.push(() =>
+        this.#log('info', 'an X.509-SVID was applied', { ends: formatValidityTime(svid.value.notAfter) }),
+      );
+    const problems = this.problems();
+    for (const why of problems)
+      if (!this.#loggedProblems.includes(why))
+        this.#log('warn', 'a source of bundles or of the X.509-SVID fails', { why });
+    this.#loggedProblems = problems;
+    if (lines.length === 0 && !areSourcesNew) return;
+    this.#followed = Promise.all([...this.#followers].map((follower) => follower({ isBundleNew })));
+    // Log only after the followers have finished, because a reader of the log may connect with the new material
+    // immediately.
+    void this.#followed.then(() => {
+      for (const line of lines) line();
+    });
+  }
+
+  #reloadFileSet<T>(
+    taken: ReloadableFileSet<T>,
+    files: ReadonlyMap<string, FileContent>,
+    lines: (() => void)[],
+    facts: (value: T) => Record<string, string | number>,
+  ): Outcome {
+    const outcome = taken.offer(files);
+    const [{ key, path }] = taken.places;
+    const fields = { key, file: path };
+    if (outcome === 'taken') {
+      const all = { ...fields, ...facts(taken.value) };
+      lines.push(() => this.#log('info', 'a file was reloaded', all));
+    }
+    if (outcome === 'put-back') this.#log('info', 'a file matches the active version again', fields);
+    else if (outcome === 'refused')
+      this.#log('error', 'a file was rejected: the previous version stays active', {
+        ...fields,
+        why: taken.refusal,
+      });
+    return outcome;
+  }
+}

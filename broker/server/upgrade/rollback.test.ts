@@ -1,0 +1,36 @@
+import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { afterEach, beforeEach, expect, it } from 'vitest';
+import { STATE_SCHEMA } from '../../state/sqlite/database.ts';
+import { claimLogFormat } from './log-format.ts';
+import { rollbackBlocker } from './rollback.ts';
+
+let logDirectory: string;
+beforeEach(async () => {
+  logDirectory = mkdtempSync(join(tmpdir(), 'lastmile-way-back-'));
+  await claimLogFormat(logDirectory);
+});
+afterEach(() => rmSync(logDirectory, { recursive: true }));
+
+const from = (stateSchema: number) =>
+  rollbackBlocker({ logDirectory, stateDirectory: '/state', stateSchema });
+
+it('has a way back to a build of the same formats', async () => {
+  expect(await from(STATE_SCHEMA)).toBe('');
+});
+
+it('names the copy of the state where only its schema changes', async () => {
+  expect(await from(STATE_SCHEMA - 1)).toContain(`/state/state.schema-${STATE_SCHEMA - 1}.db`);
+});
+
+it.each([STATE_SCHEMA, STATE_SCHEMA - 1])(
+  'offers nothing where the log gets a new kind of entry',
+  async (schema) => {
+    const file = join(logDirectory, 'format');
+    writeFileSync(file, readFileSync(file, 'utf8').replace(' freeze:rule', ''));
+    expect(await from(schema)).toMatch(
+      /cannot read the log, which now has a newer format.*stay on this build/,
+    );
+  },
+);

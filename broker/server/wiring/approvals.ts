@@ -1,0 +1,50 @@
+/** Builds the approval service from its dependencies. */
+
+import { ApprovalService } from '../../approvals/approval-service.ts';
+import { SharedApprovals } from '../../approvals/cluster/shared-approvals.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { isOnToken } from '../../keys/public-keys.ts';
+import type { BrokerClock } from '../../keyuse/enforcement/clock.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { SqliteWriter } from '../../state/tables/writes.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
+
+type Options = ConstructorParameters<typeof ApprovalService>[0];
+
+interface ApprovalParts {
+  readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly policy: PolicyHolder;
+  readonly freezes: Freezes;
+  readonly clock: BrokerClock;
+  readonly pagesAndCourier: { readonly party: Options['relyingParty']; readonly notify: Options['notify'] };
+  readonly log: Log;
+}
+
+/** The caller must start the returned service. */
+export function approvalService(parts: ApprovalParts): ApprovalService {
+  const { store, cluster, audit, catalog, policy, freezes, clock, pagesAndCourier, log } = parts;
+  return new ApprovalService({
+    store: portOf(ApprovalRows, store),
+    writer: new SqliteWriter(store),
+    others: cluster && new SharedApprovals(cluster, store),
+    audit,
+    policy: () => policy.current,
+    clock,
+    isFrozen: (approver) => freezes.isApproverFrozen(approver),
+    isTokenKey: (publicKey) => isOnToken(catalog, publicKey),
+    relyingParty: pagesAndCourier.party,
+    get notify() {
+      return pagesAndCourier.notify;
+    },
+    log,
+  });
+}

@@ -1,0 +1,97 @@
+/** Builds the components that exchange evidence for credentials and verify those credentials. */
+
+import type { PolicySet } from '../../../policy/decision.ts';
+import type { AttestationHandlers } from '../../api/wire/handler.ts';
+import { attestationHandlers } from '../../api/workload/attestation-service.ts';
+import type { AuditLog } from '../../audit/entry/entry.ts';
+import { EvidenceStore } from '../../audit/write/evidence-store.ts';
+import type { Storage } from '../../audit/write/storage.ts';
+import type { Caller } from '../../identity/caller.ts';
+import { identityFacts } from '../../identity/caller-facts.ts';
+import type { CallerValidator } from '../../identity/caller-validator.ts';
+import { createBearerBinder } from '../../identity/credential/bindings.ts';
+import { Credentials } from '../../identity/credential/credentials.ts';
+import { CredentialExchange } from '../../identity/credential/exchange.ts';
+import { followRebinds } from '../../identity/credential/rebinds.ts';
+import type { Appraiser } from '../../identity/verifier/appraiser.ts';
+import { hasAuthority, type TrustBundles } from '../../identity/x509/trust-bundle.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { Freezes } from '../../state/freezes.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { portOf } from '../../state/sqlite/port.ts';
+import { BearerRows } from '../../state/tables/bearer-rows.ts';
+import type { AttestationConfig } from '../config/attestation.ts';
+
+interface AttestingOptions {
+  readonly settings: () => Pick<AttestationConfig, 'credentialLifetimeMs' | 'selfSigned'>;
+  readonly appraiser: Appraiser;
+  readonly tls: { readonly bundles: TrustBundles };
+  readonly policy: { readonly current: PolicySet };
+  readonly standing: CallerValidator;
+  readonly freezes: Pick<Freezes, 'rules'>;
+  readonly store: StateStore;
+  readonly cluster?: Cluster | undefined;
+  readonly audit: AuditLog;
+  /** The log's directory. */
+  readonly storage: Storage;
+  readonly generation: () => number;
+  readonly clock: { now(): number; doubtMs(): number };
+}
+
+export interface AttestationComponents extends AsyncDisposable {
+  readonly handlers: AttestationHandlers;
+  readonly credentials: Credentials;
+  readonly evidence: EvidenceStore;
+}
+
+export function openAttestation(options: AttestingOptions): AttestationComponents {
+  const { settings, appraiser, tls, policy, standing, freezes, store, cluster, audit, storage, clock } =
+    options;
+  const now = () => clock.now();
+  const rulesOf = (caller: Caller) =>
+    policy.current
+      .ownRules(caller.identity.spiffeId.id, {
+        ...identityFacts(caller),
+        now: now(),
+        clockDoubtMs: clock.doubtMs(),
+      })
+      .map((rule) =>
+        freezes.rules.has(rule.id) ? { ...rule, missing: ['the rule is frozen', ...rule.missing] } : rule,
+      );
+  const evidence = new EvidenceStore(storage, audit);
+  const credentials = new Credentials({
+    now,
+    allowsSelfSigned: () => settings().selfSigned,
+    isSignerTrusted: (signer) => appraiser.isTrusted(signer),
+    isAuthorityTrusted: (trustDomain, sha256) => hasAuthority(tls.bundles, trustDomain, sha256),
+  });
+  const bearers = portOf(BearerRows, store);
+  const following = cluster && followRebinds(cluster, bearers, credentials);
+  const exchange = new CredentialExchange({
+    ...options,
+    credentials,
+    evidence,
+    bind: createBearerBinder(bearers, now, cluster !== undefined),
+    hasRole: (spiffeId) => hasRole(policy.current, spiffeId),
+    hasRule: (caller) => rulesOf(caller).length > 0,
+    now,
+  });
+  return {
+    handlers: attestationHandlers({ exchange, standing, rulesOf, now }),
+    credentials,
+    evidence,
+    [Symbol.asyncDispose]: () => {
+      following?.[Symbol.dispose]();
+      return evidence.close();
+    },
+  };
+}
+
+function hasRole(policy: PolicySet, spiffeId: string): boolean {
+  const { effect, isMember } = policy.decideMethod({ spiffeId, method: 'Admin.GetStatus' });
+  return (
+    effect === 'allow' ||
+    isMember === true ||
+    [...policy.approvers.values()].some((one) => one.spiffeId === spiffeId)
+  );
+}

@@ -1,0 +1,91 @@
+import { expect, test } from 'vitest';
+import {
+  MAX_NOTIFICATION_BYTES,
+  notificationBody,
+  parseNotification,
+} from '../../api/egress/notification.ts';
+import type { ApprovalNotification } from '../../approvals/views/approval-view.ts';
+import { egressWarnings, toNotice } from './pages-and-egress.ts';
+
+const NOTICE: ApprovalNotification = {
+  id: '0123456789abcdef0123456789abcdef:opened:1795248000000',
+  kind: 'opened',
+  at: '2026-11-21T08:00:00.000Z',
+  approval: '0123456789abcdef0123456789abcdef',
+  origin: 'example.org/lastmile/1',
+  requester: 'spiffe://example.org/ns/treasury/sa/settle',
+  operation: 'sign',
+  key: 'treasury/settlement',
+  rule: 'treasury-moves-funds',
+  notAfter: '2026-11-21T08:15:00Z',
+  approvals: 0,
+  approvalsNeeded: 2,
+  groups: ['treasury', 'board'],
+  isEmergency: false,
+  reason: 'what somebody wrote',
+};
+
+test('a notice leads to the approval, and says nothing that somebody wrote', () => {
+  const notice = toNotice(NOTICE, 'https://approvals.example.org');
+  expect(parseNotification(notificationBody(notice))).toEqual(notice);
+  expect(notice).toMatchObject({
+    id: NOTICE.id,
+    type: 'approval.opened',
+    data: { groups: 'treasury board', needed: 2, url: `https://approvals.example.org/#${NOTICE.approval}` },
+  });
+  expect(notificationBody(notice)).not.toContain('somebody');
+  expect(toNotice(NOTICE, undefined).data['url']).toBeUndefined();
+});
+
+test('a notice of the longest names is no longer than the courier takes', () => {
+  const long = toNotice(
+    {
+      ...NOTICE,
+      requester: `spiffe://${'x'.repeat(2039)}`,
+      key: 'k'.repeat(255),
+      rule: 'r'.repeat(63),
+      groups: Array(32).fill('g'.repeat(63)) as string[],
+    },
+    `https://${'n'.repeat(253)}:65535`,
+  );
+  expect(Buffer.byteLength(notificationBody(long))).toBeLessThan(MAX_NOTIFICATION_BYTES);
+});
+
+test.each<[ApprovalNotification['kind'], string]>([
+  ['reminder', 'approval.reminder'],
+  ['approved', 'approval.approved'],
+  ['rejected', 'approval.rejected'],
+  ['withdrawn', 'approval.withdrawn'],
+  ['expired', 'approval.expired'],
+  ['emergency-used', 'emergency.used'],
+])('%s is told as %s', (kind, type) => {
+  expect(parseNotification(notificationBody(toNotice({ ...NOTICE, kind }, undefined))).type).toBe(type);
+});
+
+test('L2: a courier that never answered, and a destination that takes nothing, are no silence', () => {
+  const well = {
+    pid: 1,
+    uid: 0,
+    isReady: true,
+    restarts: 0,
+    startedAt: 0,
+    queued: 0,
+    untaken: 0,
+    lost: 0,
+    failing: [],
+  };
+  expect(egressWarnings(undefined)).toEqual([]);
+  expect(egressWarnings(well)).toEqual([]);
+  expect(egressWarnings({ ...well, isReady: false, untaken: 2 })).toEqual([
+    'courier: the egress process is not ready, so no notifications are sent; 2 notifications are waiting for it',
+  ]);
+  const failing = ['chat', 'pager'].map((destination) => ({
+    destination,
+    since: '2026-11-21T08:00:00.000Z',
+    why: 'ECONNREFUSED',
+  }));
+  expect(egressWarnings({ ...well, queued: 3, failing })).toEqual([
+    'courier: chat has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
+    'courier: pager has accepted nothing since 2026-11-21T08:00:00.000Z: ECONNREFUSED; 3 deliveries are queued',
+  ]);
+});

@@ -1,0 +1,169 @@
+/** Builds the approval pages and the egress process that sends notifications. */
+
+import { join } from 'node:path';
+import { type RoleUsers, treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { ApprovalPolicy } from '../../../policy/quorum.ts';
+import { createPageApprovals } from '../../api/console/server/page-approvals.ts';
+import { ApproverPages } from '../../api/console/server/webauthn-pages.ts';
+import { SignIns } from '../../api/console/server/webauthn-sign-in.ts';
+import type { Notification, NotificationType } from '../../api/egress/notification.ts';
+import type { EgressProcess, EgressProcessStatus } from '../../api/egress/parent/egress-supervisor.ts';
+import type { GatewayEvents } from '../../api/gateway/parent/gateway-supervisor.ts';
+import { httpsOrigin } from '../../api/gateway/protocol.ts';
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { RelyingParty } from '../../approvals/signatures/passkey.ts';
+import type { IsFrozen } from '../../approvals/signatures/tally.ts';
+import type { ApprovalNotification as ApprovalNotice } from '../../approvals/views/approval-view.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { sha256Text } from '../../keys/algorithms.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { EgressReloader } from '../reload/egress-reloader.ts';
+
+/** The handlers that the control gateway needs to serve the approval pages. */
+export type PagesWiring = { readonly [Name in 'onPage' | 'onPagesGone']: NonNullable<GatewayEvents[Name]> };
+
+interface PagesDependencies {
+  readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
+  readonly policy: () => ApprovalPolicy;
+  readonly isFrozen: IsFrozen;
+  readonly now: () => number;
+  readonly isClustered?: boolean;
+}
+
+export interface PagesAndEgress {
+  /** The WebAuthn relying party. Undefined if the pages are disabled, in which case passkeys are not accepted. */
+  readonly party: RelyingParty | undefined;
+  /** Undefined while no notification destination is configured. */
+  readonly notify: ((notice: ApprovalNotice) => Promise<void>) | undefined;
+  /** Sends a notification on a best-effort basis. It never throws, since `status` reports the same condition. */
+  tell(type: Notification['type'], data: Notification['data']): void;
+  readonly courier: EgressProcess | undefined;
+  readonly inForce: EgressReloader;
+  pages(needs: PagesDependencies): PagesWiring | undefined;
+  /** Reports the pages' bound port. This fixes their origin, after which passkeys are accepted. */
+  setPagesPort(port: number): void;
+  close(): Promise<void>;
+}
+
+export function openPagesAndEgress(
+  config: LastmileConfig,
+  users: Pick<RoleUsers, 'courier'>,
+  log: Log,
+): PagesAndEgress {
+  const { pages } = config.listen;
+  const origins: string[] = [];
+  // With port 0, the origin is unknown until the socket is bound.
+  const known = pages?.publicPort ?? pages?.address.port ?? 0;
+  if (pages !== undefined && known !== 0) origins.push(httpsOrigin(pages.name, known));
+  const party = pages && { id: pages.name, origins };
+  const inForce = new EgressReloader(config, {
+    queueDirectory: join(config.state, 'courier'),
+    user: users.courier,
+    root: treeRoot(),
+    log,
+  });
+  return {
+    party,
+    inForce,
+    get courier() {
+      return inForce.courier;
+    },
+    get notify() {
+      const courier = inForce.notices;
+      return courier && ((notice: ApprovalNotice) => courier.tell(toNotice(notice, origins[0])));
+    },
+    tell: (type, data) => {
+      inForce.notices
+        ?.tell({
+          // The ID is stable across restarts, so that receivers can deduplicate.
+          id: sha256Text(Buffer.from(JSON.stringify([type, data]))),
+          type,
+          timestamp: new Date().toISOString(),
+          data,
+        })
+        .catch((error: unknown) =>
+          log('warn', 'cannot send a notification', { type, ...data, error: String(error) }),
+        );
+    },
+    pages: (needs) => {
+      if (pages === undefined || party === undefined) return undefined;
+      const served = approverPages(needs, party, log);
+      return {
+        onPage: (call) => served.call(call),
+        onPagesGone: () => served.onGatewayExit(),
+      };
+    },
+    setPagesPort: (port) => {
+      if (pages !== undefined && origins.length === 0) origins.push(httpsOrigin(pages.name, port));
+    },
+    close: () => inForce.close(),
+  };
+}
+
+function approverPages(
+  { service, policy, isFrozen, now, isClustered: isOneOfSeveral }: PagesDependencies,
+  party: RelyingParty,
+  log: Log,
+): ApproverPages {
+  return new ApproverPages({
+    signIns: new SignIns({
+      policy,
+      isFrozen,
+      isClustered: isOneOfSeveral,
+      party: () => party,
+    }),
+    desk: createPageApprovals({ service, policy, isFrozen }),
+    now,
+    log,
+  });
+}
+
+const TYPES: Readonly<Record<ApprovalNotice['kind'], NotificationType>> = {
+  opened: 'approval.opened',
+  reminder: 'approval.reminder',
+  approved: 'approval.approved',
+  'vote-lost': 'approval.vote-lost',
+  rejected: 'approval.rejected',
+  withdrawn: 'approval.withdrawn',
+  expired: 'approval.expired',
+  'emergency-used': 'emergency.used',
+};
+
+/** Builds the external notification, which omits the request's content and any free-text reason. */
+export function toNotice(notice: ApprovalNotice, pagesOrigin: string | undefined): Notification {
+  return {
+    id: notice.id,
+    type: TYPES[notice.kind],
+    timestamp: notice.at,
+    data: {
+      approval: notice.approval,
+      origin: notice.origin,
+      requester: notice.requester,
+      ...(notice.onBehalfOf === undefined ? {} : { onBehalfOf: notice.onBehalfOf }),
+      operation: notice.operation,
+      key: notice.key,
+      rule: notice.rule,
+      notAfter: notice.notAfter,
+      approvals: notice.approvals,
+      needed: notice.approvalsNeeded,
+      groups: notice.groups.join(' '),
+      emergency: notice.isEmergency,
+      ...(pagesOrigin === undefined ? {} : { url: `${pagesOrigin}/#${notice.approval}` }),
+    },
+  };
+}
+
+/** Returns the warnings about undelivered notifications. */
+export function egressWarnings(status: EgressProcessStatus | undefined): readonly string[] {
+  if (status === undefined) return [];
+  const { isReady, untaken, lost, queued, failing } = status;
+  const waiting = untaken === 0 ? '' : `; ${untaken} notifications are waiting for it`;
+  return [
+    ...(isReady ? [] : [`courier: the egress process is not ready, so no notifications are sent${waiting}`]),
+    ...failing.map(
+      ({ destination, since, why }) =>
+        `courier: ${destination} has accepted nothing since ${since}: ${why}; ${queued} deliveries are queued`,
+    ),
+    ...(lost === 0 ? [] : [`courier: ${lost} deliveries were dropped since the broker started`]),
+  ];
+}

@@ -1,0 +1,84 @@
+/** Opens the active policy and supplies its dependencies. */
+
+import { join } from 'node:path';
+import type { ApprovalService } from '../../approvals/approval-service.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import { perTokenKeysIn } from '../../keys/public-keys.ts';
+import type { Cluster } from '../../state/cluster/cluster.ts';
+import type { StateStore } from '../../state/sqlite/database.ts';
+import { asPort, portOf } from '../../state/sqlite/port.ts';
+import { ActivatedRows } from '../../state/tables/activated-rows.ts';
+import { ApprovalRows } from '../../state/tables/approval-rows.ts';
+import { FollowedRows } from '../../state/tables/policy-cursor-rows.ts';
+import { PolicyRows } from '../../state/tables/policy-rows.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
+import { PolicyHistory } from '../policy/history.ts';
+import { type CompiledPolicy, PolicyHolder, type SharedStart } from '../policy/policy-holder.ts';
+import type { TlsReloader } from '../reload/tls-reloader.ts';
+import { evidenceSources } from './evidence-sources.ts';
+
+interface PolicyParts {
+  readonly config: LastmileConfig;
+  readonly store: StateStore;
+  readonly cluster: Cluster | undefined;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly tls: TlsReloader;
+  /** The policy precompiled by the new process during an upgrade. */
+  readonly compiled: CompiledPolicy | undefined;
+  /** Returns undefined until the approval service has started. */
+  readonly approvals: () => ApprovalService | undefined;
+  readonly log: Log;
+}
+
+/** @returns the policy and, in a cluster, a `clusterPolicy` that the caller must close */
+export async function openPolicy(
+  parts: PolicyParts,
+): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {
+  const { config, store, cluster, audit, approvals, log } = parts;
+  const followed = new FollowedRows(store);
+  if (cluster === undefined) {
+    followed.forgetCluster();
+    return { policy: await openHolder(parts, undefined), clusterPolicy: undefined };
+  }
+  const clusterPolicy = await ClusterPolicy.open({
+    cluster,
+    store: portOf(ActivatedRows, store),
+    votes: portOf(ApprovalRows, store),
+    followed,
+    known: asPort(new PolicyRows(store)),
+    isFounder: config.cluster?.members[0]?.origin === cluster.origin,
+    openHolder: (shared) => openHolder(parts, shared),
+    audit,
+    approvals,
+    now: () => performance.now(),
+    log,
+  });
+  return { policy: clusterPolicy.holder, clusterPolicy };
+}
+
+async function openHolder(parts: PolicyParts, shared: SharedStart | undefined): Promise<PolicyHolder> {
+  const { config, store, audit, catalog, tls, compiled, approvals, log } = parts;
+  return PolicyHolder.open({
+    file: config.policy,
+    compiled,
+    shared,
+    history: await PolicyHistory.open(join(config.state, 'policies')),
+    administrators: config.administrators,
+    trustDomain: config.trustDomain,
+    audit,
+    store: asPort(new PolicyRows(store)),
+    evidenceSources: evidenceSources(config),
+    severalKeys: () => perTokenKeysIn(catalog),
+    names: () => ({
+      trustDomains: tls.bundles.map(({ trustDomain }) => trustDomain),
+      knownKeys: catalog.names(),
+      knownWorkloads: audit.heads.workloads(),
+    }),
+    approvals,
+    log,
+  });
+}

@@ -1,0 +1,103 @@
+/** Connects reconciliation to the tokens, the audit log, the configuration and notifications. */
+
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import type { Notification } from '../../api/egress/notification.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import type { UsageCountSource } from '../../incident/reconciliation/config.ts';
+import { Reconciler } from '../../incident/reconciliation/reconciler.ts';
+import { findingText, reconciliationWarnings } from '../../incident/reconciliation/warnings.ts';
+import type { KeyCatalog } from '../../keys/key-catalog.ts';
+import type { ConfiguredTokens } from '../../keys/tokens/configured-tokens.ts';
+import type { TokenPool } from '../../keys/tokens/token-pool.ts';
+import type { ConfigReloader } from '../reload/config-reloader.ts';
+
+/** Added to a request's deadline to allow for result verification and event loop stalls. */
+const ENTRY_GRACE_MS = 60_000;
+
+export interface ReconciliationService extends AsyncDisposable {
+  readonly reconciler: Reconciler;
+  warnings(): readonly string[];
+}
+
+/**
+ * Call this before the first key use. The caller schedules the reconciler once the keys have passed their self-tests.
+ */
+export function openReconciliation(parts: {
+  readonly configuration: ConfigReloader;
+  readonly audit: Sequencer;
+  readonly catalog: KeyCatalog;
+  readonly tokens: ConfiguredTokens;
+  readonly pool: TokenPool;
+  readonly firstLeaf: number;
+  readonly isSuccessor: boolean;
+  readonly keys: { settled(): Promise<void> };
+  readonly pagesAndCourier: { tell(type: Notification['type'], data: Notification['data']): void };
+  readonly log: Log;
+}): ReconciliationService {
+  const { configuration, audit, tokens, pool, keys, pagesAndCourier, log } = parts;
+  // A counter shared with other brokers cannot distinguish their uses from a bypass, because all tallies are never
+  // known at the same instant.
+  const isCompared = ({ isWithoutOthers }: UsageCountSource): boolean =>
+    configuration.current.cluster === undefined || isWithoutOthers === true;
+  const compared = () => configuration.current.reconciliation.tokens.filter(isCompared);
+  const pause = (token: TokenAdapter) => () => {
+    const health = pool.health(token);
+    health.isPaused = true;
+    return () => {
+      health.isPaused = false;
+      pool.pump();
+    };
+  };
+  const reconciler = new Reconciler({
+    ...parts,
+    meter: tokens.meter,
+    logKey: configuration.current.audit.key,
+    tokens: () =>
+      tokens.all.map((token) => ({ name: token.name, serial: token.knownSerial, pause: pause(token) })),
+    settings: () => ({
+      ...configuration.current.reconciliation,
+      tokens: compared(),
+      entryGraceMs: configuration.current.limits.maxDeadlineMs + ENTRY_GRACE_MS,
+    }),
+    onFindings: (findings) => {
+      // Send one notification per token and kind of finding, however many keys it covers.
+      for (const alike of Map.groupBy(findings, ({ serial, kind }) => `${serial} ${kind}`).values()) {
+        const { token, kind: finding } = alike[0]!;
+        const count = alike.reduce((sum, one) => sum + one.count, 0);
+        const data = { token, finding, keys: alike.filter(({ ckaId }) => ckaId !== '').length, count };
+        log(finding === 'undecided' ? 'warn' : 'error', findingText(alike[0]!), data);
+        pagesAndCourier.tell('reconciliation.finding', {
+          origin: audit.origin,
+          logSize: audit.size,
+          ...data,
+        });
+      }
+    },
+  });
+  audit.onSequenced = (entry) => reconciler.entered(entry);
+  configuration.follow(
+    ({ reconciliation }) => reconciliation,
+    () => void reconciler.schedule(),
+  );
+  return {
+    reconciler,
+    [Symbol.asyncDispose]: () => reconciler.close(keys.settled()),
+    warnings: () => {
+      const counted = new Set(compared().map(({ name }) => name));
+      const unobserved = tokens.all.filter(({ name }) => !counted.has(name));
+      return [
+        ...reconciliationWarnings(
+          reconciler,
+          unobserved.map(({ name }) => name),
+        ),
+        ...configuration.current.reconciliation.tokens
+          .filter((count) => !isCompared(count))
+          .map(
+            ({ name }) =>
+              `the counter of token ${name} is not compared: it cannot distinguish other brokers from direct HSM access; if it does not count their uses, set \`without_other_brokers: true\``,
+          ),
+      ];
+    },
+  };
+}

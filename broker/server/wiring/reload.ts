@@ -1,0 +1,104 @@
+/**
+ * Connects each reloadable setting in lastmile.yaml to the component that uses it. The gateways subscribe in
+ * serving.ts.
+ */
+
+import { isDeepStrictEqual } from 'node:util';
+import type { Sinks } from '../../api/egress/parent/sinks/sinks.ts';
+import type { Sequencer } from '../../audit/sequencer.ts';
+import { governedSettings } from '../config/governed-settings.ts';
+import type { ReloadableComponent } from '../config/reloadable.ts';
+import type { PolicyHolder } from '../policy/policy-holder.ts';
+import type { ConfigReloader } from '../reload/config-reloader.ts';
+import type { EgressReloader } from '../reload/egress-reloader.ts';
+import type { IssuerReloader } from '../reload/issuer-reloader.ts';
+import type { StaleFileDetector } from '../reload/stale-files.ts';
+import type { TlsReloader } from '../reload/tls-reloader.ts';
+import { type TokenSources, tokenChanges } from '../reload/tokens.ts';
+import { tokenWarnings } from '../status/token-warnings.ts';
+import { evidenceSources } from './evidence-sources.ts';
+import { sinkChanges } from './sinks.ts';
+
+interface Parts extends TokenSources {
+  readonly configuration: ConfigReloader;
+  readonly tls: TlsReloader;
+  readonly issuers: IssuerReloader;
+  readonly files: StaleFileDetector;
+  readonly policy: PolicyHolder;
+  readonly sinks: Sinks;
+  readonly pagesAndCourier: { readonly inForce: EgressReloader };
+  readonly witnessing: ReloadableComponent;
+  readonly state: { readonly configParts: readonly ReloadableComponent[] };
+  readonly signedLog: { readonly audit: Sequencer };
+  readonly refusedHandshakes: { windowMs: number };
+  readonly generation: { readonly current: number };
+}
+
+export function followConfiguration(parts: Parts): void {
+  const { configuration, tls, pagesAndCourier, signedLog, refusedHandshakes } = parts;
+  // Run the cheap checks before the tokens. The policy comes last, because preparing it blocks policy changes.
+  configuration.join(
+    governedSettings(
+      () => configuration.current,
+      () => parts.policy.current.governance !== undefined,
+    ),
+    tls,
+    parts.issuers,
+    pagesAndCourier.inForce,
+    sinkChanges(parts.sinks),
+    parts.witnessing,
+    ...parts.state.configParts,
+    tokenChanges(parts),
+    administratorChanges(parts),
+  );
+  configuration.follow(evidenceSources, (sources) => parts.policy.setEvidenceSources(sources));
+  configuration.follow(
+    ({ audit }) => audit,
+    ({ checkpointIntervalMs, headsIntervalMs, refusalWindowMs, refusalQuotaBytesPerHour }) => {
+      signedLog.audit.setLimits({
+        publishIntervalMs: checkpointIntervalMs,
+        windowMs: refusalWindowMs,
+        quotaBytesPerHour: refusalQuotaBytesPerHour,
+      });
+      signedLog.audit.heads.commitEvery(headsIntervalMs);
+      refusedHandshakes.windowMs = refusalWindowMs;
+    },
+  );
+}
+
+function administratorChanges({ configuration, policy }: Parts): ReloadableComponent {
+  const isSame = (next: readonly string[]) => isDeepStrictEqual(next, configuration.current.administrators);
+  return {
+    objections: async ({ administrators }) =>
+      isSame(administrators) ? [] : (await policy.tryAdministrators(administrators)).objections,
+    prepare: async ({ administrators }) =>
+      isSame(administrators) ? undefined : await policy.prepareAdministrators(administrators),
+  };
+}
+
+/**
+ * Reloads lastmile.yaml, certificates, trust bundles, issuer keys and the egress process's files. Each reloads
+ * independently, so an error in lastmile.yaml cannot keep a removed root trusted.
+ * @returns ReloadConfigurationResponse of admin.proto
+ * @throws the errors of `ConfigReloader.reload`
+ */
+export async function reloadAll(parts: Parts, by: string): Promise<object> {
+  const { configuration, tls, pagesAndCourier, generation, tokens, catalog, keys } = parts;
+  await Promise.all([tls.look(), parts.issuers.look(), pagesAndCourier.inForce.look()]);
+  await Promise.all([configuration.reload(by), tls.fetchBundles()]);
+  await tls.followed();
+  return {
+    ...configuration.last,
+    sha256: configuration.current.sha256,
+    softwareGeneration: generation.current,
+    refusedFiles: [...tls.refusals(), ...pagesAndCourier.inForce.refusals()],
+    warnings: [
+      ...tls.problems(),
+      ...tls.unusedBlocks(),
+      ...tokenWarnings({ tokens: tokens.all, catalog, keys }),
+      ...(await parts.files.warnings()),
+      ...parts.issuers.warnings(),
+      ...pagesAndCourier.inForce.warnings(),
+    ],
+  };
+}

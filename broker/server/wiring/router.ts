@@ -1,0 +1,120 @@
+/** Connects each API method to the component that handles it. */
+
+import { approvalsHandlers } from '../../api/control/approvals-service.ts';
+import { operatorHandlers } from '../../api/operator-service.ts';
+import { Router } from '../../api/wire/router.ts';
+import { keyUseHandlers } from '../../api/workload/key-use-service.ts';
+import { ownTrailHandler } from '../../api/workload/own-trail.ts';
+import type { Metrics } from '../../common/telemetry/metrics.ts';
+import { ProofVerifier } from '../../identity/proof/proofs.ts';
+import { clusterHandlingOf } from '../cluster/replica-wiring.ts';
+import type { ConnectionControl } from './gateways.ts';
+import type { BrokerComponents } from './parts.ts';
+import { reloadAll } from './reload.ts';
+import type { StatusReport } from './status-report.ts';
+
+/** @param connections controls the connections of the gateways that this router serves */
+export function createRouter(
+  parts: BrokerComponents,
+  {
+    report,
+    metrics,
+    connections,
+  }: {
+    readonly report: StatusReport;
+    readonly metrics: Metrics;
+    readonly connections: ConnectionControl;
+  },
+): Router {
+  const { config, log, signedLog, policy, keyUse, approvals, consumption, tokens, encryptions, pool } = parts;
+  const { audit } = signedLog;
+  const trails = { exported: () => audit, verifierKeys: () => signedLog.signers.verifierKeys() };
+  return new Router({
+    keyUse: {
+      ...keyUseHandlers(keyUse, audit.reader, {
+        profileOf: (id) => policy.current.certificateProfile(id),
+        notBeforeOf: (...asked) => policy.current.jwtNotBefore(...asked),
+        now: () => consumption.clock.now(),
+      }),
+      GetTrail: ownTrailHandler({ ...trails, standing: keyUse.standing, audit }),
+    },
+    attestation: parts.attesting.handlers,
+    credentials: parts.attesting.credentials,
+    log,
+    tracer: parts.exporting,
+    operators: new Map([
+      ...approvalsHandlers({
+        approvals,
+        standing: keyUse.standing,
+        decideMethod: (question) => policy.current.decideMethod(question),
+        audit,
+      }),
+      ...operatorHandlers({
+        policy: () => policy.current,
+        keyUse,
+        trustDomains: () => parts.configuration.current.trustDomains.map(({ name }) => name),
+        catalog: parts.catalog,
+        issuers: () => parts.configuration.current.attestation.issuers.map(({ name }) => name),
+        evidence: parts.attesting.evidence,
+        publishedAt: (name) => parts.publication.placeOf(name),
+        administration: parts.administration,
+        lifecycle: parts.lifecycle,
+        rotations: parts.rotations,
+        plans: () => parts.plans,
+        destructions: parts.destructions,
+        sharedUses: parts.sharedUses,
+        minDecrypt: parts.minDecrypt,
+        consumers: parts.consumers,
+        keys: parts.keys,
+        certificates: parts.certificates,
+        freezes: parts.freezes,
+        writes: parts.state.writes,
+        encryptionsReserved: (name, version) => encryptions.reserved(name, version),
+        audit,
+        reader: audit.reader,
+        otherOrigins: () => parts.cluster?.peers().map(({ origin }) => origin) ?? [],
+        heads: audit.heads,
+        generation: () => parts.generation.current,
+        logKeyName: config.audit.key,
+        ...trails,
+        status: () => report.status(),
+        reconciler: parts.reconciling.reconciler,
+        unblockToken: (name) => tokens.unblock(name),
+        acceptToken: (name, serial) => tokens.accept(name, serial),
+        drainToken: (name, check) => tokens.drain(name, check),
+        undrainToken: (name) => tokens.undrain(name),
+        workers: () => tokens.workers,
+        tokenLoad: (token) => pool.load(token),
+        policies: () => policy,
+        clusterPolicy: parts.clusterPolicy,
+        configuration: () => ({
+          reload: (by) => reloadAll(parts, by),
+          diff: (content, name) => parts.configuration.diff(content, name),
+        }),
+        approvals: () => approvals,
+        grantedApprovals: () => approvals.granted(),
+        administrators: () => parts.configuration.current.administrators,
+        clock: consumption.clock,
+        control: parts.control,
+        snapshots: parts.state.snapshots,
+        repairs: parts.state.repairs?.(() => policy.read(policy.current.hash)),
+      }),
+    ]),
+    audit,
+    clusterMiddleware: clusterHandlingOf(parts, report.cluster),
+    prove: new ProofVerifier(() => parts.tls.brokerId).prove,
+    notServing: parts.notServing,
+    onEnd: ({ service, name }, reason, milliseconds) => {
+      parts.requests.count(`${service}.${name}`, reason ?? 'OK');
+      if (service === 'KeyUse') parts.clusterPolicy?.count(name, reason, milliseconds);
+      metrics.took(`${service}.${name}`, milliseconds);
+    },
+    onAuthenticated: (connection, spiffeId) => connections.attested(connection, spiffeId),
+    onOverQuota: (connection) => connections.reject(connection, 'too many refused requests'),
+    onInternalError: (method, error) =>
+      log('error', 'internal error', {
+        method,
+        error: error instanceof Error ? (error.stack ?? error.message) : String(error),
+      }),
+  });
+}

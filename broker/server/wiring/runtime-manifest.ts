@@ -1,0 +1,221 @@
+/** Audits the runtime manifest, which identifies the software and configuration behind each decision. */
+
+import { createHash } from 'node:crypto';
+import { existsSync, readdirSync, readFileSync } from 'node:fs';
+import { open } from 'node:fs/promises';
+import { join } from 'node:path';
+import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
+import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
+import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
+import type { Log } from '../../common/telemetry/log.ts';
+import { VERSION } from '../../common/telemetry/version.ts';
+import type { LastmileConfig } from '../config/config.ts';
+import { ConfigReloader } from '../reload/config-reloader.ts';
+import type { TlsReloader } from '../reload/tls-reloader.ts';
+
+const SOURCES = ['broker', 'policy', 'hsm-adapters'];
+
+interface GenerationOptions {
+  readonly audit: Pick<AuditLog, 'append'>;
+  readonly configSha256: () => string;
+  readonly policyHash: () => string;
+  /** Returns the hex SHA-256 of the active trust bundle. */
+  readonly trustBundle: () => string;
+  readonly tokens: readonly TokenAdapter[];
+  readonly log: Log;
+}
+
+/**
+ * Creates the reloadable configuration and the runtime manifest, which is audited again when the configuration or trust
+ * bundle changes.
+ */
+export function openRuntimeManifest(
+  sources: Pick<GenerationOptions, 'audit' | 'log'> & {
+    readonly config: LastmileConfig;
+    readonly policy: { readonly current: { readonly hash: string } };
+    readonly tls: TlsReloader;
+    readonly tokens: { readonly all: readonly TokenAdapter[] };
+  },
+): { readonly configuration: ConfigReloader; readonly generation: RuntimeManifest } {
+  const { config, audit, policy, tls, tokens, log } = sources;
+  const configuration = new ConfigReloader({ config, audit, announce: () => generation.announce(), log });
+  const generation: RuntimeManifest = new RuntimeManifest({
+    audit,
+    configSha256: () => configuration.current.sha256,
+    policyHash: () => policy.current.hash,
+    trustBundle: () => tls.bundleSha256,
+    tokens: tokens.all,
+    log,
+  });
+  tls.follow(({ isBundleNew }) => {
+    if (isBundleNew) generation.trustBundleChanged();
+  });
+  return { configuration, generation };
+}
+
+/**
+ * Writes the runtime manifest: digests of the build, lockfile, Node, configuration, policy, trust bundle and modules,
+ * plus each token's self-reported identity. It is written at every start and whenever a token's identity, the trust
+ * bundle or lastmile.yaml changes. All other entries refer to it.
+ */
+export class RuntimeManifest {
+  readonly #options: GenerationOptions;
+  readonly #announced = new Map<TokenAdapter, string>();
+  #current = 0;
+  /**
+   * Cached, because the running code does not change with its files. Caching also lets a later manifest be appended
+   * synchronously, before any key is created on the token it describes. `FirmwareHistory` relies on that order.
+   */
+  #program: Record<string, string> | undefined;
+
+  constructor(options: GenerationOptions) {
+    this.#options = options;
+  }
+
+  /** Leaf index of the latest manifest, or 0 before the first. */
+  get current(): number {
+    return this.#current;
+  }
+
+  /**
+   * Appends a manifest entry.
+   * @throws AuditError
+   */
+  async announce(): Promise<void> {
+    const { audit, configSha256, policyHash, trustBundle, tokens } = this.#options;
+    this.#announced.clear();
+    for (const token of tokens) this.#announced.set(token, tokenFingerprint(token));
+    this.#program ??= await describeProgram();
+    const draft = softwareGeneration({
+      program: this.#program,
+      configSha256: configSha256(),
+      policyHash: policyHash(),
+      trustBundle: trustBundle(),
+      tokens,
+    });
+    // Concurrent calls may finish out of order.
+    this.#current = Math.max(this.#current, (await audit.append(draft)).leafIndex);
+  }
+
+  /** Appends a new manifest in the background if the token differs from the last manifest. */
+  tokenChanged(token: TokenAdapter): void {
+    const before = this.#announced.get(token);
+    if (token.state === 'ready' && before !== undefined && before !== tokenFingerprint(token))
+      this.#announceAgain();
+  }
+
+  /** Appends a new manifest in the background. Enforcing the new bundle never waits for it. */
+  trustBundleChanged(): void {
+    // The first manifest will include the change anyway.
+    if (this.#announced.size > 0) this.#announceAgain();
+  }
+
+  #announceAgain(): void {
+    this.announce().catch((error) =>
+      this.#options.log('error', 'cannot audit the runtime manifest', { error: String(error) }),
+    );
+  }
+}
+
+let thisProgram: Record<string, string> | undefined;
+
+/** Describes the running program. The first call hashes every build file and the Node binary. */
+export async function describeProgram(): Promise<Record<string, string>> {
+  const root = treeRoot();
+  thisProgram ??= {
+    version: VERSION,
+    build: buildDigest(root),
+    lockfile: digestIfPresent(join(root, 'package-lock.json')),
+    node: process.version,
+    nodeBinary: await fileDigest(process.execPath),
+  };
+  return thisProgram;
+}
+
+function softwareGeneration(options: {
+  readonly program: Record<string, string>;
+  readonly configSha256: string;
+  readonly policyHash: string;
+  readonly trustBundle: string;
+  readonly tokens: readonly TokenAdapter[];
+}): EntryDraft {
+  return {
+    kind: 'software-generation',
+    subject: 'lastmile',
+    operation: 'start',
+    decision: 'allow',
+    performed: 'yes',
+    policy: options.policyHash,
+    detail: {
+      ...options.program,
+      configuration: options.configSha256,
+      trustBundle: options.trustBundle,
+      tokens: options.tokens.map(describeToken),
+    },
+  };
+}
+
+/** Changes when a token is replaced or upgraded, or its module changes. */
+function tokenFingerprint(token: TokenAdapter): string {
+  return JSON.stringify(describeToken(token));
+}
+
+const MODES = { software: 'software token', hardware: 'hardware', unknown: 'not known' } as const;
+
+function describeToken(token: TokenAdapter): Record<string, string | boolean> {
+  const { info } = token;
+  if (info === undefined) return { name: token.name, state: token.state };
+  return {
+    name: token.name,
+    serial: info.serial,
+    model: info.model,
+    firmware: info.firmware,
+    mode: MODES[info.custody],
+    ...(info.mode === 'fips' ? { fips: true } : {}),
+    module: info.moduleSha256,
+  };
+}
+
+/** SHA-256 over the sorted list of every program file and its digest. */
+function buildDigest(root: string): string {
+  const digest = createHash('sha256');
+  // A build has no `policy/`: that code is in the bundles.
+  for (const directory of SOURCES.filter((name) => existsSync(join(root, name)))) {
+    const files = readdirSync(join(root, directory), { recursive: true, encoding: 'utf8' })
+      .filter((file) => /\.(ts|js|proto)$/.test(file) && !file.includes('.test.'))
+      .sort();
+    for (const file of files) {
+      digest.update(`${directory}/${file}\0`);
+      digest.update(
+        createHash('sha256')
+          .update(readFileSync(join(root, directory, file)))
+          .digest(),
+      );
+    }
+  }
+  return digest.digest('hex');
+}
+
+function digestIfPresent(file: string): string {
+  try {
+    return createHash('sha256').update(readFileSync(file)).digest('hex');
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code === 'ENOENT') return 'absent';
+    throw error;
+  }
+}
+
+/**
+ * Hashes through one reusable buffer. Reading the 100 MB Node binary at once would hold that memory until the next
+ * garbage collection.
+ */
+async function fileDigest(file: string): Promise<string> {
+  const digest = createHash('sha256');
+  const buffer = Buffer.allocUnsafe(1 << 20);
+  await using handle = await open(file);
+  for (;;) {
+    const { bytesRead } = await handle.read(buffer, 0, buffer.length);
+    if (bytesRead === 0) return digest.digest('hex');
+    digest.update(buffer.subarray(0, bytesRead));
+  }
+}

@@ -1,0 +1,48 @@
+import { describe, expect, it } from 'vitest';
+import type { KeySpec } from '../../algorithms.ts';
+import { CKM } from '../cryptoki/constants.ts';
+import { permittedBy } from './allowed-mechanisms.ts';
+import { keyTypeName, typedHmac } from './key-types.ts';
+
+const RSA: KeySpec = { type: 'rsa', modulusBits: 2048 };
+const EVERYTHING: ReadonlySet<number> = new Set(Object.values(CKM));
+
+describe('F15: CKA_ALLOWED_MECHANISMS', () => {
+  it.each([
+    [[CKM.RSA_PKCS], RSA, { RS256: 'digest', RS384: 'digest', RS512: 'digest' }],
+    [[CKM.SHA256_RSA_PKCS], RSA, { RS256: 'message' }],
+    [
+      [CKM.SHA256_RSA_PKCS, CKM.RSA_PKCS, CKM.SHA512_RSA_PKCS_PSS],
+      RSA,
+      { RS256: 'digest', RS384: 'digest', RS512: 'digest', PS512: 'message' },
+    ],
+    [[CKM.RSA_PKCS_OAEP], RSA, { 'RSA-OAEP-256': 'message' }],
+    [[CKM.ECDSA_SHA256], { type: 'ec', curve: 'P-256' }, { ES256: 'message' }],
+    [[CKM.ECDSA_SHA256], { type: 'ec', curve: 'P-384' }, {}],
+    [[CKM.EDDSA], { type: 'ed25519' }, { Ed25519: 'message' }],
+    [[CKM.AES_GCM], { type: 'aes', bytes: 32 }, { A256GCM: 'message' }],
+    [[CKM.AES_KEY_WRAP], { type: 'aes', bytes: 32 }, {}],
+  ] as const)('F15: %j on %j leaves %j', (allowed, spec, left) => {
+    expect(permittedBy(new Set<number>(allowed), undefined, spec, EVERYTHING)).toEqual(left);
+  });
+
+  it('F15: a mechanism that the token does not list is left out', () => {
+    const listed = new Set<number>([CKM.RSA_PKCS]);
+    expect(permittedBy(new Set<number>([CKM.SHA256_RSA_PKCS]), undefined, RSA, listed)).toEqual({});
+  });
+});
+
+describe('F16: typed HMAC keys', () => {
+  it('F16: are for their own hash, whatever their length', () => {
+    const spec: KeySpec = { type: 'hmac', bytes: 64 };
+    expect(permittedBy(undefined, 'HS256', spec, EVERYTHING)).toEqual({ HS256: 'message' });
+    expect(permittedBy(new Set<number>([CKM.SHA512_HMAC]), 'HS256', spec, EVERYTHING)).toEqual({});
+  });
+
+  it('F16: are told from others, and types are named', () => {
+    expect([0x2b, 0x2c, 0x2d].map(typedHmac)).toEqual(['HS256', 'HS384', 'HS512']);
+    expect([0x10, 0x28, 0x2e, 0x1f].map(typedHmac)).toEqual([undefined, undefined, undefined, undefined]);
+    expect(keyTypeName(0x28)).toContain('CKK_SHA_1_HMAC');
+    expect(keyTypeName(0x8000_0042)).toContain('0x80000042');
+  });
+});

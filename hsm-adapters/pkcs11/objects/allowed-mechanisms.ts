@@ -1,0 +1,66 @@
+/** Determines which algorithms a key object permits. */
+
+import type { PermittedAlgorithms } from '../../adapter.ts';
+import { ALGORITHMS, type Algorithm, type KeySpec } from '../../algorithms.ts';
+import { CKA, CKM } from '../cryptoki/constants.ts';
+import type { Cryptoki, ObjectHandle, SessionHandle } from '../cryptoki/cryptoki.ts';
+import { hashAndSignMechanism, signingMechanism } from '../cryptoki/mechanisms.ts';
+import type { TypedHmac } from './key-types.ts';
+
+/** An object can restrict its algorithms with CKA_ALLOWED_MECHANISMS or with a hash-specific HMAC key type. */
+
+/** Returns undefined if the object has neither restriction. */
+export function readPermitted(
+  cryptoki: Cryptoki,
+  session: SessionHandle,
+  handle: ObjectHandle,
+  spec: KeySpec,
+  typed: TypedHmac | undefined,
+  listed: ReadonlySet<number>,
+): PermittedAlgorithms | undefined {
+  const allowed = mechanismsIn(cryptoki.attribute(session, handle, CKA.ALLOWED_MECHANISMS));
+  if (allowed === undefined && typed === undefined) return undefined;
+  return permittedBy(allowed, typed, spec, listed);
+}
+
+/** `allowed` is CKA_ALLOWED_MECHANISMS, or undefined if it is not set. `listed` is the token's mechanism list. */
+export function permittedBy(
+  allowed: ReadonlySet<number> | undefined,
+  typed: TypedHmac | undefined,
+  spec: KeySpec,
+  listed: ReadonlySet<number>,
+): PermittedAlgorithms {
+  const isAllowed = (mechanism: number): boolean => allowed === undefined || allowed.has(mechanism);
+  const found: { [algorithm in Algorithm]?: 'digest' | 'message' } = {};
+  for (const algorithm of ALGORITHMS) {
+    if (typed !== undefined && algorithm !== typed) continue;
+    if (algorithm === 'A256GCM') {
+      if (spec.type === 'aes' && isAllowed(CKM.AES_GCM)) found[algorithm] = 'message';
+      continue;
+    }
+    if (algorithm === 'RSA-OAEP-256') {
+      if (spec.type === 'rsa' && isAllowed(CKM.RSA_PKCS_OAEP)) found[algorithm] = 'message';
+      continue;
+    }
+    const row = signingMechanism(algorithm);
+    if (row?.fits(spec) !== true) continue;
+    const whole = hashAndSignMechanism(algorithm)?.mechanism.mechanism;
+    if (isAllowed(row.mechanism.mechanism)) found[algorithm] = row.data.kind;
+    else if (whole !== undefined && isAllowed(whole) && listed.has(whole)) found[algorithm] = 'message';
+  }
+  return found;
+}
+
+/**
+ * Decodes an array of CK_MECHANISM_TYPE in native byte order. Returns undefined, meaning no restriction, if it is empty
+ * or malformed.
+ */
+function mechanismsIn(value: Buffer | undefined): ReadonlySet<number> | undefined {
+  if (value === undefined || value.length === 0 || value.length % ULONG_BYTES !== 0) return undefined;
+  const found = new Set<number>();
+  for (let at = 0; at < value.length; at += ULONG_BYTES) found.add(Number(value.readBigUInt64LE(at)));
+  return found;
+}
+
+/** All supported platforms are little-endian with 64-bit longs. */
+const ULONG_BYTES = 8;

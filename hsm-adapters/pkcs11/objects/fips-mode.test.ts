@@ -1,0 +1,53 @@
+import { expect, test } from 'vitest';
+import { PROFILES } from '../../profiles/profiles.ts';
+import { ckr } from '../cryptoki/ckr.ts';
+import { CKA, CKO } from '../cryptoki/constants.ts';
+import { CkrError, type Cryptoki, type SlotHandle } from '../cryptoki/cryptoki.ts';
+import { modeOf } from './fips-mode.ts';
+
+const NIST_CMVP = 1;
+const COMMON_CRITERIA = 2;
+
+type Found = Readonly<Record<number, number>>;
+
+/** Fakes the result of a search for validation objects. Undefined makes the search fail. */
+function modeWith(found: readonly Found[] | undefined): { readonly mode: string; readonly open: number } {
+  let open = 0;
+  const cryptoki = {
+    openSession: () => {
+      open += 1;
+      return Buffer.alloc(8);
+    },
+    closeSession: () => {
+      open -= 1;
+    },
+    findObjects: () => {
+      if (found === undefined) throw new CkrError(ckr('CKR_ATTRIBUTE_VALUE_INVALID'), 'C_FindObjectsInit');
+      return found;
+    },
+    attribute: (_session: unknown, object: Found, type: number) => {
+      const value = object[type];
+      if (value === undefined) return undefined;
+      const bytes = Buffer.alloc(8);
+      bytes.writeBigUInt64LE(BigInt(value));
+      return bytes;
+    },
+  } as unknown as Cryptoki;
+  const mode = modeOf(cryptoki, Buffer.alloc(8) as unknown as SlotHandle, PROFILES.get('generic')!);
+  return { mode, open };
+}
+
+const validatedBy = (authority: number): Found => ({
+  [CKA.CLASS]: CKO.VALIDATION,
+  [CKA.VALIDATION_AUTHORITY_TYPE]: authority,
+});
+
+test.each([
+  ['by NIST among others', [validatedBy(COMMON_CRITERIA), validatedBy(NIST_CMVP)], 'fips'],
+  ['by others alone', [validatedBy(COMMON_CRITERIA)], 'unknown'],
+  ['by nobody', [], 'unknown'],
+  ['by a module that finds its keys instead', [{ [CKA.CLASS]: CKO.PRIVATE_KEY }], 'unknown'],
+  ['by a module that knows no such objects', undefined, 'unknown'],
+])('a token that is validated %s: the mode is as it says, and no session stays open', (_, found, mode) => {
+  expect(modeWith(found)).toEqual({ mode, open: 0 });
+});

@@ -1,0 +1,28 @@
+import { expect, test } from 'vitest';
+import { InFlightRequests } from './in-flight-requests.ts';
+
+test('gives each thing back once, and its number to no other', () => {
+  const things = new InFlightRequests<object>();
+  const [a, b] = [{ name: 'a' }, { name: 'b' }];
+  const first = things.add(a);
+  expect(things.take(first)).toBe(a);
+  things.add(b);
+  expect(things.take(first)).toBeUndefined();
+  expect(things.size).toBe(1);
+});
+
+test('numbers go round within 32 bits', () => {
+  const things = new InFlightRequests<object>(2 ** 32 - 2);
+  expect([things.add({}), things.add({})]).toEqual([2 ** 32 - 1, 0]);
+});
+
+test('what is taken while all are gone through is left out', () => {
+  const things = new InFlightRequests<{ readonly name: string }>();
+  for (const name of ['a', 'b', 'c']) things.add({ name });
+  const seen: string[] = [];
+  for (const [number, { name }] of things) {
+    seen.push(name);
+    things.take(number + 1);
+  }
+  expect(seen).toEqual(['a', 'c']);
+});

@@ -1,0 +1,74 @@
+/** Defines the login ledger, the durable record that prevents PIN retries across restarts. */
+
+import type { Device } from '../adapter.ts';
+
+/** The token's PIN retry flags. `isUncounted` is true if they are reliable and show no wrong PIN. */
+export interface PinFlags {
+  readonly isUncounted: boolean;
+  /** True if the flags show a wrong PIN, whether or not they are reliable. */
+  readonly isCounted: boolean;
+  /** True if the flags were just read, with no wait since. */
+  readonly isFresh: boolean;
+}
+
+/** A login is blocked by another broker's past or ongoing login attempt. */
+export interface LoginConflict {
+  /**
+   * True if the block is temporary: the ledger has already waited, and the caller should call it again. Otherwise an
+   * operator must act.
+   */
+  readonly isPassing: boolean;
+  readonly why: string;
+}
+
+/**
+ * Stores login attempts, findings about tokens and the serial pinned to each label. The broker's state implements it.
+ * Workers never write to it.
+ *
+ * Each attempt is durable before C_Login. An attempt with no outcome, because the worker or the machine died, counts as
+ * a used PIN retry unless the token's flags show that no wrong PIN was counted.
+ */
+export interface LoginLedger {
+  /**
+   * Durably records an attempt and resolves to its number. Only then may the caller send Login. Any other result means
+   * that an earlier attempt, possibly made since `lookup`, forbids this one. Rejects if durability is uncertain, and
+   * the caller must then not log in.
+   *
+   * @param isUncounted true if the token's flags show that no wrong PIN was counted, which makes an unfinished attempt
+   * harmless
+   */
+  recordAttempt(
+    tokenSerial: string,
+    pinReference: string,
+    isUncounted: boolean,
+    flags?: Omit<PinFlags, 'isUncounted'>,
+  ): Promise<number | 'rejected' | 'unfinished' | LoginConflict>;
+  /** Records that the attempt's worker exited without an outcome, so that other brokers stop waiting for one. */
+  recordNoOutcome?(tokenSerial: string): Promise<void>;
+  recordOutcome(tokenSerial: string, pinReference: string, outcome: 'accepted' | 'rejected'): Promise<void>;
+  lookup(tokenSerial: string, pinReference: string): Promise<'clear' | 'rejected' | 'unfinished'>;
+  /** Clears the token's login attempts, for `tokens unblock`. */
+  clear(tokenSerial: string): Promise<void>;
+  /**
+   * Records why the token was quarantined, which keeps it out of service across restarts. Rejects if the record is not
+   * durable.
+   */
+  recordFinding(tokenSerial: string, finding: string): Promise<void>;
+  finding(tokenSerial: string): Promise<string | undefined>;
+  /** Clears the finding that blocks the token, for `tokens unblock`. */
+  clearFinding(tokenSerial: string): Promise<void>;
+  /** Returns the serial pinned to this token name and label, or undefined if no login is known. */
+  knownSerial(name: string, label: string): string | undefined;
+  /**
+   * Pins a serial before the first login, or when an operator accepts another device. Throws if the record is not
+   * durable or it is uncertain whether this is the first login. The caller must then not log in.
+   */
+  rememberSerial(name: string, label: string, tokenSerial: string): void;
+  /** Returns the devices that have had this token name, one per serial. */
+  devices(name: string): readonly Device[];
+  /**
+   * Records a new or changed device before login. Throws if the record is not durable, and the caller must then not log
+   * in.
+   */
+  rememberDevice(name: string, device: Device): void;
+}

@@ -1,0 +1,243 @@
+/**
+ * Limits PIN retries by authorising and recording every login attempt, so that a wrong PIN cannot cause an HSM lockout.
+ */
+
+import { lastmile } from '../../broker/common/command-hint.ts';
+import { messageOf } from '../../broker/common/unknown.ts';
+import type { Device, TokenConfig, TokenInfo } from '../adapter.ts';
+import { deviceText, unmetRequirements } from '../firmware.ts';
+import type { LoginLedger } from './login-ledger.ts';
+import type { PinSource } from './pin-source.ts';
+
+/**
+ * The cause of a block that lasts until `unblock`: a failed login, a finding, or an unmet requirement in lastmile.yaml.
+ */
+export type BlockedBy = 'login' | 'finding' | 'requirement';
+
+/**
+ * The reason not to send Login, with a hint for operators. `others` means that the login must wait for another broker,
+ * so call `admit` again.
+ */
+interface Refusal {
+  readonly by: BlockedBy | 'others';
+  readonly advice: string;
+}
+
+/**
+ * Enforces the PIN retry policy of one token. The token's supervisor consults it before every login.
+ *
+ * - Every attempt is durable in the login ledger before Login is sent.
+ * - A rejected PIN is never retried until an operator runs `tokens unblock`.
+ * - The same holds after an attempt with an unknown outcome, such as one interrupted by a broker crash, unless the
+ *   token's PIN flags are reliable and show no wrong PIN.
+ * - If the label now belongs to another serial, an operator must accept that device first. Otherwise an attacker who
+ *   can plant a token would receive the PIN.
+ * - An operator must also accept a drained or newly accepted token whose firmware or mode has changed.
+ * - A token with a finding, or one that does not meet `require` in lastmile.yaml, gets no login.
+ */
+export class PinRetryGate {
+  readonly #name: string;
+  readonly #configured: Pick<TokenConfig, 'serial' | 'label' | 'require'>;
+  readonly #ledger: LoginLedger;
+  readonly #pin: PinSource;
+  readonly #arePinFlagsReliable: boolean;
+  readonly #log: (line: string) => void;
+  /** The pinned serial. Caching it is safe because only this class writes it to the ledger. */
+  #knownSerial: string | undefined;
+  #devices: readonly Device[];
+  /** True from an operator's `accept` until the next successful login. */
+  #isJustAccepted = false;
+  /** The serial of an attempt that has no outcome yet. */
+  #pendingSerial: string | undefined;
+
+  constructor(
+    config: Pick<TokenConfig, 'name' | 'serial' | 'label' | 'require'>,
+    ledger: LoginLedger,
+    pin: PinSource,
+    arePinFlagsReliable: boolean,
+    log: (line: string) => void,
+  ) {
+    this.#name = config.name;
+    this.#configured = config;
+    this.#ledger = ledger;
+    this.#pin = pin;
+    this.#arePinFlagsReliable = arePinFlagsReliable;
+    this.#log = log;
+    const { name, serial, label } = config;
+    this.#knownSerial = label === undefined ? serial : ledger.knownSerial(name, label);
+    this.#devices = ledger.devices(name);
+  }
+
+  /** The end of every hint about a blocked token. */
+  get #thenUnblock(): string {
+    return `then ${lastmile`tokens unblock ${this.#name} --reason '…'`}`;
+  }
+
+  /** The expected serial, or undefined if no login is known. */
+  get knownSerial(): string | undefined {
+    return this.#knownSerial;
+  }
+
+  get devices(): readonly Device[] {
+    return this.#devices;
+  }
+
+  /** Durably records that an operator accepted exactly this device. If it throws, the caller must not log in. */
+  accept(device: Device): void {
+    this.#rememberDevice(device);
+    this.#pinSerial(device.serial);
+    this.#isJustAccepted = true;
+  }
+
+  #rememberDevice({ serial, firmware, mode }: Device): void {
+    const device = { serial, firmware, mode };
+    if (this.#devices.some((known) => deviceText(known) === deviceText(device))) return;
+    this.#ledger.rememberDevice(this.#name, device);
+    this.#devices = this.#ledger.devices(this.#name);
+  }
+
+  /** Durably pins the label to this serial. If it throws, the caller must not log in. */
+  #pinSerial(serial: string): void {
+    const { label } = this.#configured;
+    if (label !== undefined) this.#ledger.rememberSerial(this.#name, label, serial);
+    this.#knownSerial = serial;
+  }
+
+  /**
+   * Returns a hint if an operator must accept the device, and otherwise undefined. A token in service may change its
+   * firmware within the limits of `require`: cloud providers update firmware without notice, and all tokens would
+   * otherwise stop on the same day.
+   */
+  unrecognisedDeviceHint(found: Device, isDrained: boolean): string | undefined {
+    const { serial } = found;
+    const known = this.#knownSerial ?? serial;
+    const readmit = lastmile`tokens readmit ${this.#name} --accept ${deviceText(found)} --reason '…'`;
+    if (known === serial) {
+      const was = this.#devices.find((device) => device.serial === serial && device.firmware !== '');
+      const isChanged = was !== undefined && deviceText(was) !== deviceText(found);
+      if (!isChanged || !(isDrained || this.#isJustAccepted)) return undefined;
+      return `login withheld: the token had firmware ${was.firmware} and mode ${was.mode}, and now has firmware ${found.firmware} and mode ${found.mode}; if you made this change, run ${readmit}; otherwise find out who did`;
+    }
+    const pair = `${this.#name}=${serial}`;
+    return `login withheld: the label ${JSON.stringify(this.#configured.label)} belonged to serial ${known} and now belongs to serial ${serial}; if you installed this token, run ${readmit} to return it and its keys to service (${lastmile`tokens accept ${pair} --reason '…'`} only logs in); otherwise find out who did`;
+  }
+
+  /**
+   * Durably records a login attempt and resolves to undefined if Login may be sent. Otherwise resolves to the refusal.
+   * Tested by "one wrong PIN is one Login" in token-supervisor.test.ts.
+   *
+   * @param isFresh true if `info` was just read
+   * @throws if the attempt cannot be recorded durably. The caller must then not log in.
+   */
+  async admit(info: TokenInfo, isFresh: boolean): Promise<Refusal | undefined> {
+    const unmet = unmetRequirements(info, this.#configured.require ?? {});
+    if (unmet.length > 0)
+      return {
+        by: 'requirement',
+        advice: `${unmet.join('; ')}: login withheld; correct this, ${this.#thenUnblock}`,
+      };
+    const finding = await this.#ledger.finding(info.serial);
+    if (finding !== undefined) return { by: 'finding', advice: this.#adviceFor(finding) };
+    if (info.pinLocked)
+      return {
+        by: 'login',
+        advice: `the token reports that its PIN is locked: have it reset, ${this.#thenUnblock}`,
+      };
+    const isCounted = info.pinCountLow || info.pinFinalTry;
+    const isUncounted = this.#arePinFlagsReliable && !isCounted;
+    const last = await this.#ledger.lookup(info.serial, this.#pin.reference);
+    if (last === 'rejected' || (last === 'unfinished' && !isUncounted)) return this.#refusalAfter(last);
+    if (this.#knownSerial === undefined) this.#pinSerial(info.serial);
+    this.#rememberDevice(info);
+    // Another attempt may have started since the lookup, so `recordAttempt` makes the final decision.
+    const attempt = await this.#ledger.recordAttempt(info.serial, this.#pin.reference, isUncounted, {
+      isCounted,
+      isFresh,
+    });
+    if (typeof attempt === 'string') return this.#refusalAfter(attempt);
+    if (typeof attempt === 'object')
+      return attempt.isPassing
+        ? { by: 'others', advice: attempt.why }
+        : { by: 'login', advice: `${attempt.why}, ${this.#thenUnblock}` };
+    this.#pendingSerial = info.serial;
+    return undefined;
+  }
+
+  /** Records that the last admitted attempt will have no outcome, because its worker exited or was not sent Login. */
+  giveUp(): void {
+    const serial = this.#pendingSerial;
+    this.#pendingSerial = undefined;
+    if (serial === undefined) return;
+    this.#ledger
+      .recordNoOutcome?.(serial)
+      .catch((error: unknown) =>
+        this.#log(`the end of the login could not be recorded: ${messageOf(error)}`),
+      );
+  }
+
+  #refusalAfter(last: 'rejected' | 'unfinished'): Refusal {
+    const pin = this.#pin.reference;
+    return {
+      by: 'login',
+      advice:
+        last === 'rejected'
+          ? `the token rejected the PIN of ${pin}: correct it, ${this.#thenUnblock}`
+          : `a login attempt has an unknown outcome: check that the PIN of ${pin} is correct, ${this.#thenUnblock}`,
+    };
+  }
+
+  /**
+   * Records the outcome in the background. That is safe, because the attempt counts as a used PIN retry until the
+   * outcome is stored.
+   */
+  recordOutcome(serial: string, outcome: 'accepted' | 'rejected'): void {
+    this.#pendingSerial = undefined;
+    if (outcome === 'accepted') this.#isJustAccepted = false;
+    this.#ledger
+      .recordOutcome(serial, this.#pin.reference, outcome)
+      .catch((error: unknown) =>
+        this.#log(`the outcome of the login could not be recorded: ${messageOf(error)}`),
+      );
+  }
+
+  /** Returns the hint for a PIN that the token has just rejected. */
+  rejectedPinHint(code: string): string {
+    return `the token rejected the PIN of ${this.#pin.reference} (${code}): correct it, ${this.#thenUnblock}`;
+  }
+
+  /** Returns the hint for a worker that exited because its PIN is unusable. */
+  unusablePinHint(why: string): string {
+    return `${why}; correct it, ${this.#thenUnblock}`;
+  }
+
+  /**
+   * Stores a finding so that it also blocks later workers and survives a restart. The token leaves service before the
+   * record is durable.
+   *
+   * @param serial undefined if the token was never reached, in which case nothing is stored
+   * @param correct receives a corrected hint if the finding cannot be stored
+   * @returns the hint for operators
+   */
+  recordFinding(serial: string | undefined, finding: string, correct: (advice: string) => void): string {
+    if (serial !== undefined) {
+      this.#ledger.recordFinding(serial, finding).catch((error: unknown) => {
+        this.#log(`the finding could not be recorded: ${messageOf(error)}`);
+        correct(this.#adviceFor(`${finding} (not durable: a restart of the broker would forget it)`));
+      });
+    }
+    return this.#adviceFor(finding);
+  }
+
+  /** Clears the ledger records behind a block, for `tokens unblock`. */
+  async clear(serial: string, blockedBy: BlockedBy): Promise<void> {
+    // No login was attempted, so there is nothing to clear. The next worker checks the requirement again.
+    if (blockedBy === 'requirement') return;
+    await this.#ledger.clear(serial);
+    // Clear a finding only if it was the cause that the operator saw.
+    if (blockedBy === 'finding') await this.#ledger.clearFinding(serial);
+  }
+
+  #adviceFor(finding: string): string {
+    return `${finding}; find out why, ${this.#thenUnblock}`;
+  }
+}

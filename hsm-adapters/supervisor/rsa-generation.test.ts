@@ -1,0 +1,57 @@
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import { expect, test } from 'vitest';
+import { failure, failureOf, openToken, serve, sign } from '../../test/fakes/token-supervisor-fixture.ts';
+import type { NewObject } from '../adapter.ts';
+import { WorkerFrame } from '../protocol/worker-frames.ts';
+
+type Supervised = Awaited<ReturnType<typeof serve>>;
+
+const named = { ckaId: '01'.repeat(16), label: 'k', purpose: 'sign' } as const;
+const RSA: NewObject = { ...named, spec: { type: 'rsa', modulusBits: 4096 } };
+const EC: NewObject = { ...named, spec: { type: 'ec', curve: 'P-256' } };
+
+async function administered({ worker }: Supervised): Promise<readonly number[]> {
+  await nextTurn();
+  return worker.received(WorkerFrame.Administer).map(({ id }) => id);
+}
+
+test.each([
+  ['an RSA key', ({ token }: Supervised) => token.administration.generate(RSA)],
+  ['one for several tokens', ({ token }: Supervised) => token.administration.generateReplicated(RSA, [])],
+  ['the key that carries a copy', ({ token }: Supervised) => token.administration.openReplicaTransport()],
+])(
+  '%s is begun when the operations before it have ended, and occupies the token until it is over',
+  async (_, make) => {
+    const supervised = await serve(openToken());
+    const { token, worker } = supervised;
+    const signatures = [sign(supervised), sign(supervised)];
+    const made = failureOf(make(supervised));
+    expect(token.isGeneratingKey).toBe(true);
+    for (const { id } of worker.received(WorkerFrame.Sign)) {
+      expect(await administered(supervised)).toEqual([]);
+      worker.say(WorkerFrame.Done, id, Buffer.from('signed'));
+    }
+    await Promise.all(signatures);
+    const [id] = await administered(supervised);
+    expect(token.isGeneratingKey).toBe(true);
+    worker.say(WorkerFrame.Failed, id!, failure('OPERATION_UNSUPPORTED'));
+    await made;
+    expect(token.isGeneratingKey).toBe(false);
+  },
+);
+
+test('a token that never runs empty makes its key all the same', async () => {
+  const supervised = await serve(openToken());
+  void Promise.allSettled([sign(supervised), supervised.token.administration.generate(RSA)]);
+  supervised.timers.advance(249);
+  expect(await administered(supervised)).toHaveLength(0);
+  supervised.timers.advance(1);
+  expect(await administered(supervised)).toHaveLength(1);
+});
+
+test('a key that is made quickly waits for nothing, and keeps nobody away', async () => {
+  const supervised = await serve(openToken());
+  void Promise.allSettled([sign(supervised), supervised.token.administration.generate(EC)]);
+  expect(await administered(supervised)).toHaveLength(1);
+  expect(supervised.token.isGeneratingKey).toBe(false);
+});

@@ -1,0 +1,49 @@
+/** Marks a token as busy before it generates an RSA key, so that key use can move to other tokens. */
+
+import type { AdministrationRequest } from '../protocol/worker-frames.ts';
+import type { Administer } from './remote-administration.ts';
+import type { Decode, RequestTable } from './request-table.ts';
+
+/**
+ * The longest wait for in-flight operations. A token that holds the only replica of a key keeps receiving requests and
+ * may never become idle.
+ */
+const IDLE_WAIT_MS = 250;
+
+/**
+ * Key administration blocks the worker's main thread (see `TokenObjects`), so no operation starts or completes
+ * meanwhile. RSA key generation takes from 0.1 seconds to a minute. All other administration takes milliseconds.
+ */
+export class RsaGenerationTracker {
+  readonly #requests: RequestTable;
+  readonly #administer: Administer;
+  #rsaKeys = 0;
+
+  constructor(requests: RequestTable, administer: Administer) {
+    this.#requests = requests;
+    this.#administer = administer;
+  }
+
+  /** See `TokenAdapter.isGeneratingKey`. */
+  get isGeneratingKey(): boolean {
+    return this.#rsaKeys > 0;
+  }
+
+  /** Sends an administration request. Before RSA key generation, it lets in-flight operations finish. */
+  async administer<T>(request: AdministrationRequest, decode: Decode<T>): Promise<T> {
+    if (!generatesRsaKey(request)) return await this.#administer(request, decode);
+    this.#rsaKeys += 1;
+    try {
+      if (this.#requests.operations > 0) await this.#requests.untilNoOperations(IDLE_WAIT_MS);
+      return await this.#administer(request, decode);
+    } finally {
+      this.#rsaKeys -= 1;
+    }
+  }
+}
+
+function generatesRsaKey(request: AdministrationRequest): boolean {
+  return request.op === 'generate' || request.op === 'generate-replicated'
+    ? request.object.spec.type === 'rsa'
+    : request.op === 'open-replica-transport';
+}

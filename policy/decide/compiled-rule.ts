@@ -1,0 +1,119 @@
+/**
+ * Evaluates a single rule: whether it applies to a request, how it ranks among allow rules, and why it does not match.
+ */
+
+import { ALGORITHMS, canonicalAlgorithmName } from '../../hsm-adapters/algorithms.ts';
+import type { Decision, KeyUseQuery, RuleVerdict } from '../decision.ts';
+import type { LoadedRule } from '../load/load-rule.ts';
+import { formatDuration } from '../names/duration.ts';
+import { isKeyName, isReservedKeyName } from '../names/key-name.ts';
+import type { Operation } from '../operations.ts';
+import { describeQuorum } from '../rule/describe-quorum.ts';
+import { matchesPattern, spiffeIdSegments } from '../rule/pattern.ts';
+import { spiffeIdOrUndefined } from '../rule/scope.ts';
+
+import type { DynamicTermsEvaluator, EvaluationContext } from './dynamic-terms.ts';
+
+/** Includes the empty string, for operations without an algorithm and for callers that specify none. */
+export const KNOWN_ALGORITHMS: ReadonlySet<string> = new Set(['', ...ALGORITHMS]);
+
+export interface CompiledRule extends Omit<LoadedRule, 'dynamic'> {
+  readonly decision: Decision;
+  readonly dynamic: DynamicTermsEvaluator | undefined;
+}
+
+/** Allow rules are tried in this order, least demanding first. */
+const RANKS = ['unconditional', 'conditional', 'limits', 'dry-run', 'approvals', 'emergency'] as const;
+
+function rankOf({ dynamic }: CompiledRule): (typeof RANKS)[number] {
+  if (dynamic === undefined) return 'unconditional';
+  if (dynamic.quorum !== undefined) return dynamic.quorum.emergency ? 'emergency' : 'approvals';
+  if (dynamic.observeUntil !== undefined) return 'dry-run';
+  return dynamic.isFree ? 'conditional' : 'limits';
+}
+
+export function byRank(a: CompiledRule, b: CompiledRule): number {
+  return RANKS.indexOf(rankOf(a)) - RANKS.indexOf(rankOf(b));
+}
+
+/** Checks only the operation and algorithm. The indexes have already matched the workload and key. */
+export function appliesToOperation(rule: CompiledRule, operation: Operation, algorithm: string): boolean {
+  return rule.operations.includes(operation) && algorithmMatches(rule, algorithm);
+}
+
+/** A freeze only restricts. It never disables a deny rule, even if a later policy reuses the frozen id for one. */
+function isFrozen({ id, effect }: CompiledRule, { frozenRules }: KeyUseQuery): boolean {
+  return effect === 'allow' && frozenRules?.has(id) === true;
+}
+
+function isStale({ freshnessMs }: CompiledRule, { viewAgeMs = 0 }: KeyUseQuery): boolean {
+  return freshnessMs !== undefined && viewAgeMs > freshnessMs;
+}
+
+/** True if the rule is frozen or its `freshness` is exceeded. It then allows nothing; other rules are unaffected. */
+export function isRuleDisabled(rule: CompiledRule, question: KeyUseQuery): boolean {
+  return isFrozen(rule, question) || isStale(rule, question);
+}
+
+/** True if the deny rule matches. The rule must already apply to the request. */
+export function denyRuleMatches({ dynamic }: CompiledRule, view: EvaluationContext): boolean {
+  return dynamic === undefined || dynamic.matches(view);
+}
+
+/**
+ * Fails closed: an unknown algorithm never satisfies an allow rule's `algorithms`, and always matches a deny rule's.
+ */
+function algorithmMatches(rule: CompiledRule, algorithm: string): boolean {
+  if (rule.algorithms === undefined || rule.algorithms.includes(algorithm)) return true;
+  return rule.effect === 'deny' && (algorithm === '' || !KNOWN_ALGORITHMS.has(algorithm));
+}
+
+/** Returns every reason why the rule does not match, for `explain`. */
+export function verdictOf(rule: CompiledRule, view: EvaluationContext): RuleVerdict {
+  const { question } = view;
+  const missing: string[] = [];
+  const id = spiffeIdOrUndefined(question.spiffeId);
+  if (id === undefined || id.segments.length === 0) missing.push('workload is not a SPIFFE ID');
+  else if (!rule.workloads.some((pattern) => matchesPattern(pattern, spiffeIdSegments(id)))) {
+    missing.push('workload does not match');
+  }
+  if (question.operation === 'random') {
+    if (question.key !== '') missing.push('random uses no key');
+  } else if (!isKeyName(question.key)) missing.push('key is not a key name');
+  else if (isReservedKeyName(question.key)) missing.push('key is reserved for the broker');
+  else if (!rule.keys.some((pattern) => matchesPattern(pattern, question.key.split('/'))))
+    missing.push('key does not match');
+  if (!rule.operations.includes(question.operation)) {
+    missing.push(`operation ${question.operation} is not among ${rule.operations.join(', ')}`);
+  }
+  if (!algorithmMatches(rule, canonicalAlgorithmName(question.algorithm))) {
+    const asked =
+      question.algorithm === ''
+        ? 'no algorithm is specified, but it must be one of'
+        : `algorithm ${question.algorithm} is not among`;
+    missing.push(`${asked} ${rule.algorithms?.join(', ')}`);
+  }
+  if (isFrozen(rule, question)) missing.push('the rule is frozen');
+  if (isStale(rule, question))
+    missing.push(`the broker's local replica is older than freshness: ${formatDuration(rule.freshnessMs!)}`);
+  const { dynamic } = rule;
+  if (missing.length > 0 || dynamic === undefined) {
+    return { rule: rule.id, effect: rule.effect, matched: missing.length === 0, missing };
+  }
+  if (rule.effect === 'deny') {
+    const escapes = dynamic.escapes(view);
+    return { rule: rule.id, effect: 'deny', matched: escapes.length === 0, missing: escapes };
+  }
+  const gaps = dynamic.gaps(view, [], true);
+  const isObserving = dynamic.isDryRunActive(view);
+  if (gaps.length === 0 && dynamic.quorum !== undefined) {
+    const needs = [`needs ${describeQuorum(dynamic.quorum)}`];
+    return { rule: rule.id, effect: 'allow', matched: true, missing: needs };
+  }
+  return {
+    rule: rule.id,
+    effect: 'allow',
+    matched: gaps.length === 0 || isObserving,
+    missing: isObserving ? gaps.map((gap) => `dry run: ${gap}`) : gaps,
+  };
+}

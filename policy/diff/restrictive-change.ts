@@ -1,0 +1,183 @@
+/**
+ * Proves that a policy change is restrictive, meaning that no caller gains access. The proof is structural, unlike the
+ * sampling in `diff-access.ts`. Any change that it cannot prove restrictive counts as permissive.
+ */
+
+import { rulesOverlap } from '../load/lint-rules.ts';
+import type { LoadedPolicy } from '../load/load.ts';
+import type { LoadedRule } from '../load/load-rule.ts';
+import type { PolicyDocument, PolicyText } from '../load/policy-text.ts';
+import { TYPED_OPERATIONS } from '../operations.ts';
+import { type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { ROLE_METHODS, roleMethodMatches } from '../schema/vocabulary.ts';
+import { canonical, listOf } from './diff-parts.ts';
+
+/** Fields that `isWithin` or `gainByRules` compares directly, or that do not affect decisions. */
+const NAMES: ReadonlySet<string> = new Set([
+  'effect',
+  'workloads',
+  'keys',
+  'operations',
+  'algorithms',
+  'description',
+  'owner',
+]);
+/** Adding one of these fields to an allow rule can only restrict it. */
+const CONDITIONS: ReadonlySet<string> = new Set([
+  'windows',
+  'not-before',
+  'not-after',
+  'when',
+  'evidence',
+  'proof',
+  'limits',
+  'quorum',
+  'freshness',
+]);
+
+type LoadedRole = LoadedPolicy['roles'][number];
+
+interface RuleWithSource {
+  readonly rule: LoadedRule;
+  readonly source: PolicyDocument;
+}
+
+/**
+ * Describes the first change that may grant new access, or returns undefined if there is none. Both policies must be
+ * valid.
+ */
+export function possibleGain(before: PolicyText, after: PolicyText): string | undefined {
+  // Compare other sections as written, including order, because some of them use the first match.
+  const other = changedFields(before.document, after.document).find(
+    (part) => part !== 'rules' && part !== 'roles',
+  );
+  if (other !== undefined) return `\`${other}\` changes`;
+  // Skip the role for the administrators in lastmile.yaml, which is not part of the file.
+  const written = new Set(listOf(after.document['roles']).map(({ id }) => id));
+  const role = after.loaded.roles.find(
+    (one) =>
+      written.has(one.id) && !before.loaded.roles.some((old) => old.id === one.id && isRoleWithin(one, old)),
+  );
+  return role === undefined ? gainByRules(before, after) : `the role \`${role.id}\` is new or may allow more`;
+}
+
+function gainByRules(before: PolicyText, after: PolicyText): string | undefined {
+  const [old, next] = [rulesOf(before), rulesOf(after)];
+  for (const [id, { rule }] of next)
+    if (rule.effect === 'allow' && old.get(id)?.rule.effect !== 'allow') return `the rule \`${id}\` is new`;
+  const allows = after.loaded.rules.filter(({ effect }) => effect === 'allow');
+  const [typed, raw] = [
+    allows.filter(isTyped),
+    allows.filter(({ operations }) => operations.includes('sign')),
+  ];
+  const crossRegion = allows.filter(({ otherRegions }) => otherRegions !== undefined);
+  for (const [id, was] of old) {
+    const now = next.get(id);
+    const changed = now && changedFields(was.source, now.source).filter((field) => field !== 'description');
+    if (changed?.length === 0) continue;
+    const terms = changed?.filter((field) => !NAMES.has(field)) ?? [];
+    if (was.rule.effect === 'deny') {
+      if (now?.rule.effect !== 'deny' || terms.length > 0 || !isWithin(was.rule, now.rule))
+        return `the rule \`${id}\` may deny less`;
+      continue;
+    }
+    if (now?.rule.effect === 'allow') {
+      if (!isWithin(now.rule, was.rule)) return `the rule \`${id}\` matches more requests`;
+      const loose = terms.find((field) => !isStricter(field, was.source[field], now.source[field]));
+      if (loose !== undefined) return `\`${loose}\` of the rule \`${id}\` changes`;
+    }
+    const shadowed = findShadowedRule(was.rule, allows);
+    if (shadowed)
+      return `the rule \`${shadowed.id}\` may allow requests that \`${id}\` denied or required approval for`;
+    const wider = findRuleWithMoreRegions(was.rule, crossRegion);
+    if (wider) return `the rule \`${wider.id}\` may allow other regions for requests that \`${id}\` decided`;
+    const unblocked = isTyped(was.rule) && findUnblockedRawRule(was.rule, typed, raw);
+    if (unblocked)
+      return `the rule \`${unblocked.id}\` may allow raw signing with a key that \`${id}\` restricted to typed signing`;
+  }
+  return undefined;
+}
+
+function rulesOf({ loaded, document }: PolicyText): ReadonlyMap<string, RuleWithSource> {
+  const sources = listOf(document['rules']);
+  return new Map(loaded.rules.map((rule) => [rule.id, { rule, source: sources[rule.index]! }]));
+}
+
+function changedFields(before: PolicyDocument, after: PolicyDocument): string[] {
+  return [...new Set([...Object.keys(before), ...Object.keys(after)])].filter(
+    (field) => canonical(before[field]) !== canonical(after[field]),
+  );
+}
+
+function isStricter(field: string, before: unknown, after: unknown): boolean {
+  if (before === undefined) return CONDITIONS.has(field);
+  if (field !== 'limits') return false;
+  // A counter's id covers every field except `max`, so changing any other field resets the count.
+  const next = listOf(after);
+  return listOf(before).every(({ max, ...counter }, i) => {
+    const { max: lower, ...same } = next[i] ?? {};
+    return Number(lower) <= Number(max) && canonical(same) === canonical(counter);
+  });
+}
+
+function isWithin(narrow: LoadedRule, wide: LoadedRule): boolean {
+  return (
+    areCovered(narrow.workloads, wide.workloads) &&
+    areCovered(narrow.keys, wide.keys) &&
+    narrow.operations.every((operation) => wide.operations.includes(operation)) &&
+    (wide.algorithms === undefined ||
+      (narrow.algorithms?.every((algorithm) => wide.algorithms?.includes(algorithm)) ?? false))
+  );
+}
+
+function isRoleWithin(narrow: LoadedRole, wide: LoadedRole): boolean {
+  const allows = ({ methods }: LoadedRole, method: string): boolean =>
+    methods.some((pattern) => roleMethodMatches(pattern, method));
+  return (
+    areCovered(narrow.members, wide.members) &&
+    canonical(narrow.scope) === canonical(wide.scope) &&
+    ROLE_METHODS.every((method) => !allows(narrow, method) || allows(wide, method))
+  );
+}
+
+function areCovered(narrow: readonly Pattern[], wide: readonly Pattern[]): boolean {
+  return narrow.every((one) => wide.some((other) => patternCovers(other, one)));
+}
+
+/**
+ * Finds an overlapping rule that `was` may have shadowed. A failed guard denies without trying later rules, and only
+ * the first rule with a quorum requests approval.
+ */
+function findShadowedRule(was: LoadedRule, allows: readonly LoadedRule[]): LoadedRule | undefined {
+  const { guards = [], quorum } = was.dynamic ?? {};
+  if (guards.length === 0 && quorum === undefined) return undefined;
+  return allows.find(
+    (one) =>
+      one.id !== was.id && (guards.length > 0 || one.dynamic?.quorum !== undefined) && rulesOverlap(one, was),
+  );
+}
+
+/** Finds an overlapping rule that allows more regions than `was`. Only the deciding rule's `other-regions` applies. */
+function findRuleWithMoreRegions(
+  was: LoadedRule,
+  crossRegion: readonly LoadedRule[],
+): LoadedRule | undefined {
+  return crossRegion.find(
+    (one) =>
+      one.otherRegions?.some((region) => !was.otherRegions?.includes(region)) && rulesOverlap(one, was),
+  );
+}
+
+function isTyped({ operations }: LoadedRule): boolean {
+  return TYPED_OPERATIONS.some((typed) => operations.includes(typed));
+}
+
+/** Finds a `sign` rule for a key that `was` may have been the last typed signing rule to name. */
+function findUnblockedRawRule(
+  was: LoadedRule,
+  typed: readonly LoadedRule[],
+  raw: readonly LoadedRule[],
+): LoadedRule | undefined {
+  const freed = was.keys.filter((key) => !typed.some(({ keys }) => areCovered([key], keys)));
+  return raw.find(({ keys }) => keys.some((key) => freed.some((other) => patternsOverlap(key, other))));
+}

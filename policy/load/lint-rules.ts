@@ -1,0 +1,236 @@
+/** Warns about rules that are valid but probably unintended, such as rules that never match or have no effect. */
+
+import type { Limit } from '../decision.ts';
+import { formatDuration } from '../names/duration.ts';
+import type { EvidenceSource } from '../names/identity-facts.ts';
+import { OPERATION_ALGORITHMS, type Operation, TYPED_OPERATIONS } from '../operations.ts';
+import { matchesPattern, type Pattern, patternCovers, patternsOverlap } from '../rule/pattern.ts';
+import { dayOfInstant, opensWithin } from '../rule/windows.ts';
+import type { Report } from '../source/report.ts';
+import { quoteSource } from '../source/source-issue.ts';
+import type { LoadedRule } from './load-rule.ts';
+
+export interface KnownNames {
+  /** The trust domain that the broker serves. Enables a warning for rules that match only other domains. */
+  readonly trustDomain?: string | undefined;
+  /** Replaces `trustDomain` if the broker serves several. */
+  readonly trustDomains?: readonly string[] | undefined;
+  /** All key names. Enables a warning for rules that match none of them. */
+  readonly knownKeys?: readonly string[] | undefined;
+  /** The SPIFFE IDs of all known workloads. Enables a warning for rules that match none of them. */
+  readonly knownWorkloads?: readonly string[] | undefined;
+  /** The evidence sources in lastmile.yaml. If set, a rule that needs other evidence or claims is an error. */
+  readonly evidenceSources?: readonly EvidenceSource[] | undefined;
+}
+
+interface LintContext extends KnownNames {
+  readonly now?: number | undefined;
+  readonly report: Report;
+}
+
+// Pairwise rule comparisons only produce warnings, so they are skipped above this count.
+const MAX_COVER_CHECKS = 200_000;
+// Four years cover weekdays and exceptions. An annual date takes 28 years to fall on every weekday.
+const DAYS_LOOKED_AHEAD = 1500;
+const DAYS_OF_28_YEARS = 10_228;
+/** The start date for window checks if the caller supplies no time. */
+const DEFAULT_START: number = Date.UTC(2026, 0, 1);
+
+export function lintRules(rules: readonly LoadedRule[], context: LintContext): void {
+  const denies = rules.filter((rule) => rule.effect === 'deny' && rule.dynamic === undefined);
+  const unconditional = rules.filter((rule) => rule.effect === 'allow' && rule.dynamic === undefined);
+  const comparesDenies = denies.length * rules.length <= MAX_COVER_CHECKS;
+  const comparesAllows = unconditional.length * rules.length <= MAX_COVER_CHECKS;
+  const typed = rules.filter((rule) => rule.effect === 'allow' && rule.operations.some(isTyped));
+  if (typed.length * rules.length <= MAX_COVER_CHECKS) warnOfRawSigning(rules, typed, context.report);
+  const approved = rules.filter((rule) => rule.dynamic?.quorum !== undefined);
+  if (approved.length * rules.length <= MAX_COVER_CHECKS) warnOfQuorumBypass(rules, approved, context.report);
+  const keys = context.knownKeys?.map((name) => name.split('/'));
+  const workloads = context.knownWorkloads?.map((id) => id.slice('spiffe://'.length).split('/'));
+  const subjects = rules
+    .flatMap(({ dynamic }) => dynamic?.identity?.subjects ?? [])
+    .slice(0, MAX_COVER_CHECKS / rules.length);
+  for (const rule of rules) {
+    // Subjects never connect, so they are not among the known workloads.
+    const isOfSubjects = subjects.some((subject) =>
+      rule.workloads.some((one) => patternsOverlap(subject, one)),
+    );
+    warnOfNames(rule, context, keys, isOfSubjects ? undefined : workloads);
+    warnOfAlgorithms(rule, context.report);
+    if (rule.dynamic !== undefined) {
+      warnOfTimes(rule, context);
+      warnOfLimits(rule, context.report);
+    }
+    if (rule.effect === 'deny') continue;
+    const path = ['rules', rule.index, 'id'];
+    const overruler = comparesDenies ? denies.find((deny) => covers(deny, rule)) : undefined;
+    if (overruler !== undefined) {
+      context.report.warn(
+        path,
+        `the rule \`${rule.id}\` allows nothing: the rule \`${overruler.id}\` denies all of it`,
+      );
+      continue;
+    }
+    const wider = comparesAllows
+      ? unconditional.find((allow) => allow !== rule && covers(allow, rule))
+      : undefined;
+    // For two equivalent rules, warn only about the later one.
+    if (
+      wider !== undefined &&
+      (wider.index < rule.index || !covers(rule, wider) || rule.dynamic !== undefined)
+    ) {
+      context.report.warn(
+        path,
+        `the rule \`${rule.id}\` has no effect: the rule \`${wider.id}\` allows the same requests unconditionally`,
+      );
+    }
+  }
+}
+
+function isTyped(operation: Operation): boolean {
+  return (TYPED_OPERATIONS as readonly Operation[]).includes(operation);
+}
+
+/** Warns if a rule without a quorum allows requests for which another rule requires approval. */
+function warnOfQuorumBypass(
+  rules: readonly LoadedRule[],
+  approved: readonly LoadedRule[],
+  report: Report,
+): void {
+  for (const rule of approved) {
+    const bypass = rules.find(
+      (other) => other.effect === 'allow' && other.dynamic?.quorum === undefined && rulesOverlap(rule, other),
+    );
+    if (bypass === undefined) continue;
+    report.warn(
+      ['rules', rule.index, 'quorum'],
+      `the rule \`${bypass.id}\` bypasses the quorum of the rule \`${rule.id}\`: it allows some of the same requests without approval`,
+    );
+  }
+}
+
+function warnOfRawSigning(rules: readonly LoadedRule[], typed: readonly LoadedRule[], report: Report): void {
+  for (const rule of rules) {
+    if (rule.effect === 'deny' || !rule.operations.includes('sign')) continue;
+    const by = typed.find(({ keys }) =>
+      rule.keys.every((key) => keys.some((other) => patternCovers(other, key))),
+    );
+    if (by === undefined) continue;
+    const who = by === rule ? 'it also allows' : `the rule \`${by.id}\` allows`;
+    report.warn(
+      ['rules', rule.index, 'operations'],
+      `the rule \`${rule.id}\` cannot allow \`sign\`: ${who} typed signing with these keys, so they refuse raw signing`,
+    );
+  }
+}
+
+function warnOfNames(
+  rule: LoadedRule,
+  { trustDomain, trustDomains = trustDomain === undefined ? [] : [trustDomain], report }: LintContext,
+  keys: readonly (readonly string[])[] | undefined,
+  workloads: readonly (readonly string[])[] | undefined,
+): void {
+  const path = ['rules', rule.index];
+  if (
+    trustDomains.length > 0 &&
+    rule.workloads.every((pattern) => !trustDomains.includes(pattern.segments[0]!))
+  ) {
+    report.warn(
+      [...path, 'workloads'],
+      `the rule \`${rule.id}\` never matches: only workloads of ${trustDomains.map((name) => quoteSource(name)).join(', ')} are served`,
+    );
+  } else if (workloads !== undefined && !matchAny(rule.workloads, workloads)) {
+    report.warn([...path, 'workloads'], `the rule \`${rule.id}\` matches no known workload`);
+  }
+  if (keys !== undefined && rule.keys.length > 0 && !matchAny(rule.keys, keys)) {
+    report.warn([...path, 'keys'], `the rule \`${rule.id}\` matches no existing key`);
+  }
+}
+
+function matchAny(patterns: readonly Pattern[], names: readonly (readonly string[])[]): boolean {
+  return patterns.some((pattern) => names.some((name) => matchesPattern(pattern, name)));
+}
+
+function warnOfAlgorithms(rule: LoadedRule, report: Report): void {
+  const { algorithms } = rule;
+  if (algorithms === undefined) return;
+  for (const operation of rule.operations) {
+    if (!OPERATION_ALGORITHMS[operation].some((algorithm) => algorithms.includes(algorithm))) {
+      report.warn(
+        ['rules', rule.index, 'algorithms'],
+        `the rule \`${rule.id}\` never matches ${operation}: none of its algorithms supports that operation`,
+      );
+    }
+  }
+}
+
+function warnOfTimes(rule: LoadedRule, { now, report }: LintContext): void {
+  const schedule = rule.dynamic?.schedule;
+  if (schedule === undefined) return;
+  const path = ['rules', rule.index];
+  if (now !== undefined && schedule.notAfter !== undefined && schedule.notAfter <= now) {
+    report.warn([...path, 'not-after'], `the rule \`${rule.id}\` has expired`);
+    return;
+  }
+  const from = dayOfInstant(Math.max(now ?? DEFAULT_START, schedule.notBefore ?? 0)) - 1;
+  const until =
+    schedule.notAfter === undefined ? Number.POSITIVE_INFINITY : dayOfInstant(schedule.notAfter) + 1;
+  for (const [i, window] of schedule.windows.entries()) {
+    const ahead = window.dates === undefined ? DAYS_LOOKED_AHEAD : DAYS_OF_28_YEARS;
+    if (!opensWithin(window, from, until, ahead)) {
+      report.warn([...path, 'windows', i], `the window ${quoteSource(window.text)} never opens`);
+    }
+  }
+}
+
+function warnOfLimits(rule: LoadedRule, report: Report): void {
+  const limits = rule.dynamic?.limits ?? [];
+  for (const [i, limit] of limits.entries()) {
+    const tighter = limits.find((other) => other !== limit && isExhaustedFirst(other, limit));
+    if (tighter !== undefined) {
+      report.warn(
+        ['rules', rule.index, 'limits', i, 'max'],
+        `the limit of ${describeLimit(limit)} is never reached: ${describeLimit(tighter)} is exhausted first`,
+      );
+    }
+  }
+}
+
+/**
+ * True if `other` is always exhausted first: it counts at least the same uses over at least as long, with no higher
+ * `max`.
+ */
+function isExhaustedFirst(other: Limit, limit: Limit): boolean {
+  if (other.unit !== limit.unit || other.max > limit.max) return false;
+  const length = (one: Limit): number => one.perMs ?? Number.POSITIVE_INFINITY;
+  if (length(other) < length(limit)) return false;
+  if (other.max === limit.max && length(other) === length(limit) && other.by === limit.by) return false;
+  return other.by === limit.by || other.by === 'rule';
+}
+
+function describeLimit({ max, unit, perMs }: Limit): string {
+  return `${max} ${unit} ${perMs === undefined ? 'for life' : `per ${formatDuration(perMs)}`}`;
+}
+
+/** True if some request matches both rules. Exact, except that it ignores whether an algorithm suits the operation. */
+export function rulesOverlap(a: LoadedRule, b: LoadedRule): boolean {
+  const [fewer, more] = [a.algorithms, b.algorithms];
+  return (
+    a.operations.some((operation) => b.operations.includes(operation)) &&
+    (fewer === undefined || more === undefined || fewer.some((algorithm) => more.includes(algorithm))) &&
+    a.keys.some((key) => b.keys.some((other) => patternsOverlap(key, other))) &&
+    a.workloads.some((workload) => b.workloads.some((other) => patternsOverlap(workload, other)))
+  );
+}
+
+/** True only if `wide` matches every request that `narrow` matches. */
+function covers(wide: LoadedRule, narrow: LoadedRule): boolean {
+  const { algorithms } = wide;
+  return (
+    narrow.operations.every((operation) => wide.operations.includes(operation)) &&
+    (algorithms === undefined ||
+      (narrow.algorithms?.every((algorithm) => algorithms.includes(algorithm)) ?? false)) &&
+    narrow.workloads.every((one) => wide.workloads.some((other) => patternCovers(other, one))) &&
+    narrow.keys.every((one) => wide.keys.some((other) => patternCovers(other, one)))
+  );
+}

@@ -1,0 +1,58 @@
+/**
+ * Escapes untrusted text for display. The result hides no characters, contains no control sequences, and has no line
+ * that could be mistaken for the surrounding output.
+ */
+
+/**
+ * Matches control, format, private-use and unassigned characters, invisible characters (Default_Ignorable_Code_Point
+ * and two blank symbols), and all white space except U+0020.
+ */
+export const HIDDEN: RegExp =
+  /(?! )[\p{C}\p{Default_Ignorable_Code_Point}\p{Z}\p{White_Space}\u{2800}\u{1d159}]/gu;
+
+/** Replaces each `HIDDEN` character with `\u{…}`, unless it is in `except`. */
+export function escapeHidden(text: string, except = ''): string {
+  return text.replace(HIDDEN, (character) =>
+    except.includes(character) ? character : `\\u{${character.codePointAt(0)!.toString(16)}}`,
+  );
+}
+
+/** The narrowest supported terminal width. */
+const COLUMNS = 80;
+
+/**
+ * Escapes a line and wraps it to the terminal width. If the terminal wrapped it, the continuation would start at the
+ * left edge and could pose as a separate line.
+ *
+ * @param prefixWidth the width of the prefix that the caller puts before each line
+ */
+export function wrapForTerminal(text: string, prefixWidth: number): readonly [string, ...string[]] {
+  const room = COLUMNS - prefixWidth;
+  const lines: string[] = [];
+  let line = '';
+  let width = 0;
+  for (const character of escapeHidden(text)) {
+    // Assume two columns for non-ASCII characters. Overestimating only wraps the line early.
+    const columns = character < '\u{7f}' ? 1 : 2;
+    if (width + columns > room) {
+      lines.push(line);
+      line = '';
+      width = 0;
+    }
+    line += character;
+    width += columns;
+  }
+  const [first, ...rest] = [...lines, line];
+  return [first ?? '', ...rest];
+}
+
+const LINE = '  | ';
+const CONTINUED = '  |>';
+
+/** Formats text as a quotation. Each line starts with `|`, and each continuation of a wrapped line with `|>`. */
+export function quoteLines(text: string): readonly string[] {
+  return text.split('\n').flatMap((line) => {
+    const [first, ...more] = wrapForTerminal(line, LINE.length);
+    return [`${LINE}${first}`, ...more.map((piece) => `${CONTINUED}${piece}`)];
+  });
+}

@@ -1,0 +1,78 @@
+/** Builds and formats the result of `policy explain`, from a running broker or from a policy file alone. */
+
+import type { KeyUseQuery, RuleVerdict } from '../decision.ts';
+import { PolicyReplayer, type ReplayedPolicy } from './replay-player.ts';
+
+export interface ExplainedRequest {
+  /** `pending` means that the request needs approval. */
+  readonly effect: 'allow' | 'deny' | 'pending';
+  /** The deciding rule's id, or empty if no rule matched. */
+  readonly rule: string;
+  readonly policyHash: string;
+  readonly considered: readonly RuleVerdict[];
+  /** Every reason why the request would fail. The caller would receive the first. Empty if it would succeed. */
+  readonly refusals: readonly ExplainedRefusal[];
+}
+
+interface ExplainedRefusal {
+  /** The error reason that callers see, such as `POLICY_DENIED`. */
+  readonly reason: string;
+  readonly text: string;
+}
+
+/** Explains a request offline. It assumes empty counters and an existing key that supports the request. */
+export function explainRequest(policy: ReplayedPolicy, question: KeyUseQuery): ExplainedRequest {
+  const { effect, rule, why } = new PolicyReplayer(policy).play(question);
+  const reason = effect === 'pending' ? 'APPROVAL_REQUIRED' : 'POLICY_DENIED';
+  const { considered, policyHash, missing } = policy.explain(question);
+  const text = why === '' ? describeRuleDenial(rule, missing) : why;
+  return { effect, rule, policyHash, considered, refusals: effect === 'allow' ? [] : [{ reason, text }] };
+}
+
+/** Describes a denial by the rules, before any limit or guard was checked. */
+export function describeRuleDenial(rule: string, missing?: readonly string[]): string {
+  if (missing !== undefined) return missing.join('; ');
+  return rule === '' ? 'no rule allows it' : `the rule ${rule} denies it`;
+}
+
+/** The number of verdicts to print. The rest are only counted. */
+const SHOWN_VERDICTS = 20;
+
+/** Formats the decision, the reasons for a denial and the closest rules for a terminal. */
+export function explainText(explained: ExplainedRequest): string {
+  const [, ...more] = explained.refusals;
+  const lines = [
+    headline(explained),
+    ...more.map((refusal) => `also: ${withReason(refusal)}`),
+    `policy ${explained.policyHash}`,
+  ];
+  const considered = explained.considered.toSorted((a, b) => distanceFromMatch(a) - distanceFromMatch(b));
+  for (const verdict of considered.slice(0, SHOWN_VERDICTS)) {
+    const missing = verdict.missing.join('; ');
+    const left = missing === '' ? '' : `: ${missing}`;
+    const finding = verdict.matched ? `matches${left}` : `does not match${left}`;
+    const whom = verdict.forSubject === true ? 'for the subject, ' : '';
+    lines.push(`  ${verdict.effect.padEnd(5)} ${verdict.rule}  ${whom}${finding}`);
+  }
+  const rest = considered.length - SHOWN_VERDICTS;
+  if (rest > 0) lines.push(`  and ${rest} more ${rest === 1 ? 'rule' : 'rules'}, further from matching`);
+  return `${lines.join('\n')}\n`;
+}
+
+function headline({ effect, rule, considered, refusals: [first] }: ExplainedRequest): string {
+  if (effect === 'allow') return `allow, by the rule ${rule}`;
+  if (effect === 'pending') return `pending, by the rule ${rule}: ${first?.text}`;
+  if (considered.length === 0) return 'deny: the policy has no rules';
+  if (first === undefined || first.text === describeRuleDenial(rule))
+    return rule === '' ? 'deny: no rule allows it' : `deny, by the rule ${rule}`;
+  return `deny: ${withReason(first)}`;
+}
+
+function withReason({ reason, text }: ExplainedRefusal): string {
+  return reason === 'POLICY_DENIED' ? text : `${text} (${reason})`;
+}
+
+// Sorts by the number of failed terms, then deny before allow. The sort is stable, so ties keep file order.
+function distanceFromMatch(verdict: RuleVerdict): number {
+  return verdict.missing.length * 2 + Number(verdict.effect === 'allow');
+}
