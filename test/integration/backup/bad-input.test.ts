@@ -111,21 +111,23 @@ beforeAll(async () => {
 });
 afterAll(() => instance?.stop());
 
-it('writes over no backup, takes no lock from a broker, and leaves nothing of one that fails', async () => {
-  expect(await lastmile('backup create late')).toMatchObject(refused(2, 'no backup is written over'));
+it('refuses to overwrite a backup or take a running broker’s lock, and removes a failed backup', async () => {
+  expect(await lastmile('backup create late')).toMatchObject(
+    refused(2, 'a backup never overwrites anything'),
+  );
   expect(await lastmile('backup create state/inside')).toMatchObject(refused(2, 'would be lost with it'));
   expect(await lastmile('backup create no/parent')).toMatchObject(refused(1, 'ENOENT'));
   await expect(lastmile('backup create failed --stopped')).rejects.toThrow('another broker writes');
   expect(await lastmile(`backup create failed ${await machine('elsewhere')}`)).toMatchObject(
-    refused(1, 'it has another state'),
+    refused(1, 'the broker uses a different state directory'),
   );
   expect(existsSync(at('failed'))).toBe(false);
   await expect(lastmile(RESTORE)).rejects.toThrow('another broker writes');
 });
 
-describe('a backup that is not what was written is neither sound nor restored', () => {
+describe('a damaged or forged backup fails verification and restore', () => {
   it.each<[string, () => void, number, string]>([
-    ['no manifest', () => rmSync(at('bad/manifest.json')), 5, 'was not made or copied to its end'],
+    ['no manifest', () => rmSync(at('bad/manifest.json')), 5, 'its creation or copying did not finish'],
     ['half a manifest', () => truncateSync(at('bad/manifest.json'), 300), 4, 'manifest.json is damaged'],
     ['a path that leads out', () => inManifest('log/format', 'state/../../format'), 4, 'is damaged'],
     ['a missing tile', () => rmSync(at('bad/log/tile/0/001')), 5, 'log/tile/0/001 is missing'],
@@ -139,7 +141,7 @@ describe('a backup that is not what was written is neither sound nor restored', 
       4,
       'log/zero is not a regular file',
     ],
-    ['a byte more', () => appendFileSync(at(`bad/${STATE}`), 'x'), 4, `${STATE} has another digest`],
+    ['a byte more', () => appendFileSync(at(`bad/${STATE}`), 'x'), 4, `${STATE} does not match its digest`],
     [
       'a forged state',
       () => forge(STATE, (bytes) => bytes.write('x', 5000)),
@@ -163,7 +165,7 @@ describe('a backup that is not what was written is neither sound nor restored', 
     expect(existsSync(at('untouched'))).toBe(false);
   });
 
-  it('nor is one that another key has signed, or whose state nothing signs', async () => {
+  it('rejects a backup signed by another key, or with an unsigned state', async () => {
     const stranger = makeLogSigner(ORIGIN).verifierKey;
     expect(await lastmile(`backup verify late --verifier-key ${stranger}`)).toMatchObject(
       refused(4, 'does not verify'),
@@ -171,7 +173,7 @@ describe('a backup that is not what was written is neither sound nor restored', 
     cpSync(at('late'), at('bad'), { recursive: true });
     inManifest('snapshotEntry', 'leftOut');
     expect(await lastmile('restore bad --reason test --verifier-key @log.vkey')).toMatchObject(
-      refused(4, 'and not its state'),
+      refused(4, 'but not its state'),
     );
   });
 });
@@ -196,7 +198,9 @@ it('gives each restore of one backup its own origin, and lets none encrypt or de
     expect(found).toEqual([true, []]);
   }
   expect(origins.size).toBe(3);
-  expect(await lastmile(`${RESTORE} --config one.yaml`)).toMatchObject(refused(2, 'writes over nothing'));
+  expect(await lastmile(`${RESTORE} --config one.yaml`)).toMatchObject(
+    refused(2, 'a restore never overwrites anything'),
+  );
 });
 
 it.runIf(process.geteuid?.() === 0)("writes nothing into another user's directory", async () => {
@@ -222,7 +226,7 @@ it('refuses lines that are not of the log, and leaves the directories empty', as
   }
 });
 
-it('believes no entry that was added to a signed backup, and no policy that such an entry names', async () => {
+it('ignores an entry appended to a signed backup, and the policy that it names', async () => {
   rmSync(at('bad'), { recursive: true });
   cpSync(at('late'), at('bad'), { recursive: true });
   const text = `${readFileSync(at('policy.yaml'), 'utf8')}# of a forger\n`;
@@ -248,7 +252,7 @@ it('believes no entry that was added to a signed backup, and no policy that such
   );
   writeFileSync(at('bad/manifest.json'), JSON.stringify(manifest));
   const line = `restore bad --reason test ${await machine('forged')}`;
-  expect(await lastmile(line)).toMatchObject(refused(2, `${after} came into force with`));
+  expect(await lastmile(line)).toMatchObject(refused(2, `${after} was activated with`));
   expect((await restored(`${line} --verifier-key @log.vkey`)).newLog.knownUntil.leafIndex).toBeLessThan(
     leafIndex,
   );
@@ -382,7 +386,7 @@ describe("with a sink's lines, which nothing signs", () => {
   });
 });
 
-it('lets nobody write the log after a restore that was killed, and begins it again', async () => {
+it('blocks log writes after a killed restore, until the restore is run again', async () => {
   const line = `${RESTORE} ${await machine('killed')}`;
   // It waits for lines that never come, with the state in its place and nothing taken away yet.
   execFileSync('mkfifo', [at('pipe')]);
@@ -395,7 +399,7 @@ it('lets nobody write the log after a restore that was killed, and begins it aga
     child.kill('SIGKILL'),
   );
   await ended;
-  await expect(acceptLog(at('killed.yaml'), 'why not')).rejects.toThrow('has not ended: run the same');
+  await expect(acceptLog(at('killed.yaml'), 'why not')).rejects.toThrow('did not finish: run the same');
   expect((await restored(line)).newLog.decryptOnly).toEqual(['payments/data']);
 });
 
@@ -406,10 +410,10 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
     rmSync(at('archive/0000000000000000'), { recursive: true });
   });
 
-  it("neither accepts nor keeps a backup's log, nor shares the old archive with a new one", async () => {
+  it("refuses to continue a backup's log, or to reuse the old archive for a new log", async () => {
     renameSync(at('audit'), at('own-log'));
     expect(await lastmile(RESTORE)).toMatchObject(refused(2, 'the new log needs its own'));
-    expect(await lastmile(`${RESTORE} --keep-log`)).toMatchObject(refused(2, 'holds no log'));
+    expect(await lastmile(`${RESTORE} --keep-log`)).toMatchObject(refused(2, 'contains no log'));
     cpSync(at('late/log'), at('audit'), { recursive: true });
     await expect(lastmile(`${RESTORE} --keep-log`)).rejects.toThrow('is from a backup');
     cpSync(at('survivor'), at('state'), { recursive: true });
@@ -418,14 +422,14 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
     renameSync(at('own-log'), at('audit'));
   });
 
-  it('takes a state that has survived in place of the older one', async () => {
+  it('restores a surviving state instead of the older one in the backup', async () => {
     expect((await restored(`${RESTORE} --state survivor ${await machine('stated')}`)).newLog.freezes).toBe(1);
     expect(await lastmile(`${RESTORE} --state one/state ${await machine('mixed')}`)).toMatchObject(
-      refused(2, 'is not that of the log'),
+      refused(2, 'does not belong to the log'),
     );
   });
 
-  it('does not let the state from before a restore go on with the log that it began', async () => {
+  it('rejects a state that predates the restore that created the log', async () => {
     const origin = readFileSync(at('one/log/treehead'), 'utf8').split('\n')[0]!;
     const log = await openAuditLog({
       storage: new FileStorage(at('one/log')),
@@ -433,7 +437,7 @@ describe('with the state lost, the log pruned and its archive deleted', () => {
       indexPath: at('one/state/audit-index.db'),
     });
     const store = new StateStore(at('survivor/state.db'));
-    await expect(resumeAfterRestore(store, log)).rejects.toThrow('this state is from before it');
+    await expect(resumeAfterRestore(store, log)).rejects.toThrow('this state predates it');
     store.close();
     await log.close();
   });

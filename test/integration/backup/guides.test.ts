@@ -197,9 +197,9 @@ it('loses the machine after more has happened, and starts on no backup that is c
   wipe();
 });
 
-it('restores as a new origin that names the old', async () => {
+it('restores to a new origin that records its predecessor', async () => {
   origin = /^origin: +(\S+)/.exec(await runbook.next('1.'))![1]!;
-  await expect(serve()).rejects.toThrow(`has ended with a restore: set audit.origin to ${origin}`);
+  await expect(serve()).rejects.toThrow(`was replaced by a restore: set audit.origin to ${origin}`);
   await runbook.next('2.', { NEW_ORIGIN: origin });
   const [entry] = await entries(admin, { operation: 'log.restore' });
   const checkpoint = readFileSync(join(sunday, 'log/checkpoint'), 'utf8');
@@ -247,23 +247,23 @@ it('keeps freezes and governance; approvals are void, budgets spent, and AES key
   expect((await refusal(settle(9))).reason).toBe('POLICY_DENIED');
   expect((await refusal(encrypt())).reason).toBe('KEY_UNUSABLE');
   expect((await status(admin)).warnings.join('\n')).toContain(
-    `nothing is encrypted with ${DATA}: \`lastmile rotate start`,
+    `encryption is disabled for ${DATA}: \`lastmile rotate start`,
   );
   expect(await typed(restored!, 'keys', 'outstanding', `${DATA}@1`)).toContain('(pruned entries)');
 });
 
-it('opens every ciphertext and encrypts again; a guard knows the value that only the sink had', async () => {
+it('decrypts every ciphertext, resumes encryption, and recovers a guard value from the sink', async () => {
   await runbook.next('4.');
   await runbook.follow('5.');
   const isWarned = async () =>
-    (await status(admin)).warnings.some((text) => text.includes('nothing is encrypted'));
+    (await status(admin)).warnings.some((text) => text.includes('encryption is disabled'));
   await until('the plan has ended', async () => !(await isWarned()), 60_000);
   const { versions } = await admin.admin('GetKey', { key: DATA });
   expect(versions.map(({ replicas }) => replicas.length)).toEqual([2, 1, 2]);
   await encrypt();
   for (const ciphertext of ciphertexts)
     expect(Buffer.from((await client.decrypt({ key: DATA, ciphertext })).plaintext)).toEqual(message);
-  expect((await refusal(settle(8))).message).toContain('the number has to rise');
+  expect((await refusal(settle(8))).message).toContain('the number must increase');
   await settle(9);
 });
 

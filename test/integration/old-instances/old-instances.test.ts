@@ -110,7 +110,7 @@ describe.each(['bb7a259', ...RELEASES])('an instance of %s', (commit) => {
     expect((await admin.admin('ReloadPolicy', {})).policyHash).not.toBe(policyHash);
   });
 
-  it('has its log: it goes on from what was signed before, and is sound', async () => {
+  it('has a valid audit log that extends the stored checkpoint', async () => {
     const { checkpoint, verifierKey, entries } = stored.made;
     const kept = join(stored.parent, 'kept');
     await appendFile(kept, checkpoint);
@@ -124,8 +124,8 @@ describe.each(['bb7a259', ...RELEASES])('an instance of %s', (commit) => {
       kept,
       ...as,
     ]);
-    expect(verified).toMatch(/^result: +sound$/m);
-    expect(verified).toMatch(/^goes on from: /m);
+    expect(verified).toMatch(/^result: +valid$/m);
+    expect(verified).toMatch(/^extends: /m);
     expect((await status(admin)).logSize).toBeGreaterThan(entries);
     const { checkpoint: newest } = await admin.audit('GetCheckpoint', { fresh: true });
     expect(verifyNote(parseNote(newest), [parseVerifierKey(verifierKey)])).toHaveLength(1);

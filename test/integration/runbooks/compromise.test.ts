@@ -70,7 +70,7 @@ it('key-compromised.md', LONG, async () => {
 
   await at.types('keys prepare payments/webhook --reason earlier');
   await at.types('keys activate payments/webhook@2 --reason earlier');
-  expect(await runbook.follow('Token compromise')).toContain('payments/webhook@1 is used for nothing more');
+  expect(await runbook.follow('Token compromise')).toContain('payments/webhook@1 is permanently disabled');
   await runbook.follow('Verify recovery');
   await at.signs();
   expect(await at.types('decrypt payments/data archive/one --as payments')).toBe('a message');

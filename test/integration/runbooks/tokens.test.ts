@@ -141,7 +141,7 @@ it('log-key-lost.md: the key is stolen, and the token of the next one is destroy
   await at.types(`receipt ${log.leafIndex} --as payments`, 1);
   expect(
     await at.types('keys create lastmile/log --purpose sign --algorithm Ed25519 --token a', 1),
-  ).toContain('take a dead token out of lastmile.yaml');
+  ).toContain('remove a dead token from lastmile.yaml');
 
   await runbook.next('2.');
   await editYaml(at.instance, (yaml) => yaml.deleteIn(['tokens', 1]));

@@ -75,11 +75,13 @@ it('names the steps that the code has', () => {
   expect([...page.matchAll(/^\| `([a-z-]+)` \|/gm)].map(([, step]) => step)).toEqual(Object.keys(STEPS));
 });
 
-it('is for operators alone, and knows no way back before the first upgrade', async () => {
+it('is restricted to operators, and refuses a rollback before the first upgrade', async () => {
   await using auditor = await operator(instance, 'auditor');
   for (const method of ['UpgradeBroker', 'RollBackBroker', 'DrainBroker'] as const)
     expect((await refusal(auditor.admin(method, { reason: 'why not' }))).reason).toBe('POLICY_DENIED');
-  expect((await upgrade(instance, '--back')).err).toMatch(/serves on; it has not replaced another build/);
+  expect((await upgrade(instance, '--back')).err).toMatch(
+    /is still serving; it has not replaced another build/,
+  );
 });
 
 it('upgrades: a limit stays spent, and a call that waits for an approval gets its signature', async () => {
@@ -131,13 +133,13 @@ it('has failed no request; each signature is in the log, which each broker close
   expect(opened.map(({ detail }) => detail?.['previous'])).toEqual(['closed', 'closed']);
 });
 
-it('offers no roll-back over a change of the schema, and goes back by the copy with what was frozen since', async () => {
+it('refuses --back after a schema change, and keeps later freezes in a manual rollback', async () => {
   builds.install('9.0.0', NEWER_STATE);
   const { out } = await upgrade(instance);
   expect(out).not.toContain('--back');
   guide.shows('After a schema change', out);
   expect((await upgrade(instance, '--back')).err).toMatch(
-    /serves on; the build before cannot read the state/,
+    /is still serving; the previous build cannot read the state/,
   );
   await admin.admin('Freeze', { kind: 'key', subject: 'limited/key', reason: 'meanwhile' });
 
