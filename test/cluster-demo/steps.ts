@@ -84,7 +84,7 @@ export async function rotate(brokers: Brokers, load: Load): Promise<string> {
 
 export async function changePin(brokers: Brokers, front: FaultyCryptoki): Promise<string> {
   const { out } = await run(brokers[2], 'tokens change-pin a --reason routine');
-  if (!out.includes('no other broker is behind')) throw new Error(out);
+  if (!out.includes('all other brokers are up to date')) throw new Error(out);
   const changes = front.calls('C_SetPIN');
   if (changes !== 1) throw new Error(`the PIN was changed ${changes} times`);
   return 'changed once, and all brokers have the new one';

@@ -62,7 +62,7 @@ const job = (broker: ClusterBroker, jwt: string, more: Parameters<ClusterBroker[
     ...more,
   });
 
-test('asked for at all, voted on at two, used as often as agreed, and each use proven by the log of its broker', async () => {
+test('an approval is shared by all brokers, allows only its approved uses, and is verifiable in each audit log', async () => {
   await using opened = new AsyncDisposableStack();
   const clients = await Promise.all(
     [a, b, c].map(async (broker) => opened.use(await broker.workload('billing'))),
@@ -85,11 +85,11 @@ test('asked for at all, voted on at two, used as often as agreed, and each use p
     const policy = join(broker.directory, 'policy.yaml');
     const text = await run(broker, `audit show ${uses[i]!.log.leafIndex} --policy ${policy}`, 'auditor');
     expect(text.match(/the signature verifies/g)).toHaveLength(2);
-    expect(text.includes(`asked for at ${first}`)).toBe(broker.origin !== first);
+    expect(text.includes(`requested at ${first}`)).toBe(broker.origin !== first);
   }
   const file = join(a.directory, 'billing.bundle');
   const bundled = await run(a, `audit bundle --workload ${BILLING} --from 1h --out ${file}`, 'auditor');
-  expect(bundled).toMatch(/the approvals of .* cover what was done/);
+  expect(bundled).toMatch(/the approvals of .* cover their operations/);
   expect(await run(a, 'audit query --approver bob --operation sign', 'auditor')).toContain('payments/jwt');
 });
 

@@ -43,10 +43,10 @@ async function outcome(at: ClusterBroker, name: 'payments' | 'billing' = 'paymen
   );
 }
 
-test('a freeze holds at every broker that its command names', async () => {
+test('every broker that confirms a freeze enforces it', async () => {
   await soon(async () => (await a.type('status --all')).code).toBe(0);
   const frozen = await a.type('freeze key payments/jwt --reason drill');
-  expect(frozen).toMatchObject({ code: 0, err: `in force at ${a.origin}, ${b.origin}\n` });
+  expect(frozen).toMatchObject({ code: 0, err: `applied on ${a.origin}, ${b.origin}\n` });
   expect(await outcome(b)).toBe('KEY_UNUSABLE');
   const lifted = await b.type('unfreeze key payments/jwt --reason over --json');
   expect(JSON.parse(lifted.err)).toEqual({
@@ -62,12 +62,12 @@ test('a reload with a mistyped database name is refused, and the broker stays co
     code: 1,
     err: expect.stringContaining('"lastmil" does not exist'),
   });
-  expect((await a.type('status')).out).not.toContain('nothing shared can be spent');
+  expect((await a.type('status')).out).not.toContain('replicated state cannot be changed');
   await editYaml(a, (yaml) => yaml.deleteIn(['cluster', 'database', 'name']));
   expect((await a.type('config reload')).code).toBe(0);
 });
 
-test('cut off, a broker refuses by its strict rule and goes on by the others; a freeze elsewhere says so', async () => {
+test('a partitioned broker denies only rules that need freshness, and a freeze reports it as unconfirmed', async () => {
   b.path.cut();
   await soon(() => outcome(b, 'billing')).toBe('STATE_UNAVAILABLE');
   expect(await outcome(b)).toBe('signed');
@@ -78,11 +78,11 @@ test('cut off, a broker refuses by its strict rule and goes on by the others; a 
   const { code, err } = await a.type('freeze key payments/data --reason drill');
   expect(err).toMatch(new RegExp(`not confirmed by ${b.origin}: .* for about \\d+ min\\n`));
   expect(code).toBe(5);
-  expect((await b.type('status')).out).toMatch(/warning: cluster: the view is \d+ s old/);
+  expect((await b.type('status')).out).toMatch(/warning: cluster: the local replica is \d+ s old/);
   await soon(async () => (await a.type('status --all')).err).toContain(`${b.origin} is silent`);
 });
 
-test('beyond its grace it serves nobody and grants nothing, and is frozen all the same, over a restart', async () => {
+test('after its grace period a broker refuses key use and unfreezes, but stores a freeze across a restart', async () => {
   await editYaml(b, (yaml) => yaml.setIn(['cluster', 'grace'], '2s'));
   {
     await using admin = await b.operator();
@@ -101,7 +101,7 @@ test('beyond its grace it serves nobody and grants nothing, and is frozen all th
   const frozen = await b.type('freeze key payments/jwt --reason "at its own listener"');
   expect(frozen).toMatchObject({
     code: 5,
-    err: expect.stringContaining('holds at this broker, over a restart too'),
+    err: expect.stringContaining('the change is applied and stored on this broker'),
   });
   expect((await b.type('unfreeze key payments/jwt --reason no')).err).toMatch(
     /STATE_UNAVAILABLE: .*database/,

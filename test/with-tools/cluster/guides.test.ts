@@ -134,13 +134,13 @@ test('a broker is cut off', async () => {
   expect(runbook.left()).toEqual([]);
 });
 
-test('the primary is lost, and its standby was behind: what it lacks is put back, and so is all into an empty database', async () => {
+test('brokers upload missing records to a promoted standby that was behind, and to an empty database', async () => {
   const { primary, standby } = postgres;
   const runbook = guide('docs/runbooks/database-lost.md', { env: standby.environment });
   await primary.set('synchronous_standby_names', '');
   await postgres.replicated();
   await standby.stop();
-  await warns(two, /fail-over may lose spends/);
+  await warns(two, /failover may lose recorded uses/);
   await inTouch(two);
   await settles(two, 7);
   await primary.stop();
@@ -170,12 +170,17 @@ test('the database is restored while a broker is gone, and then a row is forged'
   expect(await spends(three)).toBe('ok');
   await three.kill();
   await runbook.next();
-  for (const broker of [one, two]) await warns(broker, /restored, and example.org\/lastmile\/3 has not said/);
+  for (const broker of [one, two])
+    await warns(broker, /restored, and example.org\/lastmile\/3 has not reported/);
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'STATE_UNAVAILABLE']);
   const before = await editYaml(one, (yaml) => yaml.deleteIn(['cluster', 'members', 2]));
-  expect((await one.type('config reload')).err).toContain('is waited for, and stays in cluster.members');
+  expect((await one.type('config reload')).err).toContain(
+    'is still awaited, so it must stay in cluster.members',
+  );
   await editYaml(one, (yaml) => yaml.setIn(['cluster', 'members'], parse(before).cluster.members));
-  expect((await one.type('cluster go-on --reason forgotten')).err).toContain('lastmile/3 is waited for too');
+  expect((await one.type('cluster go-on --reason forgotten')).err).toContain(
+    `also waiting for ${three.origin}`,
+  );
   await runbook.follow('Waiting for a broker');
   await inTouch(two);
   // A third was left of the budget.
@@ -197,7 +202,7 @@ test('the database is restored while a broker is gone, and then a row is forged'
      FROM lastmile.head()`,
     [two.origin, Buffer.from(thaw), Buffer.alloc(64)],
   );
-  for (const broker of [one, two]) await warns(broker, /is not what .* has signed/);
+  for (const broker of [one, two]) await warns(broker, /record .* was not signed by /);
   // No sign that the database has gone back is settled without a listed broker.
   for (const broker of [one, two]) {
     await editYaml(broker, (yaml) => yaml.deleteIn(['cluster', 'members', 2]));
@@ -258,22 +263,27 @@ test('a state that is restored beside its log catches up, and the broker is upgr
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);
 });
 
-test('back to one broker: by leaving, and by a restore when all are lost', async () => {
+test('a broker becomes standalone by leaving the cluster, or by a restore when all brokers are lost', async () => {
   await Promise.all([one.stop(), three.stop()]);
   await two.stop();
   for (const broker of [two, three]) await editYaml(broker, (yaml) => yaml.delete('cluster'));
-  await expect(two.start()).rejects.toThrow(/this state is of a cluster.*cluster leave/);
+  await expect(two.start()).rejects.toThrow(/this state belongs to a cluster.*cluster leave/);
   await page.run(`LASTMILE_INSTANCE=${two.directory}`);
   await page.next('Return to one broker');
   expect(page.left()).toEqual([]);
   await two.start();
   expect([await plain(two), await spends(two)]).toEqual(['ok', 'RATE_LIMITED']);
   expect(await two.type('unfreeze key payments/data --reason alone')).toMatchObject({ code: 0 });
-  expect((await two.type('cluster rewrite-journal --reason alone')).err).toContain('this broker is alone');
+  expect((await two.type('cluster rewrite-journal --reason alone')).err).toContain(
+    'this broker is standalone',
+  );
 
   const leaves = () => typeIn(work, ['cluster', 'leave', '--reason', 'cut off', '--instance', one.directory]);
   expect((await leaves()).out).toMatch(/budgets spent: releases\nrules frozen: +settles/);
-  expect(await leaves()).toMatchObject({ code: 1, err: expect.stringContaining('is of no cluster') });
+  expect(await leaves()).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('does not belong to a cluster'),
+  });
 
   for (const lost of ['state', 'audit']) rmSync(join(three.directory, lost), { recursive: true });
   const restored = await typeIn(work, [
@@ -284,5 +294,5 @@ test('back to one broker: by leaving, and by a restore when all are lost', async
     '--instance',
     three.directory,
   ]);
-  expect(restored).toMatchObject({ code: 0, out: expect.stringMatching(/freezes: +2 in force/) });
+  expect(restored).toMatchObject({ code: 0, out: expect.stringMatching(/freezes: +2 active/) });
 });

@@ -86,7 +86,7 @@ async function states(broker: ClusterBroker, key: string): Promise<string> {
 }
 
 test(
-  'of two that make a key at once one wins, and it is used and suspended at both',
+  'one of two concurrent key creations succeeds, and both brokers use and suspend that key',
   async () => {
     const line = 'keys create billing/k --purpose sign --algorithm ES256';
     const made = await Promise.all([one, two].map((broker) => broker.type(`${line} --timeout 60`)));
@@ -95,7 +95,7 @@ test(
     await run(two, 'keys suspend billing/k@1 --reason test', [0, 5]);
     await until('it is suspended', async () => !(await signs(one, 'billing/k')), PATIENCE_MS);
     await run(one, 'keys resume billing/k@1 --reason test');
-    expect(await run(two, 'status')).toContain('the count of token a is not compared');
+    expect(await run(two, 'status')).toContain('the counter of token a is not compared');
   },
   TEST_MS,
 );
@@ -119,7 +119,7 @@ test(
     two.path.cut();
     await until(
       'it is cut off',
-      () => two.instance.output().includes('the shared database is away'),
+      () => two.instance.output().includes('the shared database is unavailable'),
       PATIENCE_MS,
     );
     const leaf = await issue();

@@ -60,13 +60,13 @@ test('one request at both at once takes the last unit once, and has one content'
   expect(await refusal(mint(two, 'once'))).toMatchObject({ reason: 'RATE_LIMITED' });
 });
 
-test('without the database a guard refuses, and a leased limit goes on with what is held', async () => {
+test('without the database a guard refuses, and a limit serves only the units already leased', async () => {
   await mint(one, 'rising', 7);
   expect(await refusal(mint(two, 'rising', 6))).toMatchObject({ reason: 'POLICY_DENIED' });
   await mint(two, 'large');
   const { path, instance } = cluster.brokers[1]!;
   path.cut();
-  await instance.says(/the shared database is away/);
+  await instance.says(/the shared database is unavailable/);
   const unavailable = { reason: 'STATE_UNAVAILABLE', performed: 'no' };
   expect(await refusal(mint(two, 'rising', 8))).toMatchObject(unavailable);
   // A thousandth of the limit.

@@ -54,20 +54,20 @@ async function agreed(text: string, flags = ''): Promise<string> {
   return `policy activate --hash ${policyHash} --reason CHG-1`;
 }
 
-test('a stage that would refuse what is served goes back before any broker has it', async () => {
+test('a rollout that would deny current traffic rolls back before any broker enforces it', async () => {
   expect(await signs(two)).toBe(0);
   const ended = await one.type(`${await agreed(denying())} --stage 1,all`);
   expect(ended).toMatchObject({
     code: 1,
-    err: expect.stringContaining(`a simulation at ${two.origin} refuses 1 of`),
+    err: expect.stringContaining(`a simulation at ${two.origin} denies 1 of`),
   });
   await inForce(first);
 });
 
-test('what gives goes in stages, and on to all without the command', async () => {
+test('a permissive change needs a staged rollout, which completes after the command detaches', async () => {
   const activate = await agreed(wider(), '--at-once');
   const refused = await two.type(activate);
-  expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('it goes in stages') });
+  expect(refused).toMatchObject({ code: 1, err: expect.stringContaining('it needs a staged rollout') });
   const begun = await two.type(`${activate} --stage 1,all --hold 1s --min-requests 0 --detach`);
   expect(begun).toMatchObject({ code: 0 });
   await inForce(wider());
@@ -79,7 +79,7 @@ test('what gives goes in stages, and on to all without the command', async () =>
   expect(shown).toMatchObject({ code: 0 });
 });
 
-test('what takes away holds at all, and neither a file nor a restart brings it back', async () => {
+test('a restrictive change applies on all brokers, and neither a file nor a restart reverts it', async () => {
   // With 5 where the other has taken long to confirm.
   expect([0, 5]).toContain((await one.type(await agreed(denying()))).code);
   await inForce(denying());
@@ -88,7 +88,7 @@ test('what takes away holds at all, and neither a file nor a restart brings it b
   await two.start();
   expect([await signs(one), await signs(two)]).toEqual([1, 1]);
   const { warnings, policyRefusal } = await json(two, 'status');
-  expect(policyRefusal).toContain('not the policy of the cluster');
+  expect(policyRefusal).toContain("differs from the cluster's policy");
   expect(warnings.join()).not.toContain('differs from this broker');
 });
 

@@ -68,7 +68,7 @@ it('one command changes the PIN for both: no request fails and no login is wrong
   }
   const bothServe = () => Promise.all(loads.map((load) => load.more(10)));
   await bothServe();
-  expect(await run(here, 'change-pin a')).toContain('no other broker is behind');
+  expect(await run(here, 'change-pin a')).toContain('all other brokers are up to date');
   await bothServe();
   await Promise.all(loads.map((load) => load.stop()));
   expect(loads.map((load) => load.reasons())).toEqual([{}, {}]);

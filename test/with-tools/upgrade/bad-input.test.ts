@@ -81,10 +81,10 @@ describe('an upgrade', () => {
     await at.admin.admin('UnblockToken', { token: 'b', reason });
   });
 
-  it('has its logins on record, admits no second one, and knows the keys and freezes that came meanwhile', async () => {
+  it('audits its logins, refuses a second upgrade, and picks up concurrent key changes and freezes', async () => {
     const logins = (await entries(at.admin, { operation: 'login-accepted' })).length;
     const ended = await at.builds.upgradeHalting(at.instance, 'logging-in', async () => {
-      expect((await upgrade(at.instance)).err).toContain('is under way');
+      expect((await upgrade(at.instance)).err).toContain('is in progress');
       await at.admin.admin('CompromiseKeyVersion', { key: 'payments/webhook', version: 1, reason });
       await at.admin.admin('Freeze', { kind: 'key', subject: 'payments/data', reason });
     });
@@ -106,7 +106,7 @@ describe('an upgrade', () => {
 
   it.skipIf(!canMount()).each([
     ['logging-in', /"problem":"the disk of \S+ is full/],
-    ['locked', /no broker can start until there is room/],
+    ['locked', /no broker can start until disk space is freed/],
   ] as const)(
     'with the disk full from %s on fails, and the old build serves once there is room',
     async (step, said) => {
@@ -138,7 +138,7 @@ describe('an upgrade', () => {
     const { err } = await at.survives(() =>
       at.builds.upgradeHalting(at.instance, 'locked', () => process.kill(at.writers()[0]!, 'SIGKILL')),
     );
-    expect(err).toContain(`started afresh: ${program}`);
+    expect(err).toContain(`the broker restarted: ${program}`);
     await at.expectSoundLog();
   });
 

@@ -40,13 +40,13 @@ describe('SIGKILL during an upgrade', () => {
       }),
   );
 
-  it.each(ALL)('of the new broker, at %s: the old one serves on', async (step) => {
+  it.each(ALL)('of the new broker, at %s: the old one keeps serving', async (step) => {
     const { code, err } = await at.survives(() =>
       at.builds.upgradeHalting(at.instance, step, () => process.kill(at.brokers()[0]!, 'SIGKILL')),
     );
     expect([code === 0, err]).toEqual([
       false,
-      expect.stringMatching(/has not taken over: it ended with SIGKILL.* serves on/),
+      expect.stringMatching(/did not take over: it ended with SIGKILL.* is serving as before/),
     ]);
     expect(await at.serving()).toMatchObject({ pid: at.instance.pid, state: 'failed' });
     expect(await probe({ metricsPort }, '/readyz')).toEqual([200, 'ok\n']);

@@ -64,6 +64,6 @@ it('answers the connection that started it, says when it is ready, and passes th
 it('does not serve on a socket that lastmile.yaml does not have', async () => {
   const { said, ended } = await activator(`--listen=127.0.0.2:${instance.controlPort}`, '--fdname=control');
   const reset = once(connect(instance.controlPort, '127.0.0.2').resume(), 'error');
-  expect(await said).toContain('which is not what `listen.control` of lastmile.yaml says');
+  expect(await said).toContain('which does not match `listen.control` in lastmile.yaml');
   expect([await ended, await reset]).toMatchObject([[1, null], [{ code: 'ECONNRESET' }]]);
 });
