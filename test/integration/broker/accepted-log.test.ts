@@ -48,27 +48,27 @@ async function copies(): Promise<readonly string[]> {
   return (await readdir(instance.directory)).filter((name) => name.startsWith('audit.before-'));
 }
 
-it('N15: is not served on by itself, and what to do is said', async () => {
+it('the broker refuses to start on an older audit log, and prints the next step', async () => {
   expect(await serving()).toMatch(
-    /the audit log is inconsistent.*\nnext: keep the directory as it is.*`lastmile audit accept --reason '…'`/,
+    /the audit log is inconsistent.*\nnext: leave the directory untouched.*`lastmile audit accept --reason '…'`/,
   );
 });
 
-it('is not accepted while its files do not agree among themselves, and stays as it is', async () => {
+it('audit accept rejects a log with inconsistent files, and leaves it unchanged', async () => {
   const before = await readFile(join(log, 'treehead'));
   await rm(join(log, 'tile', 'entries'), { recursive: true });
-  await expect(accept('nothing better')).rejects.toThrow('do not agree among themselves');
+  await expect(accept('nothing better')).rejects.toThrow('its files are inconsistent with each other');
   expect(await copies()).toEqual([]);
   expect((await readFile(join(log, 'treehead'))).equals(before)).toBe(true);
   await restore();
   expect(await serving()).toContain('the audit log is inconsistent');
 });
 
-it('is not accepted without a reason', async () => {
-  await expect(accept(' ')).rejects.toThrow('say why');
+it('audit accept requires a reason', async () => {
+  await expect(accept(' ')).rejects.toThrow('give a reason');
 });
 
-it('is gone on with once somebody has accepted it, on record, everything kept', async () => {
+it('audit accept keeps a copy, audits the decision and lets the broker start', async () => {
   const accepted = JSON.parse(await accept('restored the backup of Sunday'));
   expect(accepted.finding).toMatch(/the log has \d+ entries, \d+ were signed/);
   expect(await copies()).toHaveLength(1);
@@ -86,10 +86,10 @@ it('is gone on with once somebody has accepted it, on record, everything kept', 
     operation: 'log.accept',
     detail: { why: 'restored the backup of Sunday', finding: accepted.finding, remembered },
   });
-  expect(await runLastmile(['audit', 'verify', ...as])).toMatch(/^result: +sound$/m);
+  expect(await runLastmile(['audit', 'verify', ...as])).toMatch(/^result: +valid$/m);
 });
 
-it('is not accepted while the broker runs, nor when nothing is wrong', async () => {
+it('audit accept fails while the broker runs, and if the log is consistent', async () => {
   await expect(accept('again')).rejects.toThrow('is another broker running on it');
   expect(await instance.end()).toBe(0);
   await expect(accept('again')).rejects.toThrow('there is nothing to accept');
@@ -97,15 +97,15 @@ it('is not accepted while the broker runs, nor when nothing is wrong', async () 
   expect(await serving()).toBe('it serves');
 });
 
-it('is gone on with, on record, where the state says that another policy is in force', async () => {
+it('audit accept resolves and audits a policy mismatch between the log and the state', async () => {
   expect(await instance.end()).toBe(0);
   const state = new DatabaseSync(join(instance.directory, 'state', 'state.db'));
   state.exec("UPDATE policy_known SET governed = 1 WHERE role = 'in-force'");
   state.close();
-  expect(await serving()).toContain('the log and the state disagree about the policy in force');
+  expect(await serving()).toContain('the log and the state disagree about the active policy');
 
   const accepted = JSON.parse(await accept('the state is the wrong one'));
-  expect(accepted.policy).toMatch(/by the log it is (sha256:\w+) without `governance`, by the state \1 with/);
+  expect(accepted.policy).toMatch(/the log has (sha256:\w+) without `governance`, the state has \1 with/);
   expect(accepted.finding).toBe(accepted.policy);
   expect(await serving()).toBe('it serves');
   const as = ['--as', 'auditor', '--instance', instance.directory];

@@ -242,10 +242,10 @@ describe('a published key', () => {
     },
   );
 
-  it('is not there for a key without a public half', async () => {
+  it('does not exist for a symmetric key', async () => {
     expect(await refusal(client.getPublicKey({ key: 'payments/data' }))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: 'the key has no public half',
+      message: 'the key is symmetric and has no public key',
     });
   });
 });
@@ -296,15 +296,15 @@ describe('A256GCM', () => {
   });
 });
 
-describe('an algorithm that a token does not do', () => {
-  it('is refused by name when the key is made, and nothing is made', async () => {
+describe('an algorithm that a token does not support', () => {
+  it('is rejected by name, and no key is created', async () => {
     const refused = await refusal(create('tried/oaep', 'encrypt', ['RSA-OAEP-256']));
     expect(refused).toMatchObject({
       code: 'UNIMPLEMENTED',
       reason: 'OPERATION_UNSUPPORTED',
       performed: 'no',
     });
-    expect(refused.message).toMatch(/^RSA-OAEP-256: token a .* does not do it$/);
+    expect(refused.message).toMatch(/^RSA-OAEP-256: token a .* does not support it$/);
     expect((await client.listKeys()).map(({ key }) => key)).not.toContain('tried/oaep');
   });
 

@@ -163,9 +163,9 @@ describe('audit verify', () => {
   });
   afterAll(() => rm(scratch, { recursive: true, force: true }));
 
-  it('finds the log of a running broker sound', async () => {
+  it('verifies the log of a running broker', async () => {
     const said = await runLastmile(['audit', 'verify', '--instance', instance.directory, '--as', 'operator']);
-    expect(said).toMatch(/result:\s+sound\n/);
+    expect(said).toMatch(/result:\s+valid\n/);
     expect(said).toContain('no witness cosigned this log');
   });
 
@@ -187,7 +187,7 @@ describe('audit verify', () => {
     expect(said).toMatchObject({ isSound: true, isSignatureVerified: true, checkpointSize: said.entries });
   });
 
-  it('finds one changed byte wherever it is, and says so with its exit code', async () => {
+  it('detects a changed byte in any file, and exits with code 4', async () => {
     const directory = join(scratch, 'copy');
     const files = readdirSync(directory, { recursive: true, encoding: 'utf8' }).filter(
       (name) => /^(tile\/|checkpoint$|treehead$)/.test(name) && statSync(join(directory, name)).isFile(),
@@ -226,7 +226,7 @@ describe('audit verify', () => {
     await writeFile(bundle, bytes);
     await expect(
       runLastmile(['audit', 'verify', '--directory', directory, '--verifier-key', verifierKey]),
-    ).rejects.toThrow(/ended with 4:[\s\S]*NOT SOUND/);
+    ).rejects.toThrow(/ended with 4:[\s\S]*INVALID/);
   });
 
   it('does not take another log’s key', async () => {

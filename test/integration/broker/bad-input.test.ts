@@ -103,7 +103,7 @@ describe('a message to sign', () => {
   });
 
   // Whether a module signs nothing at all is in test/conformance; here: that it is no bad input.
-  it('F18: may be empty, but is there', async () => {
+  it('may be empty, but is there', async () => {
     const empty = Buffer.alloc(0);
     const signed = await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: empty });
     expect(signed.signature).toHaveLength(64);
@@ -118,8 +118,8 @@ describe('a message to sign', () => {
     ).toMatchObject({ code: INVALID_ARGUMENT, details: 'neither message nor digest is given' });
   });
 
-  it('does not begin like the broker’s own proofs of a key', async () => {
-    const text = 'message begins with a prefix that is reserved for proofs of keys';
+  it('must not begin with the prefix of key self-tests', async () => {
+    const text = 'message begins with a prefix that is reserved for key self-tests';
     const proof = Buffer.concat([RESERVED_PREFIX, message]);
     expect(await refused(client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: proof }))).toBe(
       text,
@@ -150,11 +150,11 @@ describe('a plaintext', () => {
     expect(await refused(client.decrypt({ key, ciphertext: Buffer.alloc(60), associatedData }))).toBe(text);
   });
 
-  it('is not empty, nor is a ciphertext, nor longer than Encrypt makes', async () => {
+  it('must not be empty, and a ciphertext must not be empty or oversized', async () => {
     expect(await refused(client.encrypt({ key, plaintext: Buffer.alloc(0) }))).toBe('plaintext is empty');
     expect(await refused(client.decrypt({ key, ciphertext: Buffer.alloc(0) }))).toBe('ciphertext is empty');
     expect(await refused(client.decrypt({ key, ciphertext: Buffer.alloc(KIB_64 + 513) }))).toBe(
-      'ciphertext is longer than Encrypt makes',
+      'ciphertext is longer than any that Encrypt produces',
     );
   });
 
@@ -178,11 +178,15 @@ describe('a request that does not fit its key', () => {
     ['another hash’s digest', { algorithm: 'ES384', digest: Buffer.alloc(32) }, 'digest must be 48 bytes'],
     ['another curve', { algorithm: 'ES256', message }, 'algorithm does not fit the key, which is for ES384'],
     ['another kind of key', { algorithm: 'RS256', message }, 'algorithm does not fit the key'],
-    ['a MAC’s algorithm', { algorithm: 'HS256', message }, 'algorithm is not one that signs'],
-    ['a cipher', { algorithm: 'A256GCM', message }, 'algorithm is not one that signs'],
-    ['no algorithm', { algorithm: '', message }, 'algorithm is not one that signs'],
-    ['`none`', { algorithm: 'none', message }, 'algorithm is not one that signs'],
-    ['a property of every object', { algorithm: 'constructor', message }, 'algorithm is not one that signs'],
+    ['a MAC’s algorithm', { algorithm: 'HS256', message }, 'algorithm is not a signature algorithm'],
+    ['a cipher', { algorithm: 'A256GCM', message }, 'algorithm is not a signature algorithm'],
+    ['no algorithm', { algorithm: '', message }, 'algorithm is not a signature algorithm'],
+    ['`none`', { algorithm: 'none', message }, 'algorithm is not a signature algorithm'],
+    [
+      'a property of every object',
+      { algorithm: 'constructor', message },
+      'algorithm is not a signature algorithm',
+    ],
     [
       'an unknown format',
       { algorithm: 'ES384', message, signatureFormat: 7 },

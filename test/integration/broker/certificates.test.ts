@@ -83,13 +83,13 @@ async function rawConnection(): Promise<TLSSocket> {
   return socket;
 }
 
-const IN_FORCE = (key: string): RegExp =>
-  new RegExp(`"key":"${key.replace('.', '\\.')}".*"msg":"a file came into force"`);
+const RELOADED = (key: string): RegExp =>
+  new RegExp(`"key":"${key.replace('.', '\\.')}".*"msg":"a file was reloaded"`);
 
-describe('F4: under a running broker', () => {
-  test('another root is trusted, and whoever rests on the first one goes on', async () => {
+describe('reloading TLS files', () => {
+  test('trusts an added root and keeps serving clients of the first root', async () => {
     await appendFile(file('ca.crt'), next.rootPem);
-    await instance.says(IN_FORCE('trust_bundle'));
+    await instance.says(RELOADED('trust_bundle'));
     const client = await newcomer('both', readFileSync(file('ca.crt'), 'utf8'));
     await sign(client);
     client.close();
@@ -110,26 +110,26 @@ describe('F4: under a running broker', () => {
     }
   });
 
-  test('a half-written pair is refused, told of, and changes nothing', async () => {
+  test('rejects and logs a half-written pair, and keeps the previous certificate', async () => {
     const before = await rawConnection();
     await writeFile(file('broker.crt'), server.certificatePem);
-    await instance.says(/"msg":"a file was refused: the one before it stays in force"/);
+    await instance.says(/"msg":"a file was rejected: the previous version stays active"/);
     expect((await rawConnection()).getPeerX509Certificate()?.raw).toEqual(
       before.getPeerX509Certificate()?.raw,
     );
   });
 
-  test('the whole pair is shown to new connections, and open ones stay', async () => {
+  test('presents a complete pair to new connections and keeps existing ones open', async () => {
     const before = await rawConnection();
     await writeFile(file('broker.key'), server.keyPem, { mode: 0o600 });
-    await instance.says(IN_FORCE('broker.certificate'));
+    await instance.says(RELOADED('broker.certificate'));
     const after = await rawConnection();
     expect(after.getPeerX509Certificate()?.raw).toEqual(server.chain[0]);
     expect(before.destroyed).toBe(false);
     await sign(old);
   });
 
-  test('a root that is taken away ends its connections at once, and no others', async () => {
+  test('immediately closes only the connections that depend on a removed root', async () => {
     const doomed = await rawConnection();
     const stays = await newcomer('stays', next.rootPem);
     await sign(stays);
@@ -137,21 +137,21 @@ describe('F4: under a running broker', () => {
     await once(doomed, 'close');
     await sign(stays);
     await expect(sign(old)).rejects.toMatchObject({ name: 'LastmileError' });
-    expect(instance.output()).toContain('connections whose authority was taken away are ended');
+    expect(instance.output()).toContain('closed connections whose authority was removed');
     stays.close();
     const client = await newOperator();
     try {
       const { warnings } = await client.admin('GetStatus', {});
-      expect(warnings.filter((warning) => /not in force|ends/.test(warning))).toEqual([
-        expect.stringMatching(/^broker\.certificate: the certificate ends/),
-        expect.stringMatching(/^trust_bundle: the root CN=next root ends/),
+      expect(warnings.filter((warning) => /was rejected|expires/.test(warning))).toEqual([
+        expect.stringMatching(/^broker\.certificate: the certificate expires/),
+        expect.stringMatching(/^trust_bundle: the root CN=next root expires/),
       ]);
     } finally {
       client.close();
     }
   });
 
-  test('C6: the names of authorities that the handshake lists are those in force', async () => {
+  test('lists only current CAs in the handshake', async () => {
     const { stdout } = spawnSync(
       'openssl',
       [
@@ -169,8 +169,8 @@ describe('F4: under a running broker', () => {
     expect(names ?? 'none').toMatch(/^(CN ?= ?next root|none)$/);
   });
 
-  test('nothing is left of the files that were refused', async () => {
+  test('logs the rejected pair only once', async () => {
     expect(await readFile(file('broker.crt'), 'utf8')).toBe(server.certificatePem);
-    expect(instance.output().match(/"msg":"a file was refused/g)).toHaveLength(1);
+    expect(instance.output().match(/"msg":"a file was rejected/g)).toHaveLength(1);
   });
 });

@@ -141,7 +141,7 @@ it('SIGHUP tries a refused file again, and an administrator counts on an open co
   expect((await refusal(reload(auditor))).reason).toBe('POLICY_DENIED');
 });
 
-it('a certificate for somebody else is refused, at another path and in place', async () => {
+it('rejects a broker certificate for another identity, at a new path or in place', async () => {
   await editYaml(instance, (yaml) =>
     yaml.set('broker', { certificate: 'pki/payments.crt', key: 'pki/payments.key' }),
   );
@@ -151,7 +151,9 @@ it('a certificate for somebody else is refused, at another path and in place', a
   copyFileSync(at('pki/payments.crt'), at('pki/broker.crt'));
   expect(await type('config reload')).toMatchObject({
     code: 1,
-    err: expect.stringContaining('broker.certificate: the file is not in force'),
+    err: expect.stringContaining(
+      'broker.certificate: the file was rejected, and the previous version stays active',
+    ),
   });
   await putFile(instance, 'pki/broker.crt', own);
 });
@@ -203,7 +205,7 @@ it('a token is added, and removed once no key would be stranded', async () => {
   const serial = await addToken({ ...instance, token: 'c' });
   copyFileSync(at('secrets/token-c.pin'), at('secrets/c,pin'));
   await editYaml(instance, (yaml) => addC(yaml, { pin: { file: 'secrets/c,pin' } }));
-  await expect(reload(admin)).rejects.toThrow(/stays in force.*cannot be granted/);
+  await expect(reload(admin)).rejects.toThrow(/stays active.*cannot be granted/);
   await editYaml(instance, addC);
   expect(await run(adding)).toMatch(/tokens\[c\] +live +added/);
   const withC = await workers();

@@ -12,7 +12,7 @@ import { wipe } from '../../fakes/instance-tokens.ts';
 import { SvidIssuer } from '../../fakes/svid-files.ts';
 
 /**
- * N3: an operator with an HSM and a SPIFFE issuer follows what `lastmile init --production` says, line by line, to a first
+ * An operator with an HSM and a SPIFFE issuer follows what `lastmile init --production` says, line by line, to a first
  * signature and a signed log; later the token is lost, and the log's key with it. SoftHSM2 stands for the HSM.
  */
 
@@ -99,7 +99,7 @@ async function issue(spiffeId: string, certificateFile: string, keyFile: string)
 // What production asks of its processes only root can give them.
 // Each command is a process: on a busy machine they take their time.
 const LIMIT = { timeout: 240_000 };
-describe.runIf(process.getuid?.() === 0)('N3: a first production configuration', LIMIT, () => {
+describe.runIf(process.getuid?.() === 0)('a first production configuration', LIMIT, () => {
   beforeAll(async () => {
     parent = await mkdtemp(join(tmpdir(), 'lastmile-production-'));
     // The token's own user has a way to the token.
@@ -114,7 +114,7 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     await rm(parent, { recursive: true, force: true });
   });
 
-  it('N3: is written once, over nothing, and says what is left to do', async () => {
+  it('is written with the remaining steps, and never overwritten', async () => {
     const init = [
       'lastmile init --production',
       `--directory ${etc} --administrator ${ALICE} --listen 127.0.0.1 --data ${parent}/data`,
@@ -131,7 +131,7 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     expect(await readFile(join(etc, 'lastmile.yaml'), 'utf8')).toBe(written);
   });
 
-  it('N3: serves once its files are where the steps have them', async () => {
+  it('serves once the listed files are installed', async () => {
     await issue('spiffe://prod.example/lastmile/broker', step(/svid\.pem$/), step(/svid_key\.pem$/));
     await writeFile(step(/svid_bundle\.pem$/), issuer.certificate);
     await issue(ALICE, step(/operator\.pem$/), step(/operator_key\.pem$/));
@@ -140,11 +140,11 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     broker = await serveInstance({ parent, directory: etc, args });
   });
 
-  it('N3: tells of an unsigned log what is true, and signs it from its first entry on once it has a key', async () => {
+  it('reports an unsigned log, and signs all entries once the log key exists', async () => {
     const before = await shell(`lastmile audit verify --instance ${etc}`);
     expect(before).toMatchObject({
       code: 1,
-      out: expect.stringContaining('KEY_UNUSABLE: the log is written'),
+      out: expect.stringContaining('KEY_UNUSABLE: the audit log is written but not signed'),
     });
     expect(before.out).not.toContain('nothing is done');
     const create = step(/keys create lastmile\/log/);
@@ -155,10 +155,10 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     expect(await done(`lastmile status --instance ${etc}`)).not.toContain('the log is not signed');
     const verified = await done(step(/audit verify /));
     expect(verified).toMatch(/^checkpoint: +over \d+ entries, signature verified$/m);
-    expect(verified).toMatch(/^result: +sound$/m);
+    expect(verified).toMatch(/^result: +valid$/m);
   });
 
-  it('N3: has a workload sign, once the policy says so', async () => {
+  it('lets a workload sign once the policy allows it', async () => {
     await done(step(/keys create first\/key/));
     const file = join(etc, 'policy.yaml');
     const policy = await readFile(file, 'utf8');
@@ -171,10 +171,10 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     await writeFile(join(parent, 'FILE'), 'the first');
     await done(step(/lastmile sign /));
     expect((await readFile(join(parent, 'FILE.sig'))).length).toBe(64);
-    expect(await done(step(/audit verify /))).toMatch(/^result: +sound$/m);
+    expect(await done(step(/audit verify /))).toMatch(/^result: +valid$/m);
   });
 
-  it('N3: tells that the log’s key is lost with its token, and uses keys on', async () => {
+  it('reports that the log key was lost with its token, and keeps running', async () => {
     await done(`lastmile audit checkpoint --out kept --instance ${etc}`);
     expect(await broker.end()).toBe(0);
     await wipe({ directory: parent, token: 'a' });
@@ -188,7 +188,7 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     );
   });
 
-  it('N3: goes on with its log under another key, and no other log passes for it', async () => {
+  it('continues the log under a new key, and requires an earlier checkpoint to verify it', async () => {
     await done(`lastmile keys create lastmile/log ${LOG_KEY} --instance ${etc}`);
     await done(`lastmile audit verifier-key --out new.vkey --instance ${etc}`);
     const changed = await done(`lastmile audit list --operation log.key --json --instance ${etc}`);
@@ -199,12 +199,12 @@ describe.runIf(process.getuid?.() === 0)('N3: a first production configuration',
     });
     const verify = `lastmile audit verify --instance ${etc}`;
     const both = `${verify} --verifier-key @new.vkey --earlier-key @log.vkey`;
-    expect(await done(`${both} --checkpoint kept`)).toMatch(/^goes on from: +kept, over \d+ entries$/m);
+    expect(await done(`${both} --checkpoint kept`)).toMatch(/^extends: +kept, over \d+ entries$/m);
     expect((await shell(both)).code).toBe(4);
     expect((await shell(`${verify} --verifier-key @log.vkey`)).code).toBe(4);
 
     expect(await broker.end()).toBe(0);
     broker = await broker.serveAgain();
-    expect(await done(`${both} --checkpoint kept`)).toMatch(/^result: +sound$/m);
+    expect(await done(`${both} --checkpoint kept`)).toMatch(/^result: +valid$/m);
   });
 });

@@ -72,8 +72,8 @@ async function signsWith(key: string, spki: Buffer): Promise<void> {
   expect(verify('sha256', message, { key: publicKey, dsaEncoding: 'ieee-p1363' }, signature)).toBe(true);
 }
 
-describe('F9: a private key without a public key object', () => {
-  it('F9: is taken with the public key that is given, which is proven by use', async () => {
+describe('a private key without a public key object', () => {
+  it('is taken with the public key that is given, which is proven by use', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true, dropPublic: true });
     const none = await refusal(bring({ key: 'legacy/given', ckaId }));
@@ -87,7 +87,7 @@ describe('F9: a private key without a public key object', () => {
     await signsWith('legacy/given', spki);
   });
 
-  it('F9: is not taken with the public key of another, which shows when it is used', async () => {
+  it('is not taken with the public key of another, which shows when it is used', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'ec', ckaId, narrow: true, dropPublic: true });
     const other = await place({ make: 'pair', type: 'ec', ckaId: newId(), narrow: true });
@@ -98,7 +98,7 @@ describe('F9: a private key without a public key object', () => {
     expect(keys.map(({ key }) => key)).not.toContain('legacy/other');
   });
 
-  it('F9: is taken with the certificate beside it', async () => {
+  it('is taken with the certificate beside it', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true, dropPublic: true });
     const fixture = await CertificateFixture.make();
@@ -118,32 +118,34 @@ describe('F9: a private key without a public key object', () => {
     await signsWith('legacy/certified', spki);
   });
 
-  it('F9: of several public keys beside it, the one that is given is chosen; none given, it is asked for', async () => {
+  it('requires an explicit public key if several share its CKA_ID', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true });
     await place({ make: 'stale-public', ckaId });
-    expect((await refusal(bring({ key: 'legacy/chosen', ckaId }))).message).toContain('say which is the key');
+    expect((await refusal(bring({ key: 'legacy/chosen', ckaId }))).message).toContain(
+      'specify the correct public key',
+    );
     await bring({ key: 'legacy/chosen', ckaId, publicKeyPem: pemOf(spki), narrow: true });
     await signsWith('legacy/chosen', spki);
   });
 
-  it('F9: an option that does not apply is refused, before the token is asked', async () => {
+  it('rejects an inapplicable option before calling the token', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true });
     const secret = { key: 'legacy/mac', ckaId, algorithms: ['HS256'], publicKeyPem: pemOf(spki) };
     expect((await refusal(bring(secret))).message).toContain('HS256 keys have none');
     const created = admin.admin('CreateKey', { key: 'legacy/ec', algorithms: ['ES256'], modulusBits: 3072 });
-    expect((await refusal(created)).message).toContain('modulus_bits is of RSA keys');
+    expect((await refusal(created)).message).toContain('modulus_bits applies only to RSA keys');
   });
 });
 
-describe('F10: a key that may do too much', () => {
-  it('F10: is refused with a way out, was not used, and is narrowed on record', async () => {
+describe('a key that may do too much', () => {
+  it('is rejected unused with a hint, and narrowing it is audited', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId });
     const refused = await refusal(bring({ key: 'legacy/wide', ckaId }));
     expect(refused).toMatchObject({ reason: 'KEY_UNUSABLE', performed: 'no' });
-    expect(refused.message).toMatch(/it may also .*encrypt.*`--narrow` takes that away/);
+    expect(refused.message).toMatch(/it may also .*encrypt.*`--narrow` removes that/);
     expect(await lastImport()).toMatchObject({ performed: 'no', object: { ckaId } });
     const shown = await runLastmile([
       ...['keys', 'import', 'legacy/wide', '--purpose', 'sign', '--algorithm', 'ES256', '--token', 'a'],
@@ -157,7 +159,7 @@ describe('F10: a key that may do too much', () => {
     await signsWith('legacy/wide', spki);
   });
 
-  it('F10: says on the command line what it did not do, and advises no command about a key that is not there', async () => {
+  it('says on the command line what it did not do, and advises no command about a key that is not there', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'ec', ckaId });
     const failed = runLastmile([
@@ -170,7 +172,7 @@ describe('F10: a key that may do too much', () => {
     expect(text).not.toContain('keys show');
   });
 
-  it('F10: can be read out no more once it is narrowed', async () => {
+  it('can be read out no more once it is narrowed', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'ec', ckaId, narrow: true, notSensitive: true });
     expect((await refusal(bring({ key: 'legacy/open', ckaId }))).message).toContain('--narrow');
@@ -178,7 +180,7 @@ describe('F10: a key that may do too much', () => {
     expect(await lastImport()).toMatchObject({ narrowed: ['CKA_SENSITIVE', 'CKA_EXTRACTABLE'] });
   });
 
-  it('F10: that cannot be modified has another way out, and stays as it was', async () => {
+  it('that cannot be modified has another way out, and stays as it was', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'ec', ckaId, notModifiable: true });
     for (const narrow of [false, true]) {
@@ -189,8 +191,8 @@ describe('F10: a key that may do too much', () => {
   });
 });
 
-describe('F15: a key that permits some mechanisms alone', () => {
-  it('F15: signs with the mechanism that it permits, of the message', async () => {
+describe('a key that permits some mechanisms alone', () => {
+  it('signs messages with a permitted mechanism, and rejects digests that need another', async () => {
     const ckaId = newId();
     const allowed = [CKM.SHA256_RSA_PKCS, CKM.RSA_PKCS_PSS];
     const spki = await place({ make: 'pair', type: 'rsa', ckaId, narrow: true, allowed });
@@ -206,10 +208,10 @@ describe('F15: a key that permits some mechanisms alone', () => {
     const digest = createHash('sha256').update(message).digest();
     const refused = await refusal(client.sign({ key: 'legacy/rsa', algorithm: 'RS256', digest }));
     expect(refused).toMatchObject({ reason: 'REQUEST_INVALID', performed: 'no' });
-    expect(refused.message).toContain('hand in the message');
+    expect(refused.message).toContain('send the message');
   });
 
-  it('F15: is refused for what it does not permit, and says what it does', async () => {
+  it('is refused for what it does not permit, and says what it does', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'rsa', ckaId, narrow: true, allowed: [CKM.SHA384_RSA_PKCS] });
     const refused = await refusal(bring({ key: 'legacy/narrow', ckaId, algorithms: ['RS256'] }));
@@ -218,7 +220,7 @@ describe('F15: a key that permits some mechanisms alone', () => {
     expect(refused.message).not.toContain('CKR_');
   });
 
-  it('F15: of an EC key permits raw ECDSA alone', async () => {
+  it('of an EC key permits raw ECDSA alone', async () => {
     const ckaId = newId();
     const spki = await place({ make: 'pair', type: 'ec', ckaId, narrow: true, allowed: [CKM.ECDSA] });
     await bring({ key: 'legacy/ecdsa', ckaId });
@@ -226,11 +228,11 @@ describe('F15: a key that permits some mechanisms alone', () => {
   });
 });
 
-describe('F16: a typed HMAC key', () => {
+describe('a typed HMAC key', () => {
   it.each([
     ['HS256', CKK.SHA256_HMAC, 32],
     ['HS512', CKK.SHA512_HMAC, 64],
-  ] as const)('F16: of %s is bound and used', async (algorithm, keyType, bytes) => {
+  ] as const)('of %s is bound and used', async (algorithm, keyType, bytes) => {
     const ckaId = newId();
     await place({ make: 'hmac', keyType, ckaId, bytes, narrow: true });
     const key = `legacy/${algorithm.toLowerCase()}`;
@@ -242,7 +244,7 @@ describe('F16: a typed HMAC key', () => {
     expect(Buffer.from(mac)).toEqual(expected);
   });
 
-  it('F16: is for its own hash alone; types that are not used are named', async () => {
+  it('is for its own hash alone; types that are not used are named', async () => {
     const ckaId = newId();
     await place({ make: 'hmac', keyType: CKK.SHA512_HMAC, ckaId, bytes: 64, narrow: true });
     expect((await refusal(bring({ key: 'legacy/wrong', ckaId, algorithms: ['HS256'] }))).message).toMatch(
@@ -255,7 +257,7 @@ describe('F16: a typed HMAC key', () => {
     ).toContain('CKK_SHA_1_HMAC');
   });
 
-  it('F16: asked for as a key that signs, it is said to be there, for another purpose', async () => {
+  it('asked for as a key that signs, it is said to be there, for another purpose', async () => {
     const ckaId = newId();
     await place({ make: 'hmac', keyType: CKK.SHA256_HMAC, ckaId, bytes: 32, narrow: true });
     expect((await refusal(bring({ key: 'legacy/signs', ckaId }))).message).toContain(
@@ -264,8 +266,8 @@ describe('F16: a typed HMAC key', () => {
   });
 });
 
-describe('F18: one floor, and empty messages', () => {
-  it('F18: an RSA key with a small exponent is not bound', async () => {
+describe('one floor, and empty messages', () => {
+  it('an RSA key with a small exponent is not bound', async () => {
     const ckaId = newId();
     await place({ make: 'pair', type: 'rsa', ckaId, narrow: true, exponent: '03' });
     const refused = await refusal(bring({ key: 'legacy/e3', ckaId, algorithms: ['RS256'] }));
@@ -273,7 +275,7 @@ describe('F18: one floor, and empty messages', () => {
     expect(refused.message).toContain('public exponent 3; it must be odd and 65537 or more');
   });
 
-  it('F18: an empty message is signed by every kind of key that signs messages', async () => {
+  it('an empty message is signed by every kind of key that signs messages', async () => {
     const empty = Buffer.alloc(0);
     const made = [
       ['legacy/ed', 'Ed25519'],

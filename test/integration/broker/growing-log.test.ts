@@ -76,27 +76,27 @@ async function grow(): Promise<void> {
   await admin.audit('GetCheckpoint', { fresh: true });
 }
 
-describe('F1: the log of a broker at work', () => {
-  it('is sound in its own directory', async () => {
+describe('the audit log of a busy broker', () => {
+  it('verifies in place', async () => {
     for (let i = 0; i < 4; i++) {
       const [{ code, said }] = await Promise.all([verify(join(instance.directory, 'audit')), grow(), grow()]);
-      expect(said).toMatch(/result: +sound\n/);
+      expect(said).toMatch(/result: +valid\n/);
       expect(code).toBe(0);
     }
   });
 
-  it('is sound as a copy whose tiles came after its checkpoint and tree head', async () => {
+  it('verifies as a copy if the tiles were copied after the checkpoint and tree head', async () => {
     for (let i = 0; i < 3; i++) {
       const copy = join(scratch, `after-${i}`);
       for (const name of ['checkpoint', 'treehead'])
         await cp(join(instance.directory, 'audit', name), join(copy, name));
       await grow();
       await copyTiles(copy);
-      expect(await verify(copy)).toMatchObject({ code: 0, said: expect.stringMatching(/result: +sound\n/) });
+      expect(await verify(copy)).toMatchObject({ code: 0, said: expect.stringMatching(/result: +valid\n/) });
     }
   });
 
-  it('is incomplete, and not changed, as a copy whose tiles came before', async () => {
+  it('is reported as incomplete, not invalid, if the tiles were copied first', async () => {
     const copy = join(scratch, 'before');
     await copyTiles(copy);
     await grow();
@@ -105,6 +105,6 @@ describe('F1: the log of a broker at work', () => {
     const { code, said } = await verify(copy);
     expect(code).toBe(5);
     expect(said).toContain('copy checkpoint and treehead first and tile/ after them');
-    expect(said).not.toContain('NOT SOUND');
+    expect(said).not.toContain('INVALID');
   });
 });

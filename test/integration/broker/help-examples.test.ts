@@ -1,7 +1,7 @@
 import { execFileSync } from 'node:child_process';
 import { mkdirSync, mkdtempSync, readFileSync, rmSync, symlinkSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { afterAll, beforeAll, describe, expect, it } from 'vitest';
 import { examplesOf, VERBS, words } from '../../conformance/lastmile-program.ts';
 import { copyLiveLog } from '../../fakes/live-files.ts';
@@ -104,7 +104,11 @@ async function runLine(line: string): Promise<Ended> {
   for (const [pretended, real] of here) own = own.replaceAll(pretended, real);
   const ended = await runPatiently(words(own).slice(1), stdin);
   const [, file] = / > (\S+)$/.exec(line) ?? [];
-  if (file !== undefined) writeFileSync(join(cwd, file), ended.out);
+  if (file !== undefined) {
+    // `~` is not expanded, so the examples of `completion` also write below `cwd`.
+    mkdirSync(dirname(join(cwd, file)), { recursive: true });
+    writeFileSync(join(cwd, file), ended.out);
+  }
   return ended;
 }
 
@@ -212,7 +216,7 @@ const BEFORE: Readonly<Record<string, () => Promise<void> | void>> = {
   'lastmile approvals withdraw': () => void here.set(PRETENDED_ID, approvals.withdrawn),
 };
 
-describe('N20: the examples of --help work in the instance that npm start makes', () => {
+describe('the --help examples work in a development instance', () => {
   const own = VERBS.filter(({ isGroup, path }) => !isGroup && path !== 'keys usable');
   const done = new Set<string>();
 

@@ -20,7 +20,7 @@ it.each([
   ['lastmile/log#1', 'Ed25519'],
   ['billing/invoices#1', 'ES256'],
   ['payments/data#1', 'A256GCM'],
-])('an object that is a key is not bound under a second name: %s', async (label, algorithm) => {
+])('rejects importing the object of an existing key under a second name: %s', async (label, algorithm) => {
   const { keys } = await admin.admin('ListKeyVersions', {});
   const owner = keys.find(({ key, version }) => `${key}#${version}` === label)!;
   const request = {
@@ -32,7 +32,7 @@ it.each([
   };
   expect(await refusal(admin.admin('ImportKey', request))).toMatchObject({
     reason: 'REQUEST_INVALID',
-    message: expect.stringContaining(`that object is ${label} already`),
+    message: expect.stringContaining(`that object already belongs to ${label}`),
   });
   expect((await admin.admin('ListKeyVersions', {})).keys).toEqual(keys);
   const [ended, begun] = await entries(admin, { operation: 'Admin.ImportKey', limit: 2 });

@@ -143,7 +143,7 @@ test('operators see the client and the algorithms of a workload, and a poller ge
     keys: [{ alg: 'ES256' }, { alg: 'ES384' }],
   });
   expect(await lastmile('keys', 'consumers', KEY)).toMatch(
-    new RegExp(` ${name}/${version} +ES256 .* knows 5`),
+    new RegExp(` ${name}/${version} +ES256 .* fetched 5`),
   );
 });
 
@@ -160,7 +160,7 @@ test('what was encrypted is read with a version that encrypts nothing more', asy
     expect(Buffer.from((await client.decrypt({ key, ciphertext })).plaintext)).toEqual(plaintext);
 });
 
-test('min_decrypt_version holds for data keys and repeated requests, and says what is outstanding', async () => {
+test('min_decrypt_version applies to data keys and retries, and lists outstanding ciphertexts', async () => {
   const key = 'payments/data';
   const lastmile = (...args: readonly string[]) =>
     runLastmile(['keys', ...args, '--instance', instance.directory]);
@@ -175,7 +175,7 @@ test('min_decrypt_version holds for data keys and repeated requests, and says wh
     /is 3; it was 1\n.*\n1 +spiffe\S+ +1 .*\n2 +spiffe\S+ +2 .*data@1 --lower/s,
   );
   for (const id of [1, 2]) expect(await refusal(open(id))).toMatchObject({ reason: 'KEY_UNUSABLE' });
-  expect(await lastmile('show', key)).toMatch(/min decrypt version:? +3: this one decrypts nothing/);
+  expect(await lastmile('show', key)).toMatch(/min decrypt version:? +3: this version cannot decrypt/);
 });
 
 test('what was given up stays so when the broker is killed', async () => {

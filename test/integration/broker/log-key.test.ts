@@ -12,7 +12,7 @@ const [begin, verify, back, compromised] = readFileSync(
   'utf8',
 ).match(/^(?:lastmile .*\n)+/gm)!;
 
-it("the log's key is replaced, and whoever has pinned the first one follows", async () => {
+it('rotates the log key, and a verifier that pinned the first key follows', async () => {
   let instance = await startInstance();
   onTestFinished(async () => void (await instance.stop()));
   const cwd = dirname(instance.directory);
@@ -32,7 +32,7 @@ it("the log's key is replaced, and whoever has pinned the first one follows", as
   const [state, backup] = [join(instance.directory, 'state'), join(cwd, 'state-backup')];
   await run('audit verifier-key --out log.vkey\naudit checkpoint --out kept');
 
-  expect(await run(begin)).toContain('version 2 signs beside');
+  expect(await run(begin)).toContain('version 2 signs together with the previous version');
   await instance.end('SIGKILL');
   cpSync(state, backup, { recursive: true });
   instance = await instance.serveAgain();
@@ -45,7 +45,7 @@ it("the log's key is replaced, and whoever has pinned the first one follows", as
   expect(await signatures()).toBe(1);
   expect((await typeIn(cwd, ['audit', 'verifier-key', '--verifier-key', givenUp])).code).toBe(4);
 
-  expect(await run(compromised)).toContain('version 3 signs alone');
+  expect(await run(compromised)).toContain('version 3 is the only signing key');
   await run('audit rotate-key --overlap 0 --reason again');
   expect((await run(verify)).match(/^current key|key is retired/gm)).toEqual([
     'current key',

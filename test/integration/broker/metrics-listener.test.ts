@@ -70,7 +70,7 @@ it('is alive and not ready while no token serves, for the reason that `status` g
   await soon(() => probe(instance, '/readyz')).toEqual(OK);
 });
 
-it('is neither alive nor ready while the broker is stopped, and needs no broker to answer a storm', async () => {
+it('fails both probes while the broker is stopped, and still answers a flood of requests', async () => {
   process.kill(instance.pid, 'SIGSTOP');
   onTestFinished(() => void process.kill(instance.pid, 'SIGCONT'));
   const silent = Array.from({ length: 400 }, () => connect(instance.metricsPort!, '127.0.0.1').resume());
@@ -79,7 +79,7 @@ it('is neither alive nor ready while the broker is stopped, and needs no broker 
   await Promise.all(silent.slice(0, 100).map((socket) => once(socket, 'close')));
   const storm = await Promise.all(Array.from({ length: 100 }, () => probe(instance, '/metrics')));
   expect(storm.filter(([code]) => code !== 200 && code !== 503)).toEqual([]);
-  const hangs = [503, expect.stringContaining('it hangs or is stopped')];
+  const hangs = [503, expect.stringContaining('it is hung or stopped')];
   await soon(() => probe(instance, '/livez')).toEqual(hangs);
   expect([await probe(instance, '/readyz'), await probe(instance, '/metrics')]).toEqual([hangs, hangs]);
   process.kill(instance.pid, 'SIGCONT');
@@ -117,10 +117,10 @@ it('answers every probe with ready throughout an upgrade, and then tells of the 
   await soon(() => scrapeValue(instance, SIGNED)).toBe(1);
 });
 
-it('is alive and not ready during a drain, and gone with the broker', async () => {
+it('is live but not ready during a drain, and exits with the broker', async () => {
   await using admin = await operator(instance);
   await admin.admin('DrainBroker', { reason: 'test', afterSeconds: 3600 });
-  await soon(() => probe(instance, '/readyz')).toEqual([503, 'the broker is ending\n']);
+  await soon(() => probe(instance, '/readyz')).toEqual([503, 'the broker is shutting down\n']);
   expect(await probe(instance, '/livez')).toEqual(OK);
   expect(await instance.end()).toBe(0);
   await expect(probe(instance, '/livez')).rejects.toMatchObject({ code: 'ECONNREFUSED' });

@@ -45,8 +45,8 @@ afterAll(async () => {
   await instance?.stop();
 });
 
-describe('A2: a state of yesterday', () => {
-  it('does not let in a workload that was frozen since, nor a token that was drained, nor a PIN that was refused', async () => {
+describe('restoring an older state', () => {
+  it('keeps later freezes, drains and PIN rejections', async () => {
     await saveState();
     const admin = await operator(instance);
     await admin.admin('Freeze', { kind: 'workload', subject: PAYMENTS, reason: 'stolen' });
@@ -73,7 +73,7 @@ describe('A2: a state of yesterday', () => {
     });
     expect(tokenOf(seen, 'b').state).toBe('draining');
     const warning = seen.warnings.find((text) => text.startsWith('the state was older than the log'));
-    expect(warning).toContain('a freeze, a token out of service, a login that is not to be tried again');
+    expect(warning).toContain('a freeze, a token out of service, a login that must not be retried');
     expect(instance.output()).toContain('the state was older than the log');
     const { freezes } = await again.admin('ListFreezes', {});
     expect(freezes).toMatchObject([{ kind: 'workload', subject: PAYMENTS, reason: 'stolen' }]);

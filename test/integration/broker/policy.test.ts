@@ -106,7 +106,7 @@ describe('Admin.ReloadPolicy', () => {
     expect(await status(admin)).toMatchObject({ policyHash, policyRefusal: '' });
   });
 
-  it('refuses a file with a mistake whole: nothing of it counts, and its line is told', async () => {
+  it('rejects all of an invalid file and reports the line of the error', async () => {
     const { policyHash } = await status(admin);
     // A rule that is right and takes something away, then one that is not.
     const wrong = `${denying('billing-no-more', BILLING)}  - id: misspelt
@@ -126,7 +126,7 @@ describe('Admin.ReloadPolicy', () => {
     expect(await status(admin)).toMatchObject({
       policyHash,
       state: 'serving',
-      warnings: expect.arrayContaining([expect.stringContaining('the policy file is not in force')]),
+      warnings: expect.arrayContaining([expect.stringContaining('the policy file was not applied')]),
     });
     await billing.sign(SIGN);
     const entry = await newestPolicyEntry();

@@ -37,7 +37,7 @@ it('runs the commands of the guide on a token that was restored onto another dev
   await run(drain);
   await restoreElsewhere(at('b'), (await status(admin)).tokens[1]!.serial, '91aa03c4f6b27e58');
   await expect(run(look!)).rejects.toThrow(`add --accept 91aa03c4f6b27e58${rest}`);
-  await expect(run(accept!)).rejects.toThrow('that is not what token b says of itself');
+  await expect(run(accept!)).rejects.toThrow('that does not match what token b reports');
   expect(JSON.stringify(await entries(admin, { operation: 'login', limit: 100 }))).not.toContain(
     '91aa03c4f6b27e58',
   );
@@ -45,10 +45,10 @@ it('runs the commands of the guide on a token that was restored onto another dev
   expect(said).toMatch(/bound again: .*payments\/data@1/);
   expect(said).not.toContain('rotated');
   expect(await belowReplicaCount(admin)).toEqual([]);
-  expect(await run(bind!)).toContain('proven on: a, b');
+  expect(await run(bind!)).toContain('self-test passed on: a, b');
 });
 
-it('keeps a token drained that comes back with the same serial and other firmware, until that is accepted', async () => {
+it('keeps a token with changed firmware drained until the change is accepted', async () => {
   await admin.admin('DrainToken', { token: 'b', reason: 'update' });
   admin.close();
   await instance.end();
@@ -59,7 +59,7 @@ it('keeps a token drained that comes back with the same serial and other firmwar
   instance = await instance.serveAgain();
   admin = await operator(instance);
   await expect(admin.admin('UndrainToken', { token: 'b', reason: 'done' })).rejects.toThrow(
-    'it had firmware 1.0',
+    'the token had firmware 1.0',
   );
   expect(await readmit(instance, 'b', `91aa03c4f6b27e58${rest}`)).toContain('is ready');
 });
@@ -72,7 +72,7 @@ it('signs the log again with its restored key', async () => {
   await untilStatus(admin, ({ checkpointSize }) => checkpointSize >= logSize);
 });
 
-it('replaces what a zeroised token has lost, with a rotation waiting and the broker killed in the middle', async () => {
+it('replaces the keys of a zeroised token despite a waiting rotation and a broker crash', async () => {
   const device = await zeroise(instance, admin, 'b');
   await admin.admin('RotateKey', { key: 'payments/jwt', overlapSeconds: 0, reason: 'old' });
   expect(await run(`lastmile tokens readmit b --accept ${device} --no-replace --reason flashed`)).toContain(
@@ -83,7 +83,7 @@ it('replaces what a zeroised token has lost, with a rotation waiting and the bro
   instance = await instance.serveAgain();
   admin = await operator(instance);
   expect(await readmit(instance, 'b', device)).toContain(
-    'decrypting on their other tokens alone: payments/data@1',
+    'can decrypt only on their other tokens: payments/data@1',
   );
   expect(await belowReplicaCount(admin)).toEqual([]);
   expect(await readmit(instance, 'b', device)).not.toContain('rotated');

@@ -55,8 +55,8 @@ const at = (token: string) => ({ directory: instance.directory, token });
 const serialOf = async (token: string): Promise<string> =>
   (await status(client)).tokens.find(({ name }) => name === token)!.serial;
 
-describe('L2: a token that was initialised again', () => {
-  it('L2: gets no PIN, is named, and is brought in by its serial; the old one is taken off', async () => {
+describe('a token that was initialised again', () => {
+  it('gets no PIN until its serial is accepted, and the old replicas can then be removed', async () => {
     const old = await serialOf('b');
     let fresh = '';
     await restart(async () => {
@@ -72,7 +72,7 @@ describe('L2: a token that was initialised again', () => {
       stranger: true,
     });
     expect(before.warnings.join('\n')).toContain(`lastmile tokens accept b=${fresh} --reason '…'`);
-    expect(before.warnings.join('\n')).toMatch(/a replica less have: .*payments\/jwt#1/);
+    expect(before.warnings.join('\n')).toMatch(/keys that are missing a replica: .*payments\/jwt#1/);
     await expect(lastmile('tokens', 'accept', `b=${old}`, '--reason', 'flashed')).rejects.toThrow(fresh);
     await expect(lastmile('keys', 'take-off', old, '--reason', 'flashed')).rejects.toThrow(
       'token b has that serial',
@@ -96,7 +96,7 @@ describe('L2: a token that was initialised again', () => {
     await signs();
   });
 
-  it('L2: all of them at once, one of them drained: nothing is logged into until both are accepted', async () => {
+  it('all of them at once, one of them drained: nothing is logged into until both are accepted', async () => {
     await lastmile('tokens', 'drain', 'b', '--reason', 'firmware');
     const fresh: string[] = [];
     await restart(async () => {
@@ -130,7 +130,7 @@ describe('L2: a token that was initialised again', () => {
     ).toContain('app/fresh');
   });
 
-  it('L2: a label that two tokens have stands for the one that it stood for; the other is named', async () => {
+  it('a label that two tokens have stands for the one that it stood for; the other is named', async () => {
     const old = await serialOf('b');
     let other = '';
     await restart(async () => {
@@ -142,7 +142,7 @@ describe('L2: a token that was initialised again', () => {
     expect((await loggedInto()).has(other)).toBe(false);
   });
 
-  it('L2: a label that has vanished is told with what is there instead', async () => {
+  it('a label that has vanished is told with what is there instead', async () => {
     await restart(async () => {
       await wipe(at('b'));
       await addToken(at('b'), 'another');
@@ -152,7 +152,7 @@ describe('L2: a token that was initialised again', () => {
     await signs();
   });
 
-  it('L2: a state of before knows the tokens by the log', async () => {
+  it('a state of before knows the tokens by the log', async () => {
     let fresh = '';
     await restart(async () => {
       const db = new DatabaseSync(join(instance.directory, 'state', 'state.db'));
@@ -169,7 +169,7 @@ describe('L2: a token that was initialised again', () => {
 });
 
 describe('a token with other firmware than lastmile.yaml requires', () => {
-  it('gets no PIN and serves nothing, which status explains, until the requirement fits', async () => {
+  it('is blocked without a login until it meets the requirement, and status explains why', async () => {
     const file = join(instance.directory, 'lastmile.yaml');
     const text = await readFile(file, 'utf8');
     const { firmware } = (await status(client)).tokens[1]!;
@@ -186,7 +186,7 @@ describe('a token with other firmware than lastmile.yaml requires', () => {
     const { tokens, warnings } = await status(client);
     expect(tokens).toMatchObject([{ state: 'ready' }, { state: 'blocked', firmware, keys: [] }]);
     expect(warnings.join('\n')).toContain(
-      `token b is blocked: lastmile.yaml requires firmware >${firmware}, and the token says "${firmware}"`,
+      `token b is blocked: lastmile.yaml requires firmware >${firmware}, but the token reports "${firmware}"`,
     );
     await signs();
     const logins = async () =>

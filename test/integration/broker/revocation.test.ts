@@ -52,14 +52,16 @@ afterAll(async () => {
   await instance?.stop();
 });
 
-test('what is revoked is refused by OpenSSL when the command ends', async () => {
+test('OpenSSL rejects a revoked certificate as soon as the command returns', async () => {
   for (let i = 0; i < 3; i++) leaves.push((await ca.issue()).leaf);
   writeFileSync(here('api.pem'), String(leaves[0]));
   expect(run()).toMatch(/DNS:api.example +payments\/ca#1 .*\n3 of 3\n$/);
   expect(run()).toMatch(/keyCompromise\n1 revoked\nCRL \d+ of payments\/ca#1 is served at https:/);
   expect(await verdicts()).toBe('revoked good good');
   // The serial of the guide is nobody's, which keeps no other from being revoked.
-  expect(run(`${guide.shift()} --serial ${leaves[1]!.serialNumber}`, 1)).toMatch(/1 revoked.*not known/s);
+  expect(run(`${guide.shift()} --serial ${leaves[1]!.serialNumber}`, 1)).toMatch(
+    /1 revoked.*unknown or expired/s,
+  );
   expect(run()).toContain('1 would be revoked');
   expect(run(guide[0]!.replace(' --yes', ''), 2)).toContain('--yes');
   expect(await verdicts()).toBe('revoked revoked good');
@@ -67,7 +69,7 @@ test('what is revoked is refused by OpenSSL when the command ends', async () => 
   await using admin = await operator(instance);
   const issuer = { key: 'payments/ca', version: 1, reason: 'incident' };
   await admin.admin('SuspendKeyVersion', issuer);
-  for (const _ of [1, 2]) expect(run(guide[0]!, 1)).toContain('signs no CRL');
+  for (const _ of [1, 2]) expect(run(guide[0]!, 1)).toContain('cannot sign a CRL');
   await admin.admin('ResumeKeyVersion', issuer);
   run();
   leaves.push((await ca.issue()).leaf);
@@ -107,7 +109,7 @@ test('a gateway that takes the place of another is told everything again', async
   ]).toEqual([200, 'application/json', '150']);
 });
 
-test('A2: revocations and the cRLNumber outlive an older state', async () => {
+test('revocations and the cRLNumber outlive an older state', async () => {
   const number = async (): Promise<number> => {
     await using admin = await operator(instance);
     return (await status(admin)).publication!.crls.find(({ version }) => version === 1)!.number;
