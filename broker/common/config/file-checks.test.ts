@@ -136,7 +136,7 @@ describe('A12: production', () => {
     chmodSync(directory, 0o777);
     const found = load();
     expect(found).toHaveLength(1);
-    expect(found[0]).toContain('and with it what /lastmile.yaml is');
+    expect(found[0]).toContain('which lets them replace /lastmile.yaml');
   });
 
   test('refuses an unsafe directory behind a link, and a link in one', () => {
@@ -163,10 +163,7 @@ describe('A12: production', () => {
         const found = load().join('\n');
         restore();
         if (place.kind === 'metrics') expect(found, place.key).not.toContain('/metrics');
-        else
-          expect(found, place.key).toMatch(
-            /belongs to user \d+, who can (put something else|change it|read it)/,
-          );
+        else expect(found, place.key).toMatch(/belongs to user \d+, who can (replace|change it|read it)/);
       }
     }
   });

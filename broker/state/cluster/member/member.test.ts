@@ -141,7 +141,7 @@ describe('a broker does not start', () => {
     await all.stop(c);
     const { snapshot } = all.database.content;
     all.database.content.snapshot = { ...snapshot!, content: snapshot!.content.subarray(1) };
-    await expect(all.start('c')).rejects.toThrow('was not signed by a');
+    await expect(all.start('c')).rejects.toThrow('does not match the hash that a signed');
   });
 });
 
@@ -291,7 +291,7 @@ describe('whoever writes to the database', () => {
       },
       /was not signed by a/,
     ],
-    ['with a heartbeat for a record', () => all.database.content.heartbeats.get('a')!, /is no record/],
+    ['with a heartbeat for a record', () => all.database.content.heartbeats.get('a')!, /is not a record/],
   ])('lifts no freeze %s, and an operator puts the journal right', async (_, forged, why) => {
     all.database.add(forged());
     await refusing(b, why);

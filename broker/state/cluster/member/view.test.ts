@@ -102,7 +102,7 @@ describe('when the database has lost what one broker alone has seen', () => {
     a = await all.start('a', { seenVersion });
     c = await all.start('c', { store: c.store });
     b.line.isCut = false;
-    await once(b, () => b.cluster.obstacle === undefined || /log of a has seen/.test(b.cluster.obstacle));
+    await once(b, () => b.cluster.obstacle === undefined || /log of a is ahead/.test(b.cluster.obstacle));
     await expect(spend(b)).rejects.toMatchObject(UNAVAILABLE);
     await once(a, () => a.cluster.awaited().length === 0);
     await a.cluster.goOnWithout([], []);
