@@ -7,7 +7,7 @@ import { goClient } from './go-program.ts';
 import { stockClientTests } from './stock-client.ts';
 import { built, counterpart, GO, HERE, must, PROTOC, put, ROOT, run } from './support.ts';
 
-counterpart('C2, N19: a client in Go, with stock gRPC', [GO, PROTOC], () => {
+counterpart('a client in Go, with stock gRPC', [GO, PROTOC], () => {
   stockClientTests(async () => ({
     program: await goClient(),
     arguments: (directory, target, key) => [
@@ -19,7 +19,7 @@ counterpart('C2, N19: a client in Go, with stock gRPC', [GO, PROTOC], () => {
   }));
 });
 
-counterpart('C10: a client in Go that calls the broker by its SPIFFE ID', [GO], () => {
+counterpart('a client in Go that calls the broker by its SPIFFE ID', [GO], () => {
   let place: string;
   beforeAll(async () => {
     const [example, source] = [join(ROOT, 'deploy/examples/go'), join(HERE, 'misnamed')];
@@ -32,7 +32,7 @@ counterpart('C10: a client in Go that calls the broker by its SPIFFE ID', [GO], 
     });
   });
 
-  test('is told what to name instead', async () => {
+  test('gets an error that says to use the DNS name', async () => {
     const scratch = await mkdtemp(join(tmpdir(), 'lastmile-misnamed-'));
     const broker = await startFakeBroker();
     try {
@@ -45,7 +45,8 @@ counterpart('C10: a client in Go that calls the broker by its SPIFFE ID', [GO], 
         certificate,
         key,
       ]);
-      const told = /^rpc error: code = InvalidArgument desc = .*SPIFFE ID.*name its DNS name/;
+      const told =
+        /^rpc error: code = InvalidArgument desc = .*SPIFFE ID.*connect with the server's DNS name/;
       expect(stdout.trim().split('\n')).toEqual([expect.stringMatching(told), expect.stringMatching(told)]);
     } finally {
       await broker.stop();

@@ -29,7 +29,7 @@ if (!isWell) process.exitCode = 1;
 async function rotate(rounds: number): Promise<boolean> {
   const { rows, versions, isLogSound } = await rotateAll(rounds);
   const isServed = table(rows);
-  print(`versions: ${JSON.stringify(versions)}\nlog: ${isLogSound ? 'sound' : 'NOT SOUND'}`);
+  print(`versions: ${JSON.stringify(versions)}\nlog: ${isLogSound ? 'valid' : 'INVALID'}`);
   return isServed && isLogSound;
 }
 

@@ -27,7 +27,7 @@ const rows: readonly (readonly [string, string | number])[] = [
   ...Object.entries(report.faults),
   ['failed', failed],
   ['wrong', report.wrong.length],
-  ['log', report.isLogSound ? 'sound' : 'NOT SOUND'],
+  ['log', report.isLogSound ? 'valid' : 'INVALID'],
 ];
 for (const [name, value] of rows) process.stdout.write(`${name.padEnd(16)} ${value}\n`);
 for (const [name, count] of Object.entries(report.failed))

@@ -54,7 +54,7 @@ function npm(directory: string, ...args: readonly string[]): string {
   });
 }
 
-describe('N10: the client as a package of its own', () => {
+describe('the standalone client package', () => {
   let scratch: string;
   let project: string;
   let instance: RunningInstance;
@@ -83,7 +83,7 @@ describe('N10: the client as a package of its own', () => {
       .filter((entry) => entry.isFile())
       .map((entry) => join(entry.parentPath, entry.name));
 
-  test('is small, and holds the client and nothing else of Lastmile', () => {
+  test('is small and contains only the client', () => {
     const files = filesBelow(installed());
     expect(files.reduce((sum, file) => sum + statSync(file).size, 0)).toBeLessThan(300_000);
     const kinds = new Set(files.map((file) => /\.(d\.ts|\w+)$/.exec(file)?.[1] ?? 'none'));
@@ -92,9 +92,9 @@ describe('N10: the client as a package of its own', () => {
       'LICENSE',
       'README.md',
       'client',
+      'common',
       'package.json',
       'proto',
-      'text',
     ]);
   });
 

@@ -16,7 +16,7 @@ import { buildSpire, IDENTITIES, SpiffeHelper, Spire } from './spire.ts';
 
 const MESSAGE = Buffer.from('a message');
 
-counterpart('F4: SVIDs of a real SPIRE, of a minute', [GO, GCC, PROTOC], () => {
+counterpart('one-minute SVIDs from a real SPIRE', [GO, GCC, PROTOC], () => {
   let go: string;
   let spire: Spire;
   let helper: SpiffeHelper;
@@ -161,7 +161,7 @@ counterpart('F4: SVIDs of a real SPIRE, of a minute', [GO, GCC, PROTOC], () => {
       return seen.size >= 3 && brokers.size >= 3;
     });
     expect(count).toBeGreaterThan(100);
-    expect(instance.output()).not.toContain('"msg":"a file was refused');
+    expect(instance.output()).not.toContain('"msg":"a file was rejected');
   }, 180_000);
 
   test('go over to a new authority while everything goes on; what the old one issued is refused then', async () => {

@@ -151,7 +151,7 @@ async function opensslVerifies(text: string, signature: Uint8Array): Promise<str
   ]).toString();
 }
 
-test('a workload waits; one agrees in a browser, one at the command line; openssl verifies what it gets', async () => {
+test('a waiting workload gets a valid signature after one browser approval and one CLI approval', async () => {
   const text = 'pay 100 to DE02';
   const id = await ask(text);
   const waiting = client.sign(input(text), WAITING);
@@ -160,7 +160,7 @@ test('a workload waits; one agrees in a browser, one at the command line; openss
   const shown = (await carol.page.textContent('#approval-text')) ?? '';
   expect(shown).toContain(text);
   expect(shown).toContain(PAYMENTS);
-  await press(carol.page, 'Approve with your passkey', 'Approved by you; others');
+  await press(carol.page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   expect(await ask(text)).toBe(id);
   expect(await approve(instance, bob, id)).toMatchObject({ code: 0 });
   const signed = await waiting;
@@ -182,11 +182,11 @@ test('a workload waits; one agrees in a browser, one at the command line; openss
   expect(await ask(text)).not.toBe(id);
 });
 
-test('a vote by passkey outlives a restart of the broker, and a sign-in does not', async () => {
+test('a passkey vote survives a broker restart, but the sign-in does not', async () => {
   const text = 'pay 200 to DE02';
   const id = await ask(text);
   await signIn(carol, `#${id}`);
-  await press(carol.page, 'Approve with your passkey', 'Approved by you; others');
+  await press(carol.page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   await again();
   expect(`https://localhost:${instance.pagesPort ?? 0}`).toBe(origin);
   expect(await ask(text)).toBe(id);
@@ -200,11 +200,11 @@ test('a vote by passkey outlives a restart of the broker, and a sign-in does not
   expect(await opensslVerifies(text, (await waiting).signature)).toContain('Verified OK');
 });
 
-test('what was rejected at the command line ends in the browser and for who waits', async () => {
+test('a CLI rejection closes the request in the browser and fails the waiting call', async () => {
   const text = 'pay 300 to DE02';
   const id = await ask(text);
   await signIn(carol, `#${id}`);
-  await press(carol.page, 'Approve with your passkey', 'Approved by you; others');
+  await press(carol.page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   const link = carol.page.locator(`a[href="#${id}"]`);
   await carol.page.goto(`${origin}/`);
   await link.waitFor();
@@ -214,7 +214,7 @@ test('what was rejected at the command line ends in the browser and for who wait
     reason: 'APPROVAL_REQUIRED',
     message: expect.stringContaining('rejected: twice'),
   });
-  await carol.page.getByRole('button', { name: 'Look again' }).click();
+  await carol.page.getByRole('button', { name: 'Refresh' }).click();
   await link.waitFor({ state: 'detached' });
 });
 

@@ -137,7 +137,7 @@ async function press(page: Page, button: string, then: string): Promise<void> {
 const documentOf = async (id: string): Promise<string> =>
   (await fixture.service.get(id, { spiffeId: SETTLE }))?.document ?? '';
 
-test('three people agree, by SSH, JWS and passkey, and the log proves each of them', async () => {
+test('three approvers vote by SSH, JWS and passkey, and the audit log proves each vote', async () => {
   const page = await passkeyOf('carol');
   const ssh = new SshPerson(fixture.directory, 'bob-key');
   const bob = fixture.people[1];
@@ -159,7 +159,7 @@ test('three people agree, by SSH, JWS and passkey, and the log proves each of th
   await signIn(page, String(chat.received[0]?.notice.data['url']));
   await page.getByRole('heading', { name: 'sign with treasury/settlement' }).waitFor();
   expect(await page.textContent('#approval-text')).toContain('pay 100 to DE02');
-  await press(page, 'Approve with your passkey', 'Approved by you; others');
+  await press(page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   await fixture.service.approve(id, 'bob', ssh.sign(await documentOf(id)), bob.voter);
   const [alice] = fixture.people;
   await fixture.service.approve(id, 'alice', await alice.sign(await documentOf(id)), alice.voter);
@@ -184,7 +184,7 @@ test('three people agree, by SSH, JWS and passkey, and the log proves each of th
   expect(await ask(petition('pay 101 to DE02', {}, { approvals: 3 }))).not.toBe(id);
 });
 
-test('a second passkey of the same person is no second person', async () => {
+test('an approver cannot vote again with a second passkey', async () => {
   const first = await passkeyOf('carol');
   const { keys = [] } = fixture.approvers.get('carol') ?? {};
   const second = await passkeyOf('carol', keys);
@@ -192,21 +192,21 @@ test('a second passkey of the same person is no second person', async () => {
   await signIn(first, `${origin}/#${id}`);
   // Read before the first vote: the button is still there.
   await signIn(second, `${origin}/#${id}`);
-  await press(first, 'Approve with your passkey', 'Approved by you; others');
-  await press(second, 'Approve with your passkey', 'another person is needed');
+  await press(first, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
+  await press(second, 'Approve with your passkey', 'a different approver is needed');
   expect((await fixture.service.get(id, { spiffeId: SETTLE }))?.approvals).toBe(1);
   expect(await ask()).toBe(id);
 });
 
-test('whoever is removed between is signed out at once, and counts no more', async () => {
+test('a removed approver is signed out immediately, and their vote no longer counts', async () => {
   const page = await passkeyOf('carol');
   const id = await ask();
   await signIn(page, `${origin}/#${id}`);
-  await press(page, 'Approve with your passkey', 'Approved by you; others');
+  await press(page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   const [alice] = fixture.people;
   await fixture.service.approve(id, 'alice', await alice.sign(await documentOf(id)), alice.voter);
   fixture.approvers.delete('carol');
-  await press(page, 'Look again', 'Sign in with your passkey.');
+  await press(page, 'Refresh', 'Sign in with your passkey.');
   expect(await page.locator('#list-view').isVisible()).toBe(false);
   expect(await ask()).toBe(id);
 });
@@ -217,12 +217,12 @@ test('an approval shows the vote whose key was removed', async () => {
   await fixture.approve(id, 0);
   fixture.approvers.set('alice', { ...fixture.people[0].approver, keys: [] });
   await signIn(page, `${origin}/#${id}`);
-  expect(await page.getByText('Votes that count no more').textContent()).toContain(
+  expect(await page.getByText('Votes that no longer count').textContent()).toContain(
     'alice signs with a key that is not enrolled',
   );
 });
 
-test('whoever asks sees it and cannot approve it; others are not shown what is not for them', async () => {
+test('a requester sees their own request but cannot approve it, and other groups’ requests are hidden', async () => {
   fixture.ownRequests = (approver) => approver === 'carol';
   const page = await passkeyOf('carol');
   const id = await ask();
@@ -235,15 +235,15 @@ test('whoever asks sees it and cannot approve it; others are not shown what is n
   await page.getByRole('heading', { name: 'sign with' }).waitFor();
   expect(await page.getByRole('button', { name: 'Approve with your passkey' }).isVisible()).toBe(false);
   await page.goto(`${origin}/#${hidden}`);
-  await page.getByText('no such approval for you').waitFor();
+  await page.getByText('does not exist or you may not see it').waitFor();
 });
 
-test('a passkey’s answer serves for no other act, and for no sign-in', async () => {
+test('a passkey assertion cannot be reused for another request, a second vote or a sign-in', async () => {
   const page = await passkeyOf('carol');
   const [id, other] = [await ask(), await ask(petition('pay 999 to DE03'))];
   await signIn(page, `${origin}/#${id}`);
   const sent = page.waitForRequest((request) => request.url().endsWith('/api/approve'));
-  await press(page, 'Approve with your passkey', 'Approved by you; others');
+  await press(page, 'Approve with your passkey', 'Your approval is recorded. The request needs more');
   const body = (await sent).postDataJSON() as Record<string, string>;
   const post = (name: string, changes: Record<string, string>) =>
     page.evaluate(
@@ -254,8 +254,11 @@ test('a passkey’s answer serves for no other act, and for no sign-in', async (
       },
       [name, JSON.stringify({ ...body, ...changes })],
     );
-  expect(await post('approve', { id: other })).toEqual([403, expect.stringContaining('not over this act')]);
-  expect(await post('approve', {})).toEqual([400, expect.stringContaining('another person')]);
+  expect(await post('approve', { id: other })).toEqual([
+    403,
+    expect.stringContaining('not over the exact bytes of this approval request'),
+  ]);
+  expect(await post('approve', {})).toEqual([400, expect.stringContaining('a different approver')]);
   expect(await post('sign-in', {})).toEqual([403, expect.stringContaining('not enrolled')]);
   expect((await fixture.service.get(other, { spiffeId: SETTLE }))?.approvals).toBe(0);
 });

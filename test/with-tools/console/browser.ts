@@ -82,8 +82,8 @@ export async function openBrowser(certificatePem: string) {
 /** What the page of enrolment wrote, read as an administrator reads it. */
 export async function enrol(page: Page, origin: string, approver: string) {
   await page.goto(`${origin}/enrol`);
-  await page.getByLabel('Your id as an approver').fill(approver);
-  await page.getByRole('button', { name: 'Make a passkey' }).click();
+  await page.getByLabel('Approver id').fill(approver);
+  await page.getByRole('button', { name: 'Create a passkey' }).click();
   const block = page.locator('#block');
   await block.filter({ hasText: 'publicKey' }).waitFor();
   const text = (await block.textContent()) ?? '';

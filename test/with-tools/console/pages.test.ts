@@ -139,7 +139,7 @@ function ask(changes: Partial<ApprovalRequest> = {}, detail: Partial<ApprovalDet
     state: 'open',
     text: [
       'sign with treasury/settlement, version 1, ES256',
-      `asked by ${act.requester}`,
+      `requested by ${act.requester}`,
       'content, a message of 51 bytes:',
       '',
       '    pay 1,250,000.00 EUR to DE89 3704 0044 0532 0130 00',
@@ -181,7 +181,7 @@ async function picture(name: string): Promise<void> {
 }
 
 describe.each<Screen>(['phone', 'desktop'])('on a %s', (screen) => {
-  test('an approver enrols, signs in, reads the act and approves it with the passkey', async () => {
+  test('an approver enrols, signs in, reads the request and approves it with the passkey', async () => {
     await visitAsApprover(screen);
     await picture(`${screen}-1-enrol`);
     const detail = ask();
@@ -205,7 +205,7 @@ describe.each<Screen>(['phone', 'desktop'])('on a %s', (screen) => {
       ),
     ).toBe(0);
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
-    await visitor.page.getByText('Approved by you').waitFor();
+    await visitor.page.getByText('Your approval is recorded').waitFor();
     await picture(`${screen}-5-approved`);
 
     expect(votes).toHaveLength(1);
@@ -243,7 +243,7 @@ describe('the page', () => {
     await page.keyboard.press('Enter');
     await page.getByText('Rejected.').waitFor();
     expect(rejections).toEqual([['ann', detail.id, 'not in the plan']]);
-    expect(await page.getByText('Nobody is waiting for you.').isVisible()).toBe(true);
+    expect(await page.getByText('No requests are waiting for your approval.').isVisible()).toBe(true);
   });
 
   test('shows what is asked for as text, never as markup', async () => {
@@ -274,7 +274,7 @@ describe('the page', () => {
     );
   });
 
-  test('fetches content beside the act, and compares it with the digest in the act', async () => {
+  test('fetches attached content and compares it with the digest in the request', async () => {
     await visitAsApprover();
     const content = (bytes: Buffer): ApprovalRequest['content'] => ({
       kind: 'attached',
@@ -284,12 +284,12 @@ describe('the page', () => {
     const fine = ask({ content: content(attachment) }, { hasAttachment: true });
     const changed = ask({ content: content(Buffer.from('another')), nonce: 'C' }, { hasAttachment: true });
     await signIn(`/#${fine.id}`);
-    // N11: nobody approves by a digest what has not been on display.
+    // The page blocks approval until it has shown the content.
     await visitor.page.getByRole('button', { name: 'Approve with your passkey' }).click();
-    await visitor.page.getByText('Fetch the content and read it first').waitFor();
+    await visitor.page.getByText('Fetch and read the content first').waitFor();
     expect(votes).toEqual([]);
     await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
-    await visitor.page.getByText('their SHA-256 is the one in the act').waitFor();
+    await visitor.page.getByText('the SHA-256 matches the digest in the request').waitFor();
     expect(await visitor.page.textContent('#attachment-text')).toBe(renderContent(attachment));
     const download = visitor.page.waitForEvent('download');
     await visitor.page.getByRole('link', { name: 'Save the content' }).click();
@@ -297,7 +297,7 @@ describe('the page', () => {
     await visitor.page.goto(`${origin}/#${changed.id}`);
     await visitor.page.getByRole('heading', { name: 'sign with' }).waitFor();
     await visitor.page.getByRole('button', { name: 'Fetch the content' }).click();
-    await visitor.page.getByText('not the content of this act').waitFor();
+    await visitor.page.getByText('does not match the digest in this request').waitFor();
   });
 
   test('says why nothing happened when the authenticator does not recognise its user', async () => {

@@ -68,14 +68,14 @@ describe('the images', () => {
     expect(hosts.filter((host) => history.includes(host))).toEqual([]);
   });
 
-  test('N17: have the documents that the systemd unit names', async () => {
+  test('contain the documents that the systemd unit names', async () => {
     const unit = readFileSync(join(REPOSITORY, 'deploy/systemd/lastmile.service'), 'utf8');
     const documents = [...unit.matchAll(/file:\/\/(\S+)/g)].map(([, path]) => path).sort();
     expect(documents.length).toBeGreaterThan(0);
     expect((await inImage('lastmile:broker', `ls ${documents.join(' ')}`)).split('\n')).toEqual(documents);
   });
 
-  test('N17: are built without what an instance has, or another clone', async () => {
+  test('exclude instance files and other clones from the build context', async () => {
     const sent = ['broker/main.ts', 'deploy/container/health.sh', 'package.json'];
     const kept = [
       '.lastmile/pki/ca.key',
@@ -255,7 +255,7 @@ describe('bad input', () => {
       'lastmile.yaml:1:1: cannot be read: ENOENT',
       '`lastmile init`',
     ],
-    ['a wrong configuration', 'echo "lisen: {}" >>config/lastmile.yaml', RIGHT, 2, 'unknown name', 'listen'],
+    ['a wrong configuration', 'echo "lisen: {}" >>config/lastmile.yaml', RIGHT, 2, 'unknown field', 'listen'],
     [
       'a world-writable one',
       'chmod 666 config/lastmile.yaml',
@@ -297,16 +297,13 @@ describe('bad input', () => {
       'the broker lacks CAP_',
       '`--cap-add KILL --cap-add SETGID --cap-add SETUID`',
     ],
-  ])(
-    '%s ends the container, with the reason and what to do',
-    async (_, change, options, code, reason, remedy) => {
-      const ended = await engine.attempt(run(change, `--rm ${options} lastmile:softhsm`));
-      expect(ended).toEqual({ code, printed: expect.stringContaining(reason) });
-      expect(ended.printed).toContain(remedy);
-      expect(ended.printed).not.toMatch(/^\s+at /m);
-      expect(README).toContain(`| \`${reason}\` |`);
-    },
-  );
+  ])('exits with the reason and the fix for %s', async (_, change, options, code, reason, remedy) => {
+    const ended = await engine.attempt(run(change, `--rm ${options} lastmile:softhsm`));
+    expect(ended).toEqual({ code, printed: expect.stringContaining(reason) });
+    expect(ended.printed).toContain(remedy);
+    expect(ended.printed).not.toMatch(/^\s+at /m);
+    expect(README).toContain(`| \`${reason}\` |`);
+  });
 
   test('a token that cannot be reached is unhealthy, says why, and serves after what it says', async () => {
     const cases = [

@@ -200,7 +200,7 @@ describe.runIf(IS_ROOT)('as root: the pod', () => {
     expect(await pod.stop()).toBe(0);
   });
 
-  test('for production signs, by the steps that init prints', async () => {
+  test('signs in production after the steps that init prints', async () => {
     // The token of the pod above stands for the HSM.
     for (const name of ['state', 'audit']) rmSync(join(pod.volume('data'), name), { recursive: true });
     const steps = await run(
@@ -243,7 +243,7 @@ describe.runIf(IS_ROOT)('as root: the pod', () => {
     await follow(5);
     await expect.poll(() => follow(6), { timeout: 60_000 }).toBeDefined();
     expect(readFileSync(join(parent, 'FILE.sig'))).toHaveLength(64);
-    expect(await follow(7)).toMatch(/^result: +sound$/m);
+    expect(await follow(7)).toMatch(/^result: +valid$/m);
   });
 
   test('gives the module’s files to its worker alone', () => {

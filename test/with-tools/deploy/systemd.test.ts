@@ -107,7 +107,7 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
     expect([await shown('ActiveState'), await shown('UnitFileState')]).toEqual(['active', 'enabled']);
   });
 
-  test('and on to a signature, with the PIN from the encrypted credential, and a log that is sound', async () => {
+  test('signs with the PIN from the encrypted credential, and the audit log verifies', async () => {
     await follow(4);
     const policy = inside('/etc/lastmile/policy.yaml');
     put(policy, withFirstRule(readFileSync(policy, 'utf8')), 0o600);
@@ -116,7 +116,7 @@ describe.runIf(IS_ROOT)('as root: under systemd as process 1', () => {
     // The edited policy is taken up by itself, a moment later.
     await expect.poll(() => follow(6), { timeout: 60_000 }).toBeDefined();
     expect(readFileSync(inside('/root/FILE.sig'))).toHaveLength(64);
-    expect(await follow(7)).toMatch(/^result: +sound$/m);
+    expect(await follow(7)).toMatch(/^result: +valid$/m);
   });
 
   test('the metrics file and a sink’s file are written, and the archive can be, where the guides have them', async () => {

@@ -98,21 +98,21 @@ describe('lastmile doctor on SoftHSM', () => {
     await opened.adapter.close();
   });
 
-  it('says where the profile is wrong about the module', async () => {
+  it('reports results that differ from the profile', async () => {
     const report = await diagnose(options({ pinFile: pinFile(), profile: 'nshield', measureMs: 20 }));
     const unexpected = report.examined?.algorithms.filter((one) => one.unexpected) ?? [];
     expect(unexpected.map(({ algorithm }) => algorithm)).toEqual(['HS256', 'HS384', 'HS512', 'RSA-OAEP-256']);
     expect(report.findings.join('\n')).toContain('HS256 works');
-    expect(report.findings.join('\n')).toContain('never ran against a device');
+    expect(report.findings.join('\n')).toContain('is untested on hardware');
   });
 
-  it('spends one try on a wrong PIN, and says so', async () => {
+  it('tries a wrong PIN once and reports it', async () => {
     const wrong = join(module.directory, 'wrong-pin');
     writeFileSync(wrong, '8888888\n', { mode: 0o600 });
     const report = await diagnose(options({ label: 'second', pinFile: wrong }));
     expect(report.examined).toMatchObject({
       login: 'rejected',
-      loginDetail: 'CKR_PIN_INCORRECT, it is another PIN',
+      loginDetail: 'CKR_PIN_INCORRECT, the PIN is incorrect',
       algorithms: [],
     });
     const again = await diagnose(options({ label: 'second' }));
@@ -123,7 +123,7 @@ describe('lastmile doctor on SoftHSM', () => {
     await expect(diagnose(options({ label: 'nowhere' }))).rejects.toThrow(/label "first"/);
   });
 
-  it('is a command, for people and for machines', () => {
+  it('prints a text report or a JSON report', () => {
     const run = (...args: string[]) =>
       spawnSync(
         process.execPath,
@@ -143,7 +143,7 @@ describe('lastmile doctor on SoftHSM', () => {
     const forPeople = run();
     expect(forPeople).toMatchObject({ status: 0, stderr: '' });
     expect(forPeople.stdout).toContain('profile:   softhsm2 (recognised)');
-    expect(forPeople.stdout).toContain('a software token');
+    expect(forPeople.stdout).toContain('software token: its keys are held in process memory');
     const report = JSON.parse(run('--json').stdout) as DoctorReport;
     expect(report.module).toBe(MODULE);
     expect(report.tokens.length).toBeGreaterThan(1);
@@ -151,13 +151,13 @@ describe('lastmile doctor on SoftHSM', () => {
 });
 
 describe('lastmile doctor on a configured token', () => {
-  it('takes everything from lastmile.yaml, and runs as that token’s worker does', () => {
+  it('reads its settings from lastmile.yaml and runs as the token worker’s user', () => {
     const directory = ownDirectory('doctor-instance', undefined);
     const run = (...args: string[]) =>
       spawnSync(process.execPath, [MAIN, ...args], { cwd: directory, encoding: 'utf8' });
     const init = run('init', '--directory', directory, '--workloads-port', '0', '--control-port', '0');
     expect(init).toMatchObject({ status: 0 });
-    // N12: the user stays with the token's files, whatever the order in lastmile.yaml.
+    // The user stays with the token's files, whatever the order in lastmile.yaml.
     const file = join(directory, 'lastmile.yaml');
     const text = readFileSync(file, 'utf8');
     const [a = '', b = ''] = text.match(/^ {2}- name: [ab]\n(?: {4}.*\n)+/gm) ?? [];
@@ -170,7 +170,7 @@ describe('lastmile doctor on a configured token', () => {
       examined: { token: 'lastmile-a', login: 'accepted', end: 'done' },
     });
     const none = run('doctor', ...config, '--token', 'nowhere');
-    expect(none).toMatchObject({ status: 2, stderr: expect.stringContaining('there are: b, a') });
+    expect(none).toMatchObject({ status: 2, stderr: expect.stringContaining('available tokens: b, a') });
     removeDirectory(directory);
   });
 });
