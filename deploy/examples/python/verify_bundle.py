@@ -748,38 +748,38 @@ def proves(report):
         if log["approved"]:
             yield f"the approvals of {log['approved']} of them are signed by keys that occur in the policy text"
     if report["verdict"] == "sound":
-        yield "every policy text, piece of evidence and software generation that the entries name is here, unchanged"
+        yield "every policy text, piece of evidence and runtime manifest that the entries cite is included, unchanged"
         if "origins" in report:
-            yield f"these are all brokers, by the list of origins of {report['origins']['issued']}"
+            yield f"all brokers are included, according to the list of origins issued at {report['origins']['issued']}"
 
 
 def does_not_prove(report):
     for log in report["logs"]:
         if not log["isWitnessed"]:
-            yield f"anything against the holder of the key of {log['origin']}: unwitnessed without --witness-policy"
+            yield f"that the holder of the key of {log['origin']} signed no other history: use --witness-policy"
     if "origins" not in report:
-        yield "that there is no other broker: that takes a list of origins and --origins-key"
+        yield "that there is no other broker: that requires a list of origins and --origins-key"
     elif report["origins"]["issued"] < report["to"]:
         yield f"that no broker was added after {report['origins']['issued']}"
     if any(log["approved"] for log in report["logs"]):
-        yield "whose keys those are by the policy, or that it asks for no more votes: this program reads no YAML"
+        yield "who owns the approval keys, or that the votes meet the quorum: this program does not parse YAML"
     if any("askedElsewhere" in log for log in report["logs"]):
-        yield "that the other brokers at which approvals were asked for are of the same cluster"
-    yield "that `log.heads` agrees with the rest of the log, in its map and its time: a monitor checks that"
-    yield "that the broker's clock was right, or that it judged evidence and rules correctly"
-    yield "that no key was used without an entry; uses around the broker: not observable in a bundle"
+        yield "that the other brokers at which approvals were requested belong to the same cluster"
+    yield "that the map and time in `log.heads` match the rest of the log: a monitor checks that"
+    yield "that the broker's clock was correct, or that it evaluated evidence and rules correctly"
+    yield "that no key was used without an entry: a bundle cannot detect broker bypass"
 
 
 def rows(report):
     if report["verdict"] == "changed":
         where = "{part}, at line {line}".format(**report)
-        return {"result": ["NOT SOUND"], "part": [where], "problem": [report["message"]]}
+        return {"result": ["INVALID"], "part": [where], "problem": [report["message"]]}
     return {
         "subject": [report["subject"]],
         "period": ["{from} to {to}".format(**report)],
         "entries": [str(sum(log["inPeriod"] for log in report["logs"]))],
         "checkpoint": ["{origin}, size {treeSize}, root {rootHash}".format(**log) for log in report["logs"]],
-        "result": ["sound" if report["verdict"] == "sound" else "INCOMPLETE"],
+        "result": ["valid" if report["verdict"] == "sound" else "INCOMPLETE"],
         "proves": proves(report),
         "lacks": lacks(report),
         "does not prove": does_not_prove(report),

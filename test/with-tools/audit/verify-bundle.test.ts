@@ -44,7 +44,7 @@ describe('the verifier in Python', () =>
     return report;
   }));
 
-it('says on the command line what a bundle proves and what not, with the exit codes of `audit verify`', async () => {
+it('prints the proof of a bundle and its limits, with the exit codes of `audit verify`', async () => {
   using scratch = mkdtempDisposableSync(join(tmpdir(), 'lastmile-bundle-'));
   const { bytes, trust } = await sampleBundle();
   writeFileSync(join(scratch.path, 'key'), trust.originsKeys);
@@ -55,10 +55,8 @@ it('says on the command line what a bundle proves and what not, with the exit co
     });
     return `${status} ${stdout}${stderr}`;
   };
-  expect(run(bytes)).toMatch(
-    /^0 .*result: +sound.*all brokers.*does not prove: anything against the holder/s,
-  );
-  expect(run(bytes.subarray(1))).toMatch(/^4 result: +NOT SOUND\npart: +file, at line 1/);
+  expect(run(bytes)).toMatch(/^0 .*result: +valid.*all brokers.*does not prove: that the holder of the key/s);
+  expect(run(bytes.subarray(1))).toMatch(/^4 result: +INVALID\npart: +file, at line 1/);
   expect(run(sealed(linesOf(bytes).filter((line) => !line.startsWith('evidence '))))).toMatch(
     /^5 .*lacks: +the evidence of 1 /s,
   );
