@@ -70,7 +70,7 @@ await row('verify it offline', () => verifyBundle(instance));
 await row('tamper with its parts', () =>
   tamperWithBundle(instance, values.short ? 1 : Number.POSITIVE_INFINITY),
 );
-await row('sign around the broker', () => signAroundTheBroker(instance, shim));
+await row('bypass the broker', () => signAroundTheBroker(instance, shim));
 await row('see what is replaced', () => containThief(instance));
 await row('roll the log back', () => rollBack(instance));
 print(table(['WHAT', 'SECONDS', 'VERDICT', 'SEEN'], rows));

@@ -120,7 +120,7 @@ describe('two writers', () => {
     await expect(second.publish()).rejects.toThrow(/another process writes/);
     expect(fixture.signer.signed.map((text) => text.split('\n')[1])).toEqual(['1', '2', '3']);
     expect((await open({ rescued: await halted })).failure?.message).toMatch(
-      /entry 2 is not the one that was acknowledged/,
+      /entry 2 differs from the acknowledged entry/,
     );
   });
 });

@@ -90,7 +90,7 @@ describe('durability', () => {
     const { release } = storage.holdSyncs();
     await trial.elapse(trial.append(log));
     expect(trial.rejected).toEqual(['AUDIT_UNAVAILABLE']);
-    expect(log.failure?.message).toContain('does not answer');
+    expect(log.failure?.message).toContain('its storage is not responding');
     release();
     await trial.elapse(until(() => log.failure === undefined));
     await log.close();
@@ -249,7 +249,7 @@ describe('what is found when the log is opened', () => {
     short.tamper('checkpoint', () => checkpoint);
     const reopened = await trial.open(short);
     expect(reopened.failure).toMatchObject({ reason: 'AUDIT_INCONSISTENT' });
-    expect(reopened.failure?.message).toContain('the log has 3 entries, its last checkpoint 302');
+    expect(reopened.failure?.message).toContain('the log has 3 entries, but its last checkpoint covers 302');
   });
 
   it('a log that is longer than its checkpoint and of another history is inconsistent', async () => {
@@ -260,7 +260,7 @@ describe('what is found when the log is opened', () => {
     const forked = await closedLog(new Trial(), 300);
     forked.tamper('checkpoint', () => checkpoint);
     expect((await trial.open(forked)).failure?.message).toContain(
-      'does not begin with what its last checkpoint signed',
+      'is not consistent with its last checkpoint',
     );
   });
 

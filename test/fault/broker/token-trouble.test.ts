@@ -55,8 +55,8 @@ describe('tokens that cannot be used', () => {
       prepare: async (directory) => {
         edit(
           join(directory, 'lastmile.yaml'),
-          '\n# Each process drops',
-          `${BROKEN_TOKENS}\n# Each process drops`,
+          '\n# If the broker starts as root',
+          `${BROKEN_TOKENS}\n# If the broker starts as root`,
         );
         const { uid, gid } = statSync(join(directory, 'tokens', 'a'));
         for (const name of ['c', 'c/objects']) mkdirSync(join(directory, 'tokens', name), { mode: 0o700 });
@@ -83,7 +83,7 @@ describe('tokens that cannot be used', () => {
         const token = tokens.find((candidate) => candidate.name === name)!;
         expect(['down', 'starting']).toContain(token.state);
         expect(token.advice).toContain(cause);
-        expect(token.advice).toContain('look at the module, its configuration and the path to the HSM');
+        expect(token.advice).toContain('check the module, its configuration and the connection to the HSM');
         expect(listed.split('\n').find((line) => line.startsWith(`${name}: `))).toContain(cause);
       }
     } finally {

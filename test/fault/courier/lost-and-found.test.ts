@@ -87,8 +87,8 @@ test('a full queue keeps room for emergencies, and what is not queued is in the 
   );
   expect(readdirSync(place.queueDirectory)).toHaveLength(10);
   expect(courier.status().lost).toBe(3);
-  expect(log.filter((line) => line.startsWith('a notice has no room in the queue'))).toHaveLength(3);
-  expect(log.join()).toContain('chat (9 deliveries wait)');
+  expect(log.filter((line) => line.startsWith('notification dropped: the queue is full'))).toHaveLength(3);
+  expect(log.join()).toContain('chat (9 deliveries are queued)');
 });
 
 test('what is never taken is given up after its time, and said', async () => {
@@ -98,7 +98,7 @@ test('what is never taken is given up after its time, and said', async () => {
   tell(notice('a'));
   await until(() => outcomes.some(({ what }) => what === 'given-up'));
   expect(outcomes.at(-1)).toMatchObject({ what: 'given-up', notice: 'a', why: 'status 400' });
-  expect(log.some((line) => line.startsWith('a notice is given up'))).toBe(true);
+  expect(log.some((line) => line.startsWith('notification delivery abandoned'))).toBe(true);
   expect(readdirSync(place.queueDirectory)).toEqual([]);
 });
 
@@ -119,6 +119,6 @@ test('a notice that is none reaches nobody, and harms nothing', async () => {
   tell(notice('fine'));
   await chat.until((received) => received.length === 1);
   expect(ids(chat)).toEqual(['fine']);
-  expect(log.filter((line) => line.startsWith('a notice cannot be told'))).toHaveLength(2);
+  expect(log.filter((line) => line.startsWith('invalid notification dropped'))).toHaveLength(2);
   expect(courier.status().restarts).toBe(0);
 });

@@ -195,10 +195,10 @@ it('doctor tries no PIN that is held or replaced, though the broker has the lock
   };
   await doctor('pin');
   await pins.hold(token);
-  await expect(doctor('pin')).rejects.toThrow('logins are held');
+  await expect(doctor('pin')).rejects.toThrow('logins are on hold');
   device.pin = 'next';
   await pins.release(token, 'next_pin');
-  await expect(doctor('pin')).rejects.toThrow('is not sent any more');
+  await expect(doctor('pin')).rejects.toThrow('was replaced by the PIN in');
   await doctor('next');
 });
 

@@ -32,8 +32,8 @@ beforeAll(async () => {
     prepare: async (directory) =>
       edit(
         join(directory, 'lastmile.yaml'),
-        '\n# Each process drops',
-        `${NEVER_STARTS}\n# Each process drops`,
+        '\n# If the broker starts as root',
+        `${NEVER_STARTS}\n# If the broker starts as root`,
       ),
   });
   keepPorts(instance);
@@ -56,10 +56,8 @@ describe('draining a token under load', () => {
     await load.more(200);
     const { serial } = tokenOf(await status(asOperator), 'a');
     const out = await tokens('drain', 'a', '--wait', '--reason', 'firmware');
-    expect(out).toMatch(
-      /^with a goes \d+ % of the capacity; every key on it has another token that serves$/m,
-    );
-    expect(out).toMatch(/^a gets no more work; it has nothing left to do$/m);
+    expect(out).toMatch(/^draining a removes \d+ % of capacity; every key on it has another serving token$/m);
+    expect(out).toMatch(/^a gets no more work; no operations are in flight$/m);
     const from = load.held.length;
     await load.more(300);
     await load.stop();

@@ -128,7 +128,7 @@ describe.skipIf(!canMount())('under a token (needs the right to mount)', () => {
     ['a disk with room for half a key pair', PAGE_BYTES, () => fill(PAGE_BYTES), free],
     ['a read-only disk', 0, () => remount('ro'), () => remount('rw')],
   ] as const)(
-    '%s: keys are used, none is made, and all is well when it is mended',
+    '%s: existing keys work, and key creation fails until the storage is fixed',
     async (_, left, spoil, mend) => {
       const [one] = all.adapters as [TokenAdapter];
       expect(failed(await firstSigns(50))).toEqual([]);
@@ -137,7 +137,7 @@ describe.skipIf(!canMount())('under a token (needs the right to mount)', () => {
       for (const tokens of [['one'], ['one', 'two'], ['two', 'one']]) {
         const failure = await failureOf(create('app/new', tokens));
         expect(['TOKEN_UNREACHABLE', 'KEY_UNUSABLE']).toContain(failure.reason);
-        expect(failure.message).toMatch(/^token one: .* no such key; .* full or read-only/);
+        expect(failure.message).toMatch(/^token one: .* the key was not created; .* full or read-only/);
         expect(failure.message.match(/CKR_/g)?.length ?? 0).toBeLessThanOrEqual(1);
         for (const { administration } of all.adapters) {
           await expect(

@@ -63,7 +63,7 @@ afterAll(() => instance?.stop());
 it('gives an auditor a private file with policy, evidence and approvals, which verifies offline', async () => {
   expect(await bundle('--as auditor --out whole')).toMatchObject({
     code: 0,
-    out: expect.stringContaining('the broker itself named it'),
+    out: expect.stringContaining('the broker itself supplied it'),
   });
   expect((await stat(path('whole'))).mode & 0o777).toBe(0o600);
   const text = await readFile(path('whole'), 'utf8');
@@ -72,33 +72,31 @@ it('gives an auditor a private file with policy, evidence and approvals, which v
 
   const { code, out } = await offline('audit verify whole --verifier-key @log.vkey');
   expect(code).toBe(0);
-  expect(out).toMatch(
-    /result: +sound.*approvals of 1 entry.*does not prove: anything against the holder of the key/s,
-  );
+  expect(out).toMatch(/result: +valid.*approvals of 1 entry.*does not prove: that the holder of the key/s);
   expect(out).toMatch(/^2 +allow +sign +payments\/jwt#1 /m);
 
   await writeFile(path('forged'), text.replace('billing/secret', 'billing/public'));
   expect(await offline('audit verify forged --verifier-key @log.vkey')).toMatchObject({
     code: 4,
-    out: expect.stringMatching(/NOT SOUND\npart: +inclusion, at line/),
+    out: expect.stringMatching(/INVALID\npart: +inclusion, at line/),
   });
 });
 
-it('says which witnesses cosigned and that these are all brokers, and escapes what callers wrote', async () => {
+it('reports the cosigning witnesses and broker coverage, and escapes text from callers', async () => {
   const { bytes, trust } = await sampleBundle();
   await writeFile(path('sample'), bytes);
   await writeFile(path('witnesses'), trust.witnessPolicy);
   const { out } = await offline(
     `audit verify sample --origins-key ${trust.originsKeys} --witness-policy witnesses`,
   );
-  expect(out).toMatch(/cosigned by witness.example\/w1.*these are all brokers.*another key/s);
+  expect(out).toMatch(/cosigned by witness.example\/w1.*all brokers are included.*another key/s);
   for (const absent of ['\u001b', 'holder of the key']) expect(out).not.toContain(absent);
 });
 
-it('keeps a role to its scope and its methods, and puts each attempt on record', async () => {
+it('enforces the scope and methods of a role, and audits each attempt', async () => {
   const { code, out } = await bundle('--as team --out partial');
   expect(code).toBe(5);
-  expect(out).toMatch(/lacks: +the policy text.*the evidence.*the whole approval/s);
+  expect(out).toMatch(/lacks: +the policy text.*the evidence.*the complete approval/s);
   expect(await readFile(path('partial'), 'utf8')).not.toMatch(/^policy |^evidence |approver\/anna/m);
   expect((await bundle('--as team', BILLING)).err).toContain('POLICY_DENIED');
   expect((await bundle('--as keys')).err).toContain('POLICY_DENIED');
@@ -111,9 +109,9 @@ it('keeps a role to its scope and its methods, and puts each attempt on record',
   expect(looks.at(-1)).toMatchObject({ detail: { workload: PAYMENTS } });
 });
 
-it('refuses what would prove nothing or be ignored', async () => {
+it('rejects a missing key, unused options, an inverted period and a duplicate log', async () => {
   const usage = (words: string) => ({ code: 2, err: expect.stringContaining(words) });
-  expect(await offline('audit verify whole')).toMatchObject(usage('proves nothing'));
+  expect(await offline('audit verify whole')).toMatchObject(usage('a key from a trusted source'));
   expect(await offline('audit verify whole --directory audit')).toMatchObject(usage('--directory'));
   expect(await type('audit verify --origins-key @log.vkey')).toMatchObject(usage('--origins-key'));
   expect(await bundle('--to 2h')).toMatchObject(usage('is not before --to'));
@@ -124,7 +122,7 @@ it('shows a workload its own uses and counts the rest, unless it is frozen', asy
   const { code, out } = await type('audit mine --as payments --verifier-key @log.vkey --out mine');
   expect(code).toBe(0);
   expect(out).toMatch(/treasury\/moves.*payments\/jwt.*withheld: +5 entries.*proves: .* exactly/s);
-  expect(out).toMatch(/does not prove: .*withheld entry is no use of a key.*audit monitor/s);
+  expect(out).toMatch(/does not prove: .*no withheld entry is a key use.*audit monitor/s);
   for (const absent of ['billing/secret', people.spiffeId])
     expect(await readFile(path('mine'), 'utf8')).not.toContain(absent);
   expect(JSON.parse((await type('audit mine --as payments --limit 1 --json')).out)).toMatchObject({

@@ -108,9 +108,9 @@ it('has the workers count what entries and the broker’s own uses add up to, fo
   for (const one of keys) expect(one.worker, one.key).toBe(one.entries + one.own);
 });
 
-it('finds a signature made at the token, by its log and by its counter, and tells operators and auditors', async () => {
+it('detects broker bypass from the token log and counter, and reports it to operators and auditors', async () => {
   await underLoad(() => Promise.all(TOKENS.map(signAround)));
-  const text = 'uses around the broker: payments/jwt#1 on token a: 1 call counted by the token';
+  const text = 'broker bypass: payments/jwt#1 on token a: 1 call counted by the token';
   await expect(lastmile('auditor', 'audit', 'reconcile')).rejects.toThrow(
     new RegExp(`ended with 4:.*finding: ${text}`, 's'),
   );
@@ -165,10 +165,10 @@ it('says `not observable` of a token without a count, in status and in audit ver
   await editYaml(instance, (yaml) => yaml.deleteIn(['reconciliation', 'tokens', 1]));
   await reload(admin);
   expect(await found()).toEqual([]);
-  const text = 'uses around the broker: not observable on token b';
+  const text = 'broker bypass: not observable on token b';
   expect((await status(admin)).warnings).toContain(text);
   const verified = await lastmile('auditor', 'audit', 'verify');
   expect(verified).toContain(text);
   expect(verified).toContain(`token a was compared with its log ${shim.log}`);
-  expect(verified.match(/^finding: uses around the broker/gm)).toHaveLength(5);
+  expect(verified.match(/^finding: broker bypass/gm)).toHaveLength(5);
 });

@@ -71,7 +71,7 @@ it('the blast radius has limits, approvals that are given, and frozen rules', as
   );
 });
 
-it('relint finds what a stricter policy would not sign, and a role sees its own part alone', async () => {
+it('relint reports signatures that a stricter policy denies, within the scope of the role', async () => {
   expect(await report('audit relint --since 1h')).toMatchObject({ signatures: 3, findings: [] });
   writeFileSync(
     path('strict.yaml'),
@@ -92,10 +92,10 @@ it('relint finds what a stricter policy would not sign, and a role sees its own 
   ]);
   expect((await type(line)).out).toContain('3: 2 with findings');
   expect(await report(`${line} --as ann`, 4)).toMatchObject({ scoped: true, findings: [jwt] });
-  expect((await type('audit access-review --as ann')).err).toContain('your role sees part of the log');
+  expect((await type('audit access-review --as ann')).err).toContain('your role has a scope');
 });
 
-it('a linter is on record; none, one without a verdict and a missing certificate are no clean result', async () => {
+it('relint audits the linter, and fails without a linter, a usable result or a certificate', async () => {
   const line = 'audit relint --since 1h --certificates';
   expect((await type(`${line} issued`)).code).toBe(2);
   mkdirSync(path('bin'));
@@ -104,7 +104,10 @@ it('a linter is on record; none, one without a verdict and a missing certificate
       mode: 0o755,
     });
   install('{}');
-  expect(await type(`${line} issued`)).toMatchObject({ code: 1, err: expect.stringContaining('no verdict') });
+  expect(await type(`${line} issued`)).toMatchObject({
+    code: 1,
+    err: expect.stringContaining('no usable result'),
+  });
   install('{"e_one":{"result":"error"},"e_two":{"result":"pass"}}');
   expect(await report(`${line} bin`, 5)).toMatchObject({ linted: 0, notChecked: 1 });
   writeFileSync(path('zlint.toml'), '[e_one]');

@@ -101,7 +101,7 @@ it('HTTPS checks the receiver, shows the client certificate, and halves what is 
   });
   const url = `https://localhost:${await portOf(server)}`;
   await expect(send({ url, ...ours, caFile: other.caFile })).rejects.toThrow('certificate');
-  await expect(send({ url, ...ours, keyFile: other.keyFile })).rejects.toThrow('do not belong together');
+  await expect(send({ url, ...ours, keyFile: other.keyFile })).rejects.toThrow('does not match its `key`');
   await send({ url, ...ours });
   expect(received).toBe(LINES);
 });
@@ -138,6 +138,6 @@ it('a file is continued after half a line and begun again after rotation; links 
   ]);
   for (const other of ['version: 1\n', '{\n  "target": ""\n}\n']) {
     writeFileSync(file, other);
-    await expect(send({ file })).rejects.toThrow('something other than entries');
+    await expect(send({ file })).rejects.toThrow('something other than audit entries');
   }
 });

@@ -37,7 +37,7 @@ afterAll(() => instance?.stop());
 it('archives old entries after a reload, and says in status why it cannot', async () => {
   await lastmile('audit checkpoint');
   await retain('8d');
-  await instance.says(/not archived/);
+  await instance.says(/could not be archived/);
   expect(await lastmile('status')).toMatchObject(says('the directory of the archive does not exist'));
   mkdirSync(at('archive'));
   await retain('7d');
@@ -66,17 +66,19 @@ it('checks the live directory, and repairs and restores only a copy', async () =
   expect(await offline('audit fsck --directory copy --repair')).toMatchObject(says('1 repaired'));
 });
 
-it('starts without archive and indexes, and proves a pruned entry to whoever kept it', async () => {
+it('starts without archive and indexes, and proves a pruned entry that the caller supplies', async () => {
   rmSync(at('archive'), { recursive: true });
   for (const name of ['audit-index.db', 'limits.db']) rmSync(join(config.state, name));
   instance = await instance.serveAgain();
   expect(await lastmile(SIGN)).toMatchObject({ code: 0 });
-  expect(await lastmile('status')).toMatchObject(says('limits were counted again without pruned entries'));
+  expect(await lastmile('status')).toMatchObject(says('limits were recounted without pruned entries'));
   expect((await lastmile('audit show 300')).err).toContain('entries before 512 are pruned');
   expect(await lastmile('audit show 300 --entry entry.json')).toMatchObject(
     says('included in the signed checkpoint'),
   );
-  expect(await lastmile('audit show 301 --entry entry.json')).toMatchObject(says('does not hold', 4));
+  expect(await lastmile('audit show 301 --entry entry.json')).toMatchObject(
+    says('the receipt for entry 301 is invalid', 4),
+  );
 });
 
 it('stops serving when its directory is gone, and goes on once that is back', async () => {

@@ -21,8 +21,8 @@ function ask(name: string, timeoutMs = 20_000): unknown {
   return methods['witness.add-checkpoint']!({ url: at(name) } as never, Buffer.from('old 0\n'));
 }
 
-test('the courier calls listed witnesses only, follows no redirect, and bounds bytes and time', async () => {
-  await expect(ask('other')).rejects.toThrow('no such witness');
+test('the egress process calls listed witnesses only, follows no redirect, and bounds bytes and time', async () => {
+  await expect(ask('other')).rejects.toThrow('does not know this witness');
   expect(await ask('moved/')).toEqual({ status: 307, body: '' });
   await expect(ask('long')).rejects.toThrow('too long');
   await expect(ask('slow', 100)).rejects.toThrow('no answer in time');

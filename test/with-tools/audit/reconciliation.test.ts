@@ -3,7 +3,7 @@ import { CountingCryptoki, ckaIdOf } from '../../fakes/counting-cryptoki.ts';
 import { startInstance } from '../../fakes/instance.ts';
 import { operator, status } from '../../fakes/instance-clients.ts';
 
-it('finds a signature of pkcs11-tool at the next interval, without being asked', async () => {
+it('finds a signature of pkcs11-tool at the next scheduled reconciliation', async () => {
   const shim = new CountingCryptoki();
   onTestFinished(() => shim.remove());
   const instance = await startInstance({ prepare: (directory) => shim.install(directory) });
@@ -15,8 +15,8 @@ it('finds a signature of pkcs11-tool at the next interval, without being asked',
 
   await shim.signWithTool({ ...instance, token: 'a' }, await ckaIdOf(auditor, 'payments/jwt'));
 
-  await instance.says(/not asked for by the broker/);
-  expect((await status(admin)).warnings.filter((text) => text.includes('around the broker'))).toEqual([
-    'uses around the broker: payments/jwt#1 on token a: 1 call counted by the token and not asked for by the broker',
+  await instance.says(/not sent by the broker/);
+  expect((await status(admin)).warnings.filter((text) => text.includes('broker bypass'))).toEqual([
+    'broker bypass: payments/jwt#1 on token a: 1 call counted by the token but not sent by the broker',
   ]);
 });
