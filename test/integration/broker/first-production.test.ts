@@ -144,7 +144,7 @@ describe.runIf(process.getuid?.() === 0)('a first production configuration', LIM
     const before = await shell(`lastmile audit verify --instance ${etc}`);
     expect(before).toMatchObject({
       code: 1,
-      out: expect.stringContaining('KEY_UNUSABLE: the audit log is written but not signed'),
+      out: expect.stringContaining('KEY_UNUSABLE: the audit log has no signed checkpoint yet'),
     });
     expect(before.out).not.toContain('nothing is done');
     const create = step(/keys create lastmile\/log/);
