@@ -109,7 +109,7 @@ async function byCarol(id: string): Promise<string> {
 }
 
 describe('two of three', () => {
-  it('see the act, approve it each in their way, and the signature verifies with openssl', async () => {
+  it('review the request, approve it by different methods, and the signature verifies with openssl', async () => {
     const id = await ask('pay 100 EUR to DE02 1203');
     expect(await lastmile('alice', 'list')).toContain(id);
     const shown = await lastmile('bob', 'show', id);
@@ -117,7 +117,7 @@ describe('two of three', () => {
       expect(shown).toContain(part);
     expect(await byAlice(id)).toContain('1 of 2');
     expect(await ask('pay 100 EUR to DE02 1203')).toBe(id);
-    expect(await byBob(id)).toContain('the approval is approved');
+    expect(await byBob(id)).toContain('the request is approved');
     expect(await lastmile('payments', 'wait', id)).toBe('approved\n');
     const { signature, log } = await sign('pay 100 EUR to DE02 1203');
 
@@ -189,7 +189,7 @@ describe('two of three', () => {
     expect((await waiting).signature).toHaveLength(64);
   });
 
-  it('N13: are waited for no longer than there is time to say that they have not agreed', async () => {
+  it('are waited for no longer than there is time to say that they have not agreed', async () => {
     for (const deadlineMs of [700, 1200, 2500]) {
       const error = await refusal(sign('pay 8', KEY, { waitForApproval: true, deadlineMs }));
       expect(error).toMatchObject({
@@ -200,7 +200,7 @@ describe('two of three', () => {
     }
   });
 
-  it('A8: can be checked again for what is too long for the act', async () => {
+  it('can be checked again for what is too long for the act', async () => {
     const long = `pay ${'1'.repeat(20_000)} EUR`;
     const id = await ask(long);
     const read = join(treasury.instance.directory, 'read');
@@ -216,13 +216,13 @@ describe('two of three', () => {
     );
   });
 
-  it('say no, once and for all, and there is a pause', async () => {
+  it('reject a request permanently, after which the requester must wait', async () => {
     const id = await ask('pay 666 to Mallory');
     await byAlice(id);
     const waiting = refusal(sign('pay 666 to Mallory', KEY, { waitForApproval: true }));
     await lastmile('bob', 'reject', id, '--reason', 'not our account');
     expect((await waiting).message).toContain('not our account');
-    await expect(byCarol(id)).rejects.toMatchObject({ message: expect.stringContaining('rejected already') });
+    await expect(byCarol(id)).rejects.toMatchObject({ message: expect.stringContaining('already rejected') });
     expect(await refusal(sign('pay 666 to Mallory'))).toMatchObject({ reason: 'RATE_LIMITED' });
     expect(await lastmile('carol', 'list', '--all')).toContain('rejected');
   });

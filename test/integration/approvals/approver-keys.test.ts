@@ -19,7 +19,7 @@ const [diff, propose, activate, show, approve] = readFileSync(
   .find((section) => section.startsWith('Approver keys'))!
   .match(/(?<=^lastmile ).*/gm)!;
 
-it("an approver's key is replaced under an open approval, which says what it lost and is completed", async () => {
+it('replacing an approver key drops its vote from an open request, which can still be completed', async () => {
   const instance = await startInstance({
     prepare: async (directory) => {
       const [alice, bob] = [await makePerson(directory, 'alice'), await makePerson(directory, 'bob')];
@@ -67,9 +67,9 @@ approvers:\n${alice.block}${bob.block}`,
   await run(activate!.replace('HASH', /--hash (\S+)/.exec(proposal)![1]!));
 
   expect(await run(show!.replace('ID', id))).toMatch(
-    /votes: +1 of 2.*counts no more: signs with a key that is not enrolled/s,
+    /votes: +1 of 2.*no longer counts: signs with a key that is not enrolled/s,
   );
-  expect(await run(sign, false)).toContain('1 more was given and counts no longer');
+  expect(await run(sign, false)).toContain('1 more no longer counts');
   await expect
     .poll(() => run('audit list --operation Approvals.LoseVote'), { timeout: 30_000, interval: 250 })
     .toContain('approver/alice');

@@ -163,14 +163,14 @@ describe('a hook', () => {
     expect(outcomes.find(({ destination }) => destination === 'pager')).toMatchObject({ what: 'delivered' });
   });
 
-  test('that fails is tried again, and one that hangs is ended', async () => {
+  test('is retried if it fails, and killed if it hangs', async () => {
     const failing = place.start([hook('exit 3')]);
     failing.tell(notice('a1.opened'));
     await failing.until(() => failing.outcomes.length >= 2);
     expect(failing.outcomes[1]).toMatchObject({ what: 'failed', attempts: 2, why: 'exit code 3' });
     await place.end();
     const hanging = place.start([hook('sleep 1000', { timeoutMs: 200 })]);
-    await hanging.until(() => hanging.outcomes.some(({ why }) => why === 'did not end in time'));
+    await hanging.until(() => hanging.outcomes.some(({ why }) => why === 'timed out'));
   });
 
   test('that does not exist is told to the operator, and harms nobody else', async () => {
@@ -186,11 +186,11 @@ describe('a hook', () => {
 });
 
 describe('the courier', () => {
-  test('says which destination has no secret, and not what is in the file', async () => {
+  test('names the destination with an invalid secret without logging the secret', async () => {
     writeFileSync(place.secretFile, 'short-secret\n');
     const { log, until } = place.start([place.webhook('http://127.0.0.1:1/')]);
-    await until(() => log.some((line) => line.includes('cannot work')));
-    const line = log.find((candidate) => candidate.includes('cannot work')) ?? '';
+    await until(() => log.some((line) => line.includes('egress process cannot start')));
+    const line = log.find((candidate) => candidate.includes('egress process cannot start')) ?? '';
     expect(line).toContain('destination chat');
     expect(line).toContain('less than 24 bytes');
     expect(log.join()).not.toContain('short-secret');

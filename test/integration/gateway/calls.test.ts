@@ -79,7 +79,7 @@ describe('a unary call', () => {
   });
 
   it.each(['spiffe://example.org/lastmile/broker', 'a name/with a slash'])(
-    'C10: of a client that calls the server %s is told what to name instead',
+    'of a client that calls the server %s is told what to name instead',
     async (name) => {
       const misled = connect(broker, await workloadSvid(broker.pki), undefined, {
         'grpc.ssl_target_name_override': name,
@@ -96,7 +96,7 @@ describe('a unary call', () => {
     },
   );
 
-  it('C5: that may be made again is, by a stock client with a retry policy, when the broker says and not before', async () => {
+  it('that may be made again is, by a stock client with a retry policy, when the broker says and not before', async () => {
     let refusals = 0;
     const answerAfter = (retryAfterMs: number | undefined) => {
       refusals = 0;

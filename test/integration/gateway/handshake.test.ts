@@ -141,7 +141,7 @@ describe('a certificate is refused in the handshake, and counted', () => {
       'untrusted',
       /neither the chain nor the trust bundle has the certificate of "CN=nearest"/,
     ],
-  ])('F7: when it is %s, with the rule it breaks by name', async (_name, issue, reason, why) => {
+  ])('when it is %s, with the rule it breaks by name', async (_name, issue, reason, why) => {
     const svid = await issue();
     const leaf = new X509Certificate(svid.certificatePem);
     const certificate = leaf.fingerprint256.replaceAll(':', '').toLowerCase();
@@ -157,7 +157,7 @@ describe('a certificate is refused in the handshake, and counted', () => {
     });
   });
 
-  it('F7: as one that does not believe the broker, when that is what its alert says', async () => {
+  it('as one that does not believe the broker, when that is what its alert says', async () => {
     const other = await createTestPki({ trustDomain: 'example.org', subject: 'CN=yesterday' });
     const file = join(await mkdtemp(join(tmpdir(), 'lastmile-handshake-')), 'roots.pem');
     await writeFile(file, other.rootPem);
@@ -200,7 +200,7 @@ function closed(socket: Socket): Promise<void> {
   });
 }
 
-describe('C6: a client that only sends a certificate whose issuer the server names', () => {
+describe('a client that only sends a certificate whose issuer the server names', () => {
   it('is asked for any, and told apart from one that has none', async () => {
     const said = await greetWithOpenssl();
     expect(said).toContain('No client certificate CA names sent');

@@ -69,7 +69,7 @@ function begun(bytes: number, isCompressed = false): Buffer {
   return Buffer.concat([head, Buffer.alloc(1000)]);
 }
 
-describe('A3: calls that announce much and never end', () => {
+describe('calls that announce much and never end', () => {
   it.each([
     ['2 MiB each', 2 << 20, false],
     ['a few bytes that become megabytes', 10_000, true],
@@ -110,7 +110,7 @@ describe('A3: calls that announce much and never end', () => {
 });
 
 test.each(['Sign', 'SignStream'])(
-  'A3: what arrives after a call of %s was answered takes no room from others',
+  'what arrives after a call of %s was answered takes no room from others',
   async (name) => {
     // Of a compressed message a thousandfold counts: large ones, and small ones for the room between.
     const lengths = [10_000, 400, 40, 4].flatMap((length) => Array.from({ length: 10 }, () => length));
@@ -130,7 +130,7 @@ test.each(['Sign', 'SignStream'])(
   },
 );
 
-describe('A3: a message that comes a few bytes at a time', () => {
+describe('a message that comes a few bytes at a time', () => {
   it('is refused, and keeps nothing else of what is read with it', async () => {
     // The round trips can take longer than the shared gateway's maximum deadline.
     const unhurried = await startFakeBroker({ maxDeadlineMs: 600_000 }, 1, broker.pki);
@@ -178,20 +178,17 @@ describe('A3: a message that comes a few bytes at a time', () => {
   });
 });
 
-test.each(['600H', '99999999H', '2147484S'])(
-  'F12: a caller with a deadline of %s is served',
-  async (timeout) => {
-    const session = await http2();
-    const stream = request(session, 'Sign', { 'grpc-timeout': timeout });
-    stream.end(Buffer.from([0, 0, 0, 0, 1, 7]));
-    const [answer] = (await once(stream, 'data')) as [Buffer];
-    expect(answer).toEqual(Buffer.from([0, 0, 0, 0, 1, 7]));
-    expect(broker.requests.at(-1)!.request.deadline - performance.now()).toBeLessThanOrEqual(3_000);
-    session.destroy();
-  },
-);
+test.each(['600H', '99999999H', '2147484S'])('a caller with a deadline of %s is served', async (timeout) => {
+  const session = await http2();
+  const stream = request(session, 'Sign', { 'grpc-timeout': timeout });
+  stream.end(Buffer.from([0, 0, 0, 0, 1, 7]));
+  const [answer] = (await once(stream, 'data')) as [Buffer];
+  expect(answer).toEqual(Buffer.from([0, 0, 0, 0, 1, 7]));
+  expect(broker.requests.at(-1)!.request.deadline - performance.now()).toBeLessThanOrEqual(3_000);
+  session.destroy();
+});
 
-test('F12: so is the stock client with a deadline in two months', async () => {
+test('so is the stock client with a deadline in two months', async () => {
   const client = connect(broker, svid);
   broker.answer = (request, reply) => void setImmediate(() => reply.ok(Buffer.from(request.payload)));
   expect(await call(client, method('Sign').path, Buffer.from('x'), 60 * 86_400_000)).toEqual({

@@ -107,7 +107,7 @@ describe('a gateway that was taken over is ended', () => {
       'when it asks for an operators’ method',
       'workload',
       `frame(4, 1, peer); frame(7, 1, request(1, ${method('Freeze').number}));`,
-      /method it may not pass on/,
+      /method that this listener does not serve/,
     ],
     [
       'when a credential is longer than its frame',
@@ -125,7 +125,7 @@ describe('a gateway that was taken over is ended', () => {
       'when it is the operators’ and asks for key use',
       'control',
       `frame(4, 1, peer); frame(7, 1, request(1, ${method('Sign').number}));`,
-      /method it may not pass on/,
+      /method that this listener does not serve/,
     ],
     [
       'when it asks for a method that there is not',
@@ -153,7 +153,7 @@ describe('a gateway that was taken over is ended', () => {
       'when it opens too many',
       'workload',
       'for (let i = 0; i < 21; i++) frame(4, i, peer);',
-      /more connections/,
+      /exceeded the connection limit/,
     ],
     [
       'when it floods',
@@ -169,7 +169,12 @@ describe('a gateway that was taken over is ended', () => {
       'frame(4, 1, peer); frame(7, 1, request(1, 1).subarray(0, 8));',
       /header/,
     ],
-    ['when it makes up the label of a metric', 'workload', "frame(35, 1, '\\x01mine');", /counts refusals/],
+    [
+      'when it makes up the label of a metric',
+      'workload',
+      "frame(35, 1, '\\x01mine');",
+      /shed calls with an invalid method or reason/,
+    ],
     [
       'when an arrival is cut off',
       'workload',
@@ -190,7 +195,7 @@ describe('a gateway that was taken over is ended', () => {
     ],
     ['when it counts refusals that there are not', 'workload', "frame(11, 1, 'because');", /reason/],
     ['when it sends what only the broker sends', 'workload', "frame(9, 1, 'x');", /unknown type/],
-    ['when it says twice that it listens', 'workload', LISTENING, /listens/],
+    ['when it says twice that it listens', 'workload', LISTENING, /invalid listening address/],
     [
       'when it announces a frame of 4 GiB',
       'workload',
@@ -222,7 +227,7 @@ it('a gateway cannot give its callers more time than the configuration does', as
 });
 
 // It can guess their numbers, and so confirm them in time.
-it('a gateway that does not read what it is brought is ended before that fills the broker', async () => {
+it('a gateway that stops reading its pipe is killed before responses fill the memory of the broker', async () => {
   const errors: string[] = [];
   const gateway = new ListenerProcess({
     role: 'metrics-gateway',
@@ -242,5 +247,5 @@ it('a gateway that does not read what it is brought is ended before that fills t
   cleanups.push(() => gateway.stop());
   const metrics = Buffer.alloc(2 << 20);
   await Promise.all(Array.from({ length: 70 }, () => gateway.deliver(GatewayFrame.Metrics, metrics)));
-  expect(errors).toEqual(['gateway ended: does not take its answers']);
+  expect(errors).toEqual(['gateway ended: is not reading its pipe']);
 });

@@ -46,7 +46,7 @@ beforeEach(() => {
   answer = async () => ({ ok: true, body: { fine: true } });
 });
 
-test('A19: connections that say nothing keep no approver from the pages', async () => {
+test('connections that say nothing keep no approver from the pages', async () => {
   const { certificatePem: certificate, keyPem: key } = await brokerSvid(pki);
   const small = await startFakeBroker(
     {

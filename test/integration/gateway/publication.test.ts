@@ -258,7 +258,7 @@ describe('the publication gateway', () => {
     expect(read).toBeGreaterThan(body.length);
   });
 
-  test('that is frozen holds nobody, is replaced, and the next one begins with the newest', async () => {
+  test('that hangs blocks no caller, and its replacement starts with the newest documents', async () => {
     await gateway.publish([KEYS]);
     const [{ pid } = { pid: undefined }] = gateway.processes();
     process.kill(pid ?? 0, 'SIGSTOP');
@@ -275,7 +275,7 @@ describe('the publication gateway', () => {
     gateway.vouch();
     await until('it is vouched for', () => gateway.isCurrent);
     expect((await ask(KEYS.path)).body).toBe('newest');
-    expect(said).toContain('gateway ended: does not take what is to be published');
+    expect(said).toContain('gateway ended: did not acknowledge the published documents in time');
   });
 });
 
@@ -316,7 +316,7 @@ test.each<[string, number, number, string]>([
   await taken.start();
   await until('it is ended', () => lines.some((line) => line.startsWith('gateway ended')));
   expect(lines.find((line) => line.startsWith('gateway ended'))).toMatch(
-    /may not send|as nobody is|not given|not public/,
+    /may not send|unknown HTTP status|not sent|not public/,
   );
   await taken.stop();
   rmSync(root, { recursive: true });

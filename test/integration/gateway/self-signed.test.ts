@@ -79,7 +79,7 @@ describe('credential and proof', () => {
 });
 
 describe('a self-signed certificate', () => {
-  it('A4: has eight calls until it attests; then they count for its SPIFFE ID', async () => {
+  it('has eight calls until it attests; then they count for its SPIFFE ID', async () => {
     broker.answer = () => undefined;
     const { ask } = clientOf(selfSigned);
     const open = Array.from({ length: 9 }, () => ask());
@@ -94,7 +94,7 @@ describe('a self-signed certificate', () => {
     expect((await Promise.all([...open, ...more])).filter((outcome) => 'ok' in outcome)).toHaveLength(12);
   });
 
-  it('A10: takes no place of who has attested, however many there are', async () => {
+  it('takes no place of who has attested, however many there are', async () => {
     const attested = clientOf(selfSigned);
     await attested.ask();
     await attest();

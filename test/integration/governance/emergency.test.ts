@@ -225,7 +225,7 @@ describe('a rule for emergencies', () => {
 });
 
 describe('status', () => {
-  it('says that approvals are stopped after an older state was put back, until an operator accepts it', async () => {
+  it('stops approvals after an older state is restored, until an operator accepts it', async () => {
     const state = join(instance.directory, 'state', 'state.db');
     const processes = (await status(admin)).processes.map(({ role }) => role);
     expect(processes).toContain('courier');
@@ -248,7 +248,9 @@ describe('status', () => {
     client = await workload(instance, 'payments', { maxAttempts: 1 });
 
     const { warnings } = await status(admin);
-    expect(warnings).toContainEqual(expect.stringMatching(/^approvals are stopped: the log has an approval/));
+    expect(warnings).toContainEqual(
+      expect.stringMatching(/^approvals are stopped: the audit log has an approval/),
+    );
     expect(instance.output()).toContain('approvals are stopped');
     expect((await refusal(client.sign(input('after', 'payments/vault'), { emergency: true }))).reason).toBe(
       'BUSY',

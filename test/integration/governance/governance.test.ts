@@ -91,7 +91,7 @@ async function again(): Promise<void> {
 }
 
 describe('a changed file', () => {
-  it('changes nothing by itself, also over a restart, and status says so', async () => {
+  it('is not applied automatically, even after a restart, and status reports it', async () => {
     const before = await inForce();
     await writeFile(file('policy.yaml'), withRule('mallory'));
     await untilStatus(admin, ({ policyRefusal }) => policyRefusal.includes('governance'));
@@ -104,7 +104,7 @@ describe('a changed file', () => {
       policyHash: before,
       policyRefusal: expect.stringContaining('governance'),
     });
-    expect(status.warnings).toContainEqual(expect.stringContaining('policy file is not in force'));
+    expect(status.warnings).toContainEqual(expect.stringContaining('policy file was not applied'));
     expect((await admin.admin('GetPolicy', { policyHash: '' })).content.toString('utf8')).toBe(current);
   });
 
@@ -120,7 +120,7 @@ describe('a changed file', () => {
 });
 
 describe('a proposed policy', () => {
-  it('comes into force when two others than its proposer agree, and for nothing else', async () => {
+  it('is applied only when two approvers other than its proposer approve that exact change', async () => {
     const before = await inForce();
     const [next, other] = [withRule('wanted'), withRule('unwanted')];
     const proposed = await propose(next);
@@ -144,7 +144,7 @@ describe('a proposed policy', () => {
     });
     expect(await approve(instance, alice, proposed.approval)).toMatchObject({ code: 0 });
     const twice = await approve(instance, alice, proposed.approval);
-    expect([twice.code, twice.err]).toEqual([1, expect.stringContaining('another person is needed')]);
+    expect([twice.code, twice.err]).toEqual([1, expect.stringContaining('a different approver is needed')]);
     expect((await refusal(activate(proposed.policyHash))).metadata['approval']).toBe(proposed.approval);
 
     // The vote on record is one over this act: for the rival it is nobody's.
@@ -162,7 +162,7 @@ describe('a proposed policy', () => {
     ]);
     expect([replayed.code, replayed.err]).toEqual([
       1,
-      expect.stringContaining('is not by an enrolled key over this act'),
+      expect.stringContaining('the key is not enrolled, or the signed bytes differ'),
     ]);
 
     expect(await approve(instance, bob, proposed.approval)).toMatchObject({ code: 0 });

@@ -48,14 +48,14 @@ test('TLS 1.2 is spoken with AEAD suites alone', async () => {
   await expect(get(weak.url)).rejects.toThrow('handshake failure');
 });
 
-test('a redirect, and an answer that is huge, slow, cut off or away, fail and leave the process alive', async () => {
+test('redirects and oversized, slow, truncated or unreachable responses fail without killing the process', async () => {
   using endpoint = await bundleEndpoint(svid);
   endpoint.answer = (response) => response.writeHead(302, { location: endpoint.url }).end();
   await expect(get(endpoint.url)).rejects.toThrow('302: redirects are not followed');
   endpoint.answer = (response) => response.write(Buffer.alloc(1 << 20));
   await expect(get(endpoint.url)).rejects.toThrow('larger than 1000');
   endpoint.answer = (response) => response.write('{');
-  await expect(get(endpoint.url, { timeoutMs: 200 })).rejects.toThrow('no whole answer');
+  await expect(get(endpoint.url, { timeoutMs: 200 })).rejects.toThrow('no complete response');
   endpoint.answer = (response) => response.write('{', () => response.destroy());
   await expect(get(endpoint.url)).rejects.toThrow(/aborted|hang up|ECONNRESET/);
   await expect(get('http://127.0.0.1:1/')).rejects.toThrow('ECONNREFUSED');
@@ -65,7 +65,7 @@ test('a redirect, and an answer that is huge, slow, cut off or away, fail and le
 test('a fetcher that dies fails its requests, and the next one serves', async () => {
   using endpoint = await bundleEndpoint(svid);
   endpoint.answer = () => process.kill(fetcher.process.pid!, 'SIGKILL');
-  await expect(get(endpoint.url)).rejects.toThrow('has ended');
+  await expect(get(endpoint.url)).rejects.toThrow('has exited');
   endpoint.answer = 'keys';
   expect(await get(endpoint.url)).toBe('keys');
 });

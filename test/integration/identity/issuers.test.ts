@@ -70,7 +70,9 @@ test('the life of an issuer', async () => {
   for (const credential of [second, await attest(next)])
     expect(await show(credential)).toContain(next.spiffeId);
   await expect(show(first)).rejects.toThrow(/issuer/);
-  expect((await status(admin)).warnings).toContainEqual(expect.stringMatching(/github.*last keys stay.*503/));
+  expect((await status(admin)).warnings).toContainEqual(
+    expect.stringMatching(/github.*cached keys stay.*503/),
+  );
 
   await configure();
   await expect(show(second)).rejects.toThrow(/issuer/);

@@ -28,7 +28,7 @@ afterAll(() => instance?.stop());
 const type = (line: string, ...more: string[]) =>
   typeIn(instance.directory, [...line.split(' '), ...more, '--instance', instance.directory]);
 
-it('`audit list --on-behalf-of` has what was done for one subject, and nothing else', async () => {
+it('`audit list --on-behalf-of` lists only the requests made for one subject', async () => {
   for (const onBehalfOf of [{ from: 'callback', get: () => people.mint() } as const, undefined]) {
     await using client = await workload(instance, 'payments', { onBehalfOf });
     await client.sign({ key: 'payments/jwt', algorithm: 'ES256', message: Buffer.from('a message') });
@@ -37,7 +37,7 @@ it('`audit list --on-behalf-of` has what was done for one subject, and nothing e
   expect(out.trim().split('\n').slice(1)).toEqual([
     expect.stringContaining(`x509-svid from example.org, for ${ALICE}`),
   ]);
-  expect((await type('audit list --on-behalf-of alice')).err).toContain('onBehalfOf is a SPIFFE ID');
+  expect((await type('audit list --on-behalf-of alice')).err).toContain('onBehalfOf must be a SPIFFE ID');
 });
 
 it('`policy explain --identity` says whose evidence is too old', async () => {

@@ -136,14 +136,14 @@ test('a second trust domain is served, on the workloads’ listener, and neither
   expect((await type('status')).out).toMatch(/^partner.org +1 +1 +1 +\S+partner.json$/m);
 });
 
-test('a bundle without keys vouches for nobody, and the file before it cannot come back', async () => {
+test('an empty bundle trusts no client, and cannot be rolled back to the previous file', async () => {
   const open = await enter(theirs, PARTNER);
   await putFile(instance, 'partner.json', bundleJson([], 2));
-  await instance.says(/connections whose authority was taken away are ended/);
+  await instance.says(/closed connections whose authority was removed/);
   await open!.closed;
   await warns('no authority of partner.org');
   await putFile(instance, 'partner.json', bundleJson([x509Key(theirs)], 1));
-  await expect(reload(admin)).rejects.toThrow('goes back');
+  await expect(reload(admin)).rejects.toThrow('trust bundle rollback');
   expect(await enter(theirs, PARTNER)).toBeUndefined();
 });
 
@@ -166,7 +166,7 @@ test('an https_spiffe endpoint rotates its root, and is verified with the latest
   next!.socket.destroy();
 });
 
-test('the Workload API takes the place of the files, and what it gives is followed', async () => {
+test('the Workload API replaces the files, and its updates are applied', async () => {
   const roots = read('pki/ca.crt');
   agent.set({ x509Bundles: { 'unlisted.org': theirs.rootPem } });
   await expect(configure({ trust_bundle: undefined, workload_api: {} })).rejects.toThrow(
@@ -187,7 +187,7 @@ test('the Workload API takes the place of the files, and what it gives is follow
     svids: [{ spiffeId: brokerId(), ...pemOf(renewed) }],
     x509Bundles: { 'example.org': roots + oursNext.rootPem },
   });
-  await instance.says(/an X.509-SVID came into force/);
+  await instance.says(/an X.509-SVID was applied/);
   await open!.closed;
   const { socket } = (await enter(oursNext, PAYMENTS))!;
   expect(socket.getPeerX509Certificate()?.raw).toEqual(new X509Certificate(renewed.certificatePem).raw);
@@ -195,10 +195,10 @@ test('the Workload API takes the place of the files, and what it gives is follow
   agent.set({ svids: [svidFiles('broker', brokerId())] });
 });
 
-test('a Workload API that goes back, has no SVID or another’s, or ends, changes nothing and is warned of', async () => {
+test('a Workload API rollback, missing or foreign SVID, or outage causes only a warning', async () => {
   const roots = read('pki/ca.crt') + oursNext.rootPem;
   agent.set({ x509Bundles: { 'example.org': roots + ours.rootPem } });
-  await warns('example.org: trust bundle goes back');
+  await warns('example.org: trust bundle rollback');
   expect(await enter(ours, PAYMENTS)).toBeUndefined();
   agent.send('FetchX509SVID', {});
   await warns('it holds no X.509-SVID');

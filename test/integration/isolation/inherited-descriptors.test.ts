@@ -60,7 +60,7 @@ function childrenOfBroker(): number[] {
     .map(Number);
 }
 
-describe('A18: a descriptor that the broker was started with', () => {
+describe('a descriptor that the broker was started with', () => {
   test('is open in no process that it starts, nor in what those start', () => {
     const children = childrenOfBroker();
     const programs = children.map((pid) => readFileSync(`/proc/${pid}/cmdline`, 'utf8'));

@@ -192,7 +192,7 @@ describe('a token behind its worker process', () => {
     expect(adapter.advice).toContain('PIN');
   });
 
-  test('C8: a token that its user is kept from is told from one that is not there, by path and user id', async () => {
+  test('distinguishes an unreadable token from a missing one, naming the path and user id', async () => {
     const [name] = readdirSync(join(token.directory, 'tokens'));
     const closed = join(token.directory, 'tokens', name ?? '');
     // Its own user may not either: the same with and without root.
@@ -207,7 +207,7 @@ describe('a token behind its worker process', () => {
       });
     });
     expect(adapter.advice).toContain('no token with label "supervised"');
-    expect(adapter.advice).not.toContain('look at the module');
+    expect(adapter.advice).not.toContain('check the module');
     expect(log.filter((line) => line.endsWith(expected))).toHaveLength(1);
     chmodSync(closed, 0o700);
     await reaches('ready');

@@ -36,7 +36,7 @@ const options = (more: Partial<DoctorOptions> = {}): DoctorOptions => ({
   ...more,
 });
 
-describe('N12: doctor tells a token that it may not see from one that is not there', () => {
+describe('doctor distinguishes an unreadable token from a missing one', () => {
   test('a closed directory of tokens is named, with user id and mode', async () => {
     makeToken(directory, 'one', user);
     chmodSync(tokens, 0o000);
@@ -45,29 +45,29 @@ describe('N12: doctor tells a token that it may not see from one that is not the
     );
   });
 
-  test('a closed token in an open directory is no free slot', async () => {
+  test('an unreadable token in a readable directory is not reported as a free slot', async () => {
     makeToken(directory, 'one', user);
     const closed = join(tokens, readdirSync(tokens)[0] ?? '');
     chmodSync(closed, 0o000);
     const report = await diagnose(options());
     expect(report.closed).toEqual([expect.stringContaining(`may not read ${closed},`)]);
-    expect(report.findings[0]).toContain('tokens may be there that are not listed');
+    expect(report.findings[0]).toContain('the token list may be incomplete');
     expect(report.findings.join()).not.toContain('--initialise');
     await expect(diagnose(options({ label: 'one' }))).rejects.toThrow(`may not read ${closed},`);
   });
 
-  test('an empty one is empty: a token can be made there, by the user that it is for', async () => {
+  test('an empty directory is reported as empty, and its user can initialise a token there', async () => {
     const empty = await diagnose(options());
     expect(empty).toMatchObject({ closed: [], user: expect.stringContaining(`user id ${uid},`) });
-    expect(empty.findings[0]).toContain('no token is there yet: initialise one with --initialise LABEL');
+    expect(empty.findings[0]).toContain('no token is initialised: initialise one with --initialise LABEL');
     const [pinFile, soPinFile] = [join(directory, 'pin'), join(directory, 'so-pin')];
     const made = await diagnose(options({ pinFile, initialise: { label: 'mine', soPinFile } }));
     expect(made.examined).toMatchObject({ token: 'mine', login: 'accepted', end: 'done' });
     expect(statSync(join(tokens, readdirSync(tokens)[0] ?? '')).uid).toBe(uid);
   });
 
-  test('a missing one is missing', async () => {
+  test('a missing directory is reported as missing', async () => {
     rmSync(tokens, { recursive: true });
-    await expect(diagnose(options())).rejects.toThrow(`there is no ${tokens}`);
+    await expect(diagnose(options())).rejects.toThrow(`${tokens} does not exist`);
   });
 });

@@ -274,7 +274,7 @@ describe('a token worker on SoftHSM', () => {
     expect(await refused.logIn()).toEqual({
       outcome: 'rejected',
       ckr: 'CKR_PIN_INCORRECT',
-      why: 'it is another PIN',
+      why: 'the PIN is incorrect',
     });
     expect((await refused.exited).code).toBe(0);
     expect(fs.readFileSync(output, 'utf8').match(/C_Login$/gm)).toHaveLength(1);

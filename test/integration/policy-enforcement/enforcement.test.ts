@@ -125,7 +125,7 @@ describe('limits', () => {
     await sign('bytes', 100);
   });
 
-  it('A7: count the bytes of claims and of payloads', async () => {
+  it('count the bytes of claims and of payloads', async () => {
     const mintOf = (bytes: number) =>
       client.signJwt({ key: 'rules/typed', claims: { pad: 'x'.repeat(bytes - 10) }, lifetimeSeconds: 60 });
     const wrap = (bytes: number) =>

@@ -46,7 +46,7 @@ it('works as it is written', async () => {
     said[command.split(' ').slice(1, 3).join(' ')] = await run(command);
   }
   expect(said).toMatchObject({
-    'policy check': expect.stringContaining('right: 2 allow rules, 1 deny rules'),
+    'policy check': expect.stringContaining('valid: 2 allow rules, 1 deny rules'),
     'policy test': expect.stringContaining('2'),
     'policy simulate': expect.any(String),
     'policy explain': expect.stringContaining('deny'),

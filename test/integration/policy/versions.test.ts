@@ -128,7 +128,7 @@ describe('the log', () => {
     expect(flip?.entries).toEqual(signatures.toReversed());
   });
 
-  it('suggests a policy that is right and allows what was seen, online and from the files', async () => {
+  it('suggests a valid policy that allows the audited requests, online and from the log files', async () => {
     const suggested = await lastmile('suggest');
     expect(suggested).toContain(`- "${PAYMENTS}"`);
     const place = join(instance.directory, 'suggested.yaml');
@@ -141,6 +141,6 @@ describe('the log', () => {
     ) as object;
     // The signature that a deny rule refused for a while would be allowed: the rules' names cannot tell.
     expect(report).toMatchObject({ nowDenied: 0, nowAllowed: 1, stillAllowed: 2, cannotReplay: 0 });
-    expect(suggested).toContain('was also refused sign ES256 with payments/jwt, 1 times');
+    expect(suggested).toContain('was also denied sign ES256 with payments/jwt 1 times');
   });
 });

@@ -22,7 +22,7 @@ afterEach(() => rmSync(clone, { recursive: true }));
 test.each([
   ['SIGTERM', 143],
   ['SIGINT', 130],
-] as const)('N2: told to end by %s during an installation, it ends npm first', async (signal, expected) => {
+] as const)('stops npm before exiting on %s during an installation', async (signal, expected) => {
   const script = spawn('bash', ['deploy/bootstrap.sh', '--', 'echo', 'this must not be run'], {
     cwd: clone,
     env: { PATH: `${join(clone, 'bin')}:${process.env['PATH'] ?? ''}` },
@@ -42,6 +42,6 @@ test.each([
   expect(await ended).toEqual([expected, null]);
   expect(() => process.kill(npm, 0)).toThrow(expect.objectContaining({ code: 'ESRCH' }));
   expect(said.at(-1)).toBe(
-    'bootstrap: told to end before all was installed; the same command goes on from here',
+    'bootstrap: interrupted before the installation finished; run the same command again to resume',
   );
 });

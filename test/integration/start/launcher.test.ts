@@ -68,7 +68,7 @@ describe('the launcher', () => {
     await once(child.stdout, 'data');
     child.kill('SIGKILL');
     // The output ends when the last process that holds it has exited.
-    expect(await text(child.stdout)).toContain('Ended, as told by SIGTERM');
+    expect(await text(child.stdout)).toContain('Stopped by SIGTERM');
   });
 
   test('says what is missing when npm installed no Node', () => {

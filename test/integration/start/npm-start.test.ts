@@ -95,7 +95,7 @@ const profile = (name: string): { target: string; control: string } =>
 describe('npm start', () => {
   let kept: readonly number[];
 
-  test('N2, N9: ends as npm does when npm alone is signalled; says its ports and keeps them', async () => {
+  test('exits with npm when only npm is signalled, and prints and saves its ports', async () => {
     await take(7443);
     const { npm, whole, says } = npmStart();
     kept = portsOf(await says('Serving until Ctrl-C'));
@@ -103,19 +103,19 @@ describe('npm start', () => {
     expect(configured()).toContain(`workloads: 127.0.0.1:${kept[0]}\n  control: 127.0.0.1:${kept[1]}\n`);
     npm.kill('SIGTERM');
     // The output closes when the last process that has it is gone: the broker, had it stayed.
-    expect(await whole).toMatch(/Ended, as told by SIGTERM\..*\n$/);
+    expect(await whole).toMatch(/Stopped by SIGTERM\..*\n$/);
     expect(isThere(-npm.pid!)).toBe(false);
   });
 
-  test('N2, N9: ends in order when the whole group is signalled, as by a terminal; the ports are those of before', async () => {
+  test('shuts down cleanly when the process group is signalled, and reuses the saved ports', async () => {
     const { npm, whole, says } = npmStart();
     expect(portsOf(await says('Serving until Ctrl-C'))).toEqual(kept);
     process.kill(-npm.pid!, 'SIGINT');
-    expect(await whole).toMatch(/Ended, as told by SIGINT\..*\n$/);
+    expect(await whole).toMatch(/Stopped by SIGINT\..*\n$/);
     expect(isThere(-npm.pid!)).toBe(false);
   });
 
-  test('N9: moves from a port that somebody else has, and the clients with it', async () => {
+  test('moves to a free port if the saved one is in use, and updates the client profiles', async () => {
     await take(kept[1]!);
     // As people write it, and not as init does.
     writeFileSync(
@@ -132,7 +132,7 @@ describe('npm start', () => {
     });
     npm.kill('SIGTERM');
     expect(await whole).toContain(
-      `Another program has 127.0.0.1:${kept[1]}: from now on it is 127.0.0.1:${control}`,
+      `127.0.0.1:${kept[1]} is in use by another program: changed it to 127.0.0.1:${control}`,
     );
   });
 });

@@ -46,7 +46,7 @@ function run(packages: Record<string, object>): { readonly status: number | null
 const has = (path: string): boolean => existsSync(join(clone, path, 'package.json'));
 const here = { os: [process.platform], cpu: process.arch, optional: true, version: '1.2.3' };
 
-describe('N1: a package of this machine that npm has left out', () => {
+describe('a package of this machine that npm has left out', () => {
   test('is fetched and named, also one with a scope; those of other machines are not', () => {
     const { status, said } = run({
       'node_modules/node-here': { ...here, integrity: publish('node-here', '1.2.3') },
@@ -68,15 +68,15 @@ describe('N1: a package of this machine that npm has left out', () => {
     expect(run({ 'node_modules/node-here': here })).toEqual({ status: 0, said: '' });
   });
 
-  test('fails by name when it cannot be had, or is not what the lockfile says', () => {
+  test('is named in the error if it cannot be fetched or does not match the lockfile', () => {
     publish('altered', '1.2.3');
     const { status, said } = run({
       'node_modules/altered': { ...here, integrity: 'sha512-AAAA' },
       'node_modules/withdrawn': { ...here, integrity: 'sha512-AAAA' },
     });
     expect(status).toBe(1);
-    expect(said).toMatch(/altered@1\.2\.3 cannot be had .*its digest is sha512-/);
-    expect(said).toMatch(/404 Not Found - withdrawn@1\.2\.3[\s\S]*withdrawn@1\.2\.3 cannot be had/);
+    expect(said).toMatch(/altered@1\.2\.3 cannot be fetched .*its digest is sha512-/);
+    expect(said).toMatch(/404 Not Found - withdrawn@1\.2\.3[\s\S]*withdrawn@1\.2\.3 cannot be fetched/);
     expect([has('node_modules/altered'), has('node_modules/withdrawn')]).toEqual([false, false]);
   });
 });

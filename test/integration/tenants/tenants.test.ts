@@ -168,5 +168,5 @@ it("an owner rotates its own key, and cannot get around an operator's freeze of 
   const freeze = { kind: 'key', subject: key, reason: 'test' };
   await admin.admin('Freeze', freeze);
   for (const method of ['Freeze', 'Unfreeze'] as const)
-    expect((await refusal(owner.admin(method, freeze))).message).toContain('until an operator lifts');
+    expect((await refusal(owner.admin(method, freeze))).message).toContain('only an operator can lift');
 });

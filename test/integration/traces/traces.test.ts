@@ -263,7 +263,7 @@ it('`lastmile sign --trace` sends its own spans by OpenTelemetry’s SDK, and na
     [MAIN, ...command, '--instance', instance.directory],
     { env },
   );
-  expect(stderr).not.toContain('not sent');
+  expect(stderr).not.toContain('could not export');
   expect(tree(await spansOf(/^trace (\w{32})$/m.exec(stderr)![1]!)).slice(0, 6)).toEqual([
     'lastmile-cli: sign INTERNAL',
     '  lastmile-cli: lastmile.v1.KeyUse/Sign CLIENT',
@@ -305,7 +305,7 @@ it('a stock client is followed by its traceparent, as far as its allowance goes'
 describe('a collector', () => {
   const sign = () => traced(() => payments.sign(REQUEST));
 
-  it('that does not answer holds nothing up; one that hangs up is tried again, and gets everything', async () => {
+  it('that hangs delays no request, and one that disconnects receives every span on retry', async () => {
     const held = Promise.withResolvers<ServerResponse>();
     collector.misbehave = held.resolve;
     const first = await sign();
@@ -313,20 +313,20 @@ describe('a collector', () => {
     const second = await sign();
     collector.misbehave = (next) => next.destroy();
     response.destroy();
-    expect(await warning(/take traces/)).toMatch(
-      /does not take traces: ECONNRESET; 0 spans were dropped since the start; start it, or correct url .* `lastmile config reload`$/,
+    expect(await warning(/accept traces/)).toMatch(
+      /does not accept traces: ECONNRESET; 0 spans were dropped since the start; start it, or correct url .* `lastmile config reload`$/,
     );
     expect((await status(admin)).state).toBe('serving');
     collector.misbehave = undefined;
     await Promise.all([spansOf(first), spansOf(second)]);
-    await untilStatus(admin, ({ warnings }) => !warnings.join().includes('take traces'));
+    await untilStatus(admin, ({ warnings }) => !warnings.join().includes('accept traces'));
   });
 
-  it('that keeps only some has the others counted, and its reason shown', async () => {
+  it('that rejects some spans has them counted and its reason reported', async () => {
     collector.misbehave = (response) => response.end(partialSuccess(2));
     await sign();
-    expect(await warning(/take traces/)).toMatch(
-      /it rejects some: "words of the collector"; 2 spans were dropped since the start; its own log says why$/,
+    expect(await warning(/accept traces/)).toMatch(
+      /it rejects some: "words of the collector"; 2 spans were dropped since the start; see the collector's log$/,
     );
     collector.misbehave = undefined;
   });

@@ -141,7 +141,7 @@ describe('a JWT', () => {
     await client.signJwt({ key, claims: claims({ aud: ['https://bank.example'] }), lifetimeSeconds: 900 });
   });
 
-  it('F17: has `nbf` where it is asked for, and where a rule says so to who does not ask', async () => {
+  it('has `nbf` when the caller requests it or a rule requires it', async () => {
     const mint = async (key: string, more: object = {}) =>
       decodeJwt((await client.signJwt({ key, claims: claims(), lifetimeSeconds: 60, ...more })).jwt);
     expect(await mint('typed/jwt')).not.toHaveProperty('nbf');
@@ -153,7 +153,8 @@ describe('a JWT', () => {
     });
     expect(await refusal(mint('typed/jwt', { claims: claims({ nbf: 1 }) }))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: 'claims must not have `nbf`: ask for it with not_before, and it is the moment of signing',
+      message:
+        'claims must not have `nbf`: request it with not_before, and the broker sets it to the signing time',
     });
   });
 
@@ -290,7 +291,7 @@ describe('certificates', () => {
     await admin.admin('ReloadPolicy', {});
   };
 
-  it('F5: are issued below the certificate that goes on, and an ending one is told of', async () => {
+  it('are issued under the longer-lived issuer certificate, and an expiring one causes a warning', async () => {
     const short = await client.signCertificate({
       key: 'typed/ca',
       profile: 'root',
@@ -304,12 +305,12 @@ describe('certificates', () => {
     await underIssuer(short.pem);
     expect(await refusal(certify('DNS:api.svc.example.org'))).toMatchObject({
       reason: 'REQUEST_INVALID',
-      message: expect.stringContaining('would outlive its issuer, which ends at '),
+      message: expect.stringContaining('would outlive its issuer, which expires at '),
     });
     const { warnings } = await status(admin);
     expect(warnings).toContainEqual(
       expect.stringMatching(
-        /policy\.yaml: the certificate profile `web`: the issuer's certificate .* ends at /,
+        /policy\.yaml: the certificate profile `web`: the issuer's certificate .* expires at /,
       ),
     );
   });
