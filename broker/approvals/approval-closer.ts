@@ -215,7 +215,7 @@ export class ApprovalCloser {
    */
   async run(): Promise<void> {
     const { store, approvals, validity, notices, quota, clock, others } = this.#options;
-    const isSteward = others?.isSteward ?? true;
+    const isSteward = others?.isLeader ?? true;
     const now = clock.now();
     const all = [...approvals.values()];
     await this.followPolicy();

@@ -8,8 +8,8 @@
 import type { EntryValue } from '../audit/entry/entry.ts';
 import type { Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
-import type { UseAnswer, UseTaking } from '../state/tables/approval-rows.ts';
-import { withReturned } from '../state/tables/approval-uses.ts';
+import type { UseReservationRequest, UseReservationResult } from '../state/tables/approval-rows.ts';
+import { withReleased } from '../state/tables/approval-uses.ts';
 import type { StateWriter, Write } from '../state/tables/writes.ts';
 import type { ApprovalRequests, ApprovalRequestsOptions } from './approval-requests.ts';
 import { citedApproval } from './audit/used-approval.ts';
@@ -117,7 +117,7 @@ export class LocalUses implements ApprovalUses {
     });
     if (steps.length === 0) return;
     const openBefore = approvals.size;
-    let answers: readonly UseAnswer[];
+    let answers: readonly UseReservationResult[];
     try {
       answers = await store.takeUses(steps.map((step) => this.#toReservation(step, clock.now())));
     } catch (cause) {
@@ -157,7 +157,7 @@ export class LocalUses implements ApprovalUses {
     step.handed.push({ taking, entitled, number, record, writes });
   }
 
-  #toReservation({ open, draw, handed }: ApprovalBatch, at: number): UseTaking {
+  #toReservation({ open, draw, handed }: ApprovalBatch, at: number): UseReservationRequest {
     const { row, act, quorum } = open;
     const isTold = quorum.emergency && handed.length > 0;
     return {
@@ -172,7 +172,7 @@ export class LocalUses implements ApprovalUses {
   }
 
   /** Never rejects. */
-  async #applyResult(step: ApprovalBatch, { outcome, count }: UseAnswer): Promise<void> {
+  async #applyResult(step: ApprovalBatch, { outcome, count }: UseReservationResult): Promise<void> {
     const { open, draw, handed, late } = step;
     const { approvals, endings } = this.#options;
     const { id } = open.row;
@@ -356,7 +356,7 @@ export class LocalUses implements ApprovalUses {
       return;
     }
     open.isFullyReserved = false;
-    open.count = withReturned(open.count, [number]);
+    open.count = withReleased(open.count, [number]);
     // If a policy change voided the approval during the write, its row is still open. Re-add it, so that the next sweep
     // closes it.
     if (ending === undefined && (open.ending?.state ?? 'expired') === 'expired')

@@ -11,7 +11,7 @@
 
 import type { ApproverKey, Quorum } from '../../policy/quorum.ts';
 import type {
-  ApprovalNoticeRow,
+  ApprovalNotificationRow,
   ApprovalRow,
   ApprovalStore,
   ApprovalVoteRow,
@@ -60,7 +60,7 @@ export interface OpenApproval {
 
 /** The cluster operations that the request, vote, close and list paths need. */
 export interface ApprovalPeers {
-  readonly isSteward: boolean;
+  readonly isLeader: boolean;
   /** Updates the open approvals from the local replica. */
   refresh(): Promise<void>;
   /**
@@ -78,7 +78,7 @@ export interface ApprovalPeers {
     row: NewApproval,
     attachment: Uint8Array | undefined,
     leaf: number,
-    notice: ApprovalNoticeRow | undefined,
+    notice: ApprovalNotificationRow | undefined,
   ): Promise<string>;
   /**
    * Called after a vote is stored. Marks the approval as approved if the votes from all brokers reach the quorum.

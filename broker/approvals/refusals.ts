@@ -4,7 +4,7 @@ import { escapeHidden } from '../../policy/names/display-text.ts';
 import { canonicalize } from '../audit/entry/canonical.ts';
 import { AuditError, type AuditLog, type EntryDraft } from '../audit/entry/entry.ts';
 import { BOUNDS } from '../audit/entry/entry-format.ts';
-import { isDiskFull, whyNotStored } from '../common/errors/disk-full.ts';
+import { describeWriteFailure, isDiskFull } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 import type { ApprovalRow } from '../state/tables/approval-rows.ts';
 import type { OpenApproval } from './open-approvals.ts';
@@ -110,7 +110,9 @@ export async function awaitStore<T>(answer: Promise<T>): Promise<T> {
 
 export function asFailure(cause: unknown): Failure {
   if (cause instanceof Failure) return cause;
-  const message = isDiskFull(cause) ? whyNotStored(cause) : 'the approval state is temporarily unavailable';
+  const message = isDiskFull(cause)
+    ? describeWriteFailure(cause)
+    : 'the approval state is temporarily unavailable';
   return new Failure('BUSY', message, { cause });
 }
 

@@ -6,7 +6,7 @@
  * store responds. Unassigned numbers then return to `OpenApproval.drawn`.
  */
 
-import { freeNumbers, numbersIn, type UseCount, withTaken } from '../state/tables/approval-uses.ts';
+import { freeNumbers, numbersIn, type UseCount, withReserved } from '../state/tables/approval-uses.ts';
 import type { OpenApproval } from './open-approvals.ts';
 
 /** Minimum interval between two store writes, so that each write serves many requests under load. */
@@ -85,7 +85,7 @@ export class UseAllocation {
         ? 1
         : Math.max(1, Math.min(MAX_BLOCK_USES, Math.floor(act.uses / BLOCK_DIVISOR)));
       this.#numbers = freeNumbers(this.#count, act.uses, most);
-      this.#count = withTaken(this.#count, this.#numbers)!;
+      this.#count = withReserved(this.#count, this.#numbers)!;
       this.#isDrawnOut = this.#count.used >= act.uses;
       this.#fresh.push(...this.#numbers);
     }
@@ -115,7 +115,7 @@ export class UseAllocation {
   taken(before: UseCount): void {
     const open = this.#open;
     for (const number of this.#fresh) open.returned.delete(number);
-    open.count = withTaken(before, this.#fresh) ?? before;
+    open.count = withReserved(before, this.#fresh) ?? before;
     open.drawn.unshift(...this.#numbers);
     // Uses may have been released since the numbers were chosen.
     this.#isDrawnOut = open.count.used >= open.act.uses;

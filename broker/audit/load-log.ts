@@ -1,6 +1,6 @@
 /** Loads the state needed to open a log: the recovered files, the index and the per-subject chain heads. */
 
-import { whyNotOpened } from '../common/fs/private-database.ts';
+import { describeDatabaseError } from '../common/fs/private-database.ts';
 import { AuditError } from './entry/entry.ts';
 import { parseEntry } from './entry/entry-format.ts';
 import { HeadsHistory } from './heads/heads-history.ts';
@@ -35,7 +35,7 @@ export async function loadAuditLog(options: AuditLogOptions): Promise<LoadedLog>
   } catch (cause) {
     throw new AuditError(
       'AUDIT_UNAVAILABLE',
-      `the index of the audit log, \`${options.indexPath}\`, cannot be opened: ${whyNotOpened(cause)}`,
+      `the index of the audit log, \`${options.indexPath}\`, cannot be opened: ${describeDatabaseError(cause)}`,
       cause,
     );
   }

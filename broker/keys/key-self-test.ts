@@ -15,7 +15,7 @@ import {
 } from '../../hsm-adapters/adapter.ts';
 import type { SignatureAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
-import { verifyNow } from '../common/crypto/signature-verifier.ts';
+import { verifySignatureSync } from '../common/crypto/signature-verifier.ts';
 import { Failure } from '../common/errors/failure.ts';
 import { encryptForPublicKey, FACTS, sha256 } from './algorithms.ts';
 import {
@@ -118,7 +118,7 @@ export async function selfTestKey(
     const isWhole = hash === undefined || permitted?.[algorithm] === 'message';
     const data = isWhole ? challenge : digestNow(hash, challenge, 'buffer');
     const signature = await token.sign({ object: ref, algorithm, data }, context);
-    return verifyNow({
+    return verifySignatureSync({
       algorithm,
       publicKey: object.publicKey,
       content: 'message',

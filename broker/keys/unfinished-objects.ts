@@ -11,7 +11,7 @@ import { join } from 'node:path';
 import { AdapterError, type NewObject, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import { auditedChange } from '../audit/entry/audited-change.ts';
 import type { AuditLog } from '../audit/entry/entry.ts';
-import { namingFullDisk } from '../common/errors/disk-full.ts';
+import { explainDiskFull } from '../common/errors/disk-full.ts';
 import { asFailure } from '../common/errors/failure.ts';
 import { isFileMissing, replaceFile } from '../common/fs/replace-file.ts';
 import { kindOf } from './expected-attributes.ts';
@@ -79,7 +79,7 @@ export class UnfinishedObjects {
         ...tokens.map(({ info }) => ({ ...common, serial: info!.serial })),
       ]);
     } catch (error) {
-      throw namingFullDisk(asFailure(error));
+      throw explainDiskFull(asFailure(error));
     }
   }
 

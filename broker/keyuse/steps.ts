@@ -42,7 +42,7 @@ import { hostOfPeer } from '../../policy/names/peer-address.ts';
 import { describeRuleDenial } from '../../policy/replay/explain.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
 import type { Attempt, AuditLog, DigestedContent, EntryDraft } from '../audit/entry/entry.ts';
-import { isWorthAnotherAttempt, toFailure } from '../common/errors/adapter-failure.ts';
+import { isRetryableAdapterError, toFailure } from '../common/errors/adapter-failure.ts';
 import { ciphertextRejected, denied, Failure } from '../common/errors/failure.ts';
 import type { Log } from '../common/telemetry/log.ts';
 import type { Caller } from '../identity/caller.ts';
@@ -54,7 +54,7 @@ import type { MinDecryptVersions } from '../keys/lifecycle/min-decrypt-versions.
 import type { Binding, TokenKeys } from '../keys/token-keys.ts';
 import { Quarantine } from '../keys/tokens/quarantine.ts';
 import type { TokenPool } from '../keys/tokens/token-pool.ts';
-import { type Freshness, staleView } from '../state/cluster/freshness.ts';
+import { type Freshness, staleReplicaFailure } from '../state/cluster/freshness.ts';
 import type { Freezes } from '../state/freezes.ts';
 import { type AuthoriseRetry, CachedUse, UseSnapshots } from './cached-use.ts';
 import { type ContentForApprovers, nothingToShow } from './content-for-approvers.ts';
@@ -214,7 +214,7 @@ export class KeyUseSteps {
     if (text !== undefined) onRefusal(new Refused(use, new Failure('REQUEST_INVALID', text)));
     const identity = this.#options.standing.objection(use.caller);
     if (identity !== undefined) onRefusal(new Refused(use, identity));
-    if (this.#options.freshness?.isBeyondGrace() === true) onRefusal(new Refused(use, staleView()));
+    if (this.#options.freshness?.isBeyondGrace() === true) onRefusal(new Refused(use, staleReplicaFailure()));
     const { failure } = this.#options.audit;
     if (failure !== undefined) throw auditFailure(failure, 'no');
   }
@@ -229,7 +229,7 @@ export class KeyUseSteps {
     if (decision.effect === 'deny') {
       const ifFresh = this.#decisionIfFresh(use, use.circumstances);
       if (ifFresh !== undefined) {
-        onRefusal(new Refused(use, staleView(), ifFresh));
+        onRefusal(new Refused(use, staleReplicaFailure(), ifFresh));
         return decision;
       }
       const missing = decision.missing?.map((words) => words.slice(0, MAX_MISSING_LENGTH));
@@ -454,7 +454,7 @@ export class KeyUseSteps {
     if (key !== '' && freezes.isFrozen('key', key)) return keyFrozen();
     if (freezes.rules.size > 0 && rulesOf(permitted, consumed).some((rule) => freezes.rules.has(rule)))
       return denied();
-    if (this.#isStale(permitted, consumed)) return staleView();
+    if (this.#isStale(permitted, consumed)) return staleReplicaFailure();
     const state =
       checkKeyState(permitted, catalog, stage) ??
       minDecrypt.objection(permitted.version) ??
@@ -471,7 +471,7 @@ export class KeyUseSteps {
     if (permitted.stands?.() === false) return denied();
     if (permitted.operation === 'sign' && !this.#allowsRawSigning(permitted)) return denied();
     if (decision.effect === 'allow') return decision;
-    return this.#decisionIfFresh(permitted, circumstances) === undefined ? denied() : staleView();
+    return this.#decisionIfFresh(permitted, circumstances) === undefined ? denied() : staleReplicaFailure();
   }
 
   /**
@@ -627,7 +627,7 @@ export class KeyUseSteps {
         const isMissing = error instanceof AdapterError && error.reason === 'KEY_MISSING_ON_TOKEN';
         if (isMissing && binding !== undefined && permitted.version !== undefined)
           keys.revoke(binding, permitted.version.id, 'the object is gone');
-        if (tries > 1 || !isWorthAnotherAttempt(error) || performance.now() >= permitted.call.deadline) {
+        if (tries > 1 || !isRetryableAdapterError(error) || performance.now() >= permitted.call.deadline) {
           const failure = toFailure(error);
           if (failure.reason === 'INTERNAL')
             log('error', 'an operation failed', { key: permitted.key, error: String(error) });

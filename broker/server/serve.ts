@@ -3,7 +3,7 @@
 import { realpathSync } from 'node:fs';
 import { formatAddress } from '../common/config/values.ts';
 import { CliError, EXIT } from '../common/errors/cli-error.ts';
-import { createLog, fromLevel, type Log } from '../common/telemetry/log.ts';
+import { createLog, type Log, withMinimumLevel } from '../common/telemetry/log.ts';
 import { messageOf } from '../common/unknown.ts';
 import { type LastmileConfig, loadConfig } from './config/config.ts';
 import { syncClientProfiles } from './dev/client-files.ts';
@@ -93,7 +93,7 @@ function createProcessContext(
   own: { link: SupervisorLink; sockets: Sockets; installed: string; program: string; log: Log },
 ): ProcessContext {
   const stop = (): void => own.link.post({ type: 'stop' });
-  const leveled = fromLevel(config.logLevel, own.log);
+  const leveled = withMinimumLevel(config.logLevel, own.log);
   const socket = own.sockets.get('metrics');
   return {
     ...own,

@@ -17,14 +17,14 @@ import { isDestroyedOrDestroying } from '../keys/key-state.ts';
 import { isLoggedIn, type TokenKeys } from '../keys/token-keys.ts';
 import { ConfiguredTokens } from '../keys/tokens/configured-tokens.ts';
 import type { Cluster } from '../state/cluster/cluster.ts';
-import { isOfCluster } from '../state/cluster/of-cluster.ts';
+import { isClusteredState } from '../state/cluster/is-clustered.ts';
 import { RestrictionWrites } from '../state/restriction-writes.ts';
 import { STATE_SCHEMA, StateStore } from '../state/sqlite/database.ts';
 import { portOf } from '../state/sqlite/port.ts';
-import { ActivatedRows } from '../state/tables/activated-rows.ts';
+import { ActivationRows } from '../state/tables/activation-rows.ts';
 import { EncryptionRows } from '../state/tables/encryption-rows.ts';
 import { KeyRows } from '../state/tables/key-rows.ts';
-import { SignedTreeMemory } from '../state/tables/log-rows.ts';
+import { LastSignedTree } from '../state/tables/log-rows.ts';
 import type { LastmileConfig } from './config/config.ts';
 import { checkGovernedSettings } from './config/governed-settings.ts';
 import { processUsers } from './config/process-users.ts';
@@ -80,7 +80,7 @@ export async function openStandby(
   // Opening the copy is a dry run of the migrations.
   const store = opened.adopt(new StateStore(offer.stateCopy), (open) => open.close());
   store.makeReadOnly();
-  if (isOfCluster(store) !== (config.cluster !== undefined))
+  if (isClusteredState(store) !== (config.cluster !== undefined))
     throw new Error('`cluster` was added to or removed from lastmile.yaml: that takes a restart');
   // This also preloads the cluster code, which would otherwise load while requests are held.
   if (config.cluster !== undefined)
@@ -207,7 +207,7 @@ async function readLog(
   const known = {
     origin,
     verifierKeys: verifierKeysIn(catalog, config),
-    signedTree: new SignedTreeMemory(store, origin).last,
+    signedTree: new LastSignedTree(store, origin).last,
   };
   for (let read = 1; ; read++) {
     try {
@@ -228,7 +228,7 @@ async function compilePolicy(
   const { policy: file, administrators, trustDomain } = config;
   // In a cluster, the replicated policy overrides the file.
   const bytes =
-    (await sharedText(portOf(ActivatedRows, store), offer.policyHash)) ?? (await readPolicyFile(file));
+    (await sharedText(portOf(ActivationRows, store), offer.policyHash)) ?? (await readPolicyFile(file));
   if (policyHash(bytes) !== offer.policyHash)
     throw new Error(
       `${file} is not the active policy: fix it, or restore it from the output of ${lastmile`policy show`}`,

@@ -53,7 +53,7 @@ export class Freezes {
   }
 
   /** Replaces all active freezes. If two rows have the same subject, the later one wins. */
-  protected holdOnly(rows: readonly FreezeRow[]): void {
+  protected replaceActive(rows: readonly FreezeRow[]): void {
     this.#rows.clear();
     this.#rules.clear();
     for (const row of rows) this.#activate(row);
@@ -144,7 +144,7 @@ export class Freezes {
     } catch (error) {
       // The removal may have committed although it failed here. Store the freeze again, so that it survives a restart.
       if (this.#rows.get(subject) === row)
-        this.#writes.forbidAgain(`freeze ${subject}`, () => this.#store.put(row));
+        this.#writes.scheduleRetry(`freeze ${subject}`, () => this.#store.put(row));
       throw error;
     }
     // A new freeze may have been added during the await, and must stay.

@@ -2,7 +2,7 @@
 
 import { open, rename } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { whyNotOpened } from '../common/fs/private-database.ts';
+import { describeDatabaseError } from '../common/fs/private-database.ts';
 import { removeStateCopy, STATE_SCHEMA, StateError, StateStore } from './sqlite/database.ts';
 
 /**
@@ -48,7 +48,7 @@ async function writeCopy(store: StateStore, copy: string): Promise<void> {
   } catch (cause) {
     await removeStateCopy(draft).catch(() => undefined);
     const text = `state.db was not migrated, because its copy \`${copy}\` cannot be written`;
-    throw new StateError(`${text}: ${whyNotOpened(cause)}`, { cause });
+    throw new StateError(`${text}: ${describeDatabaseError(cause)}`, { cause });
   }
 }
 

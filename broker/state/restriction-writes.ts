@@ -1,6 +1,6 @@
 /** Persists restrictive changes with retries, and serialises writes that concern the same subject. */
 
-import { whyNotStored } from '../common/errors/disk-full.ts';
+import { describeWriteFailure } from '../common/errors/disk-full.ts';
 import { Failure } from '../common/errors/failure.ts';
 
 /** Runs tasks with the same key one at a time, in submission order. */
@@ -53,7 +53,7 @@ interface Restriction {
 export function notDurable(outcome: string, cause: unknown): Failure {
   return new Failure(
     'AUDIT_UNAVAILABLE',
-    `${outcome}, but ${whyNotStored(cause)}: the change is in effect, and the write is retried; until it succeeds, only the audit log keeps the change over a restart`,
+    `${outcome}, but ${describeWriteFailure(cause)}: the change is in effect, and the write is retried; until it succeeds, only the audit log keeps the change over a restart`,
     { performed: 'yes', metadata: { durable: 'no' }, cause },
   );
 }
@@ -99,7 +99,7 @@ export class RestrictionWrites {
   }
 
   /** Schedules a restriction that the store may have lost for the next `settle`. */
-  forbidAgain(about: string, write: () => Promise<unknown>): void {
+  scheduleRetry(about: string, write: () => Promise<unknown>): void {
     this.#unconfirmed.set(about, write);
   }
 

@@ -21,7 +21,7 @@ const SELDOM = [
   'broker/audit/retention/retention.ts',
   'broker/client/transport/write-ahead.ts',
   'broker/client/workload-api/until-closed.ts',
-  'broker/state/cluster/member/exchange.ts',
+  'broker/state/cluster/member/sync-loop.ts',
   'broker/api/egress/child/dispatcher.ts',
   'broker/proto/codec.ts',
   'broker/keys/tokens/cluster/share.ts',

@@ -1,6 +1,9 @@
 /** The verdicts of `SignatureVerifier` without its thread, which takes longer to start than most tests run. */
 
-import { type SignatureVerifier, verifyNow } from '../../broker/common/crypto/signature-verifier.ts';
+import {
+  type SignatureVerifier,
+  verifySignatureSync,
+} from '../../broker/common/crypto/signature-verifier.ts';
 import { VerifierError } from '../../broker/common/crypto/verifier-error.ts';
 
 export function inlineVerifier(): SignatureVerifier {
@@ -10,7 +13,7 @@ export function inlineVerifier(): SignatureVerifier {
       // As with a thread, the answer comes in a later turn of the event loop.
       await new Promise(setImmediate);
       if (isClosed) throw new VerifierError('closed', 'verifier is closed');
-      return verifyNow(input);
+      return verifySignatureSync(input);
     },
     close: async () => {
       isClosed = true;

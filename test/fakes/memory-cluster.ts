@@ -44,7 +44,7 @@ export class MemoryCluster {
       members: () => this.members,
       acceptsLoss: () => false,
       scratchFile: join(this.#directory, `${this.#stores.size}-${encodeURIComponent(origin)}.db`),
-      lookEveryMs: 20,
+      pollIntervalMs: 20,
       log: (_, message) => logged.push(message),
       ...more,
       store,

@@ -16,9 +16,9 @@ import type { Rollout } from '../../broker/server/policy/cluster/policy-changes.
 import { PolicyHistory } from '../../broker/server/policy/history.ts';
 import { PolicyHolder } from '../../broker/server/policy/policy-holder.ts';
 import { asPort, portOf } from '../../broker/state/sqlite/port.ts';
-import { ActivatedRows, type Agreement } from '../../broker/state/tables/activated-rows.ts';
+import { type ActivationApproval, ActivationRows } from '../../broker/state/tables/activation-rows.ts';
 import type { ApprovalRow, ApprovalVoteRow } from '../../broker/state/tables/approval-rows.ts';
-import { FollowedRows } from '../../broker/state/tables/policy-cursor-rows.ts';
+import { PolicyCursorRows } from '../../broker/state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../broker/state/tables/policy-rows.ts';
 import { Person } from './approval-fixture.ts';
 import { FakePolicyLog } from './fake-policy-log.ts';
@@ -43,7 +43,7 @@ export function signing(keys: readonly string[], isGoverned = false): string {
 class Signers implements ProposalApprovals {
   readonly acts = new Map<string, string>();
   readonly #ids = new Map<string, string>();
-  readonly #votes = new Map<string, Agreement['votes']>();
+  readonly #votes = new Map<string, ActivationApproval['votes']>();
   readonly unused = new Set<string>();
 
   async ask({ requester, operation, key, version, algorithm, content, allowance }: ApprovalRequirement) {
@@ -88,7 +88,7 @@ class Signers implements ProposalApprovals {
     };
   }
 
-  async approve(id: string, people: readonly Person[] = APPROVERS): Promise<Agreement> {
+  async approve(id: string, people: readonly Person[] = APPROVERS): Promise<ActivationApproval> {
     const act = this.acts.get(id)!;
     const votes = await Promise.all(
       people.map(async (one) => ({
@@ -167,9 +167,9 @@ export class PolicyBroker {
     this.policy = await ClusterPolicy.open({
       ...common,
       cluster,
-      store: portOf(ActivatedRows, store),
+      store: portOf(ActivationRows, store),
       votes: all.signers,
-      followed: new FollowedRows(store),
+      followed: new PolicyCursorRows(store),
       known,
       isFounder: this.origin === 'a',
       now: () => all.now,

@@ -144,7 +144,7 @@ export function operatorMethods(
       if (!(error instanceof Failure) || error.performed === 'no') throw error;
       unstored = error;
     }
-    services.writes.forbidAgain(`entry ${randomUUID()}`, () =>
+    services.writes.scheduleRetry(`entry ${randomUUID()}`, () =>
       auditedChange(services.audit, { ...draft, detail }, (note) => note(unstored?.metadata ?? {})),
     );
     throw new Failure(

@@ -156,7 +156,7 @@ it("an owner's freeze does not replace an operator's that its broker has not hea
   const [theirs, freezes] = members.map(
     ({ store, cluster }) =>
       new SharedFreezes(store, cluster, new RestrictionWrites(), {
-        wasHeldUp: false,
+        wasDelayed: false,
         onSent: () => undefined,
       }),
   );

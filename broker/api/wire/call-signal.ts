@@ -1,6 +1,6 @@
 /** Connects a call's cancellation and deadline to an AbortSignal. */
 
-import { brokerEnding, Failure } from '../../common/errors/failure.ts';
+import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import type { Call } from '../../keyuse/idempotency/call.ts';
 
 /** Runs `work` with a signal that aborts on cancellation, at the deadline, or at shutdown. */
@@ -9,7 +9,7 @@ export async function withCallSignal<T>(call: Call, work: (signal: AbortSignal) 
   const cancel = (): void => controller.abort(new Failure('CANCELLED', 'the caller went away'));
   const cancelWait = call.atAnswerTime(() =>
     controller.abort(
-      call.isHurried ? brokerEnding() : new Failure('DEADLINE_EXCEEDED', 'the deadline passed'),
+      call.isHurried ? brokerShuttingDown() : new Failure('DEADLINE_EXCEEDED', 'the deadline passed'),
     ),
   );
   if (call.aborted) cancel();

@@ -2,7 +2,7 @@
 
 import { TransientMap } from '../../../hsm-adapters/processes/transient-map.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { asFailure, brokerEnding, Failure } from '../../common/errors/failure.ts';
+import { asFailure, brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestTrace, Tracer } from '../../common/telemetry/traces/request-trace.ts';
 import { type Caller, type ConnectedPeer, callerName } from '../../identity/caller.ts';
@@ -143,7 +143,7 @@ export class Router {
     this.#isClosed = true;
     for (const [reply, { isBegun }] of this.#open) {
       if (isBegun) continue;
-      refuse(reply, brokerEnding());
+      refuse(reply, brokerShuttingDown());
       this.#forget(reply);
     }
     return this.hurry();
@@ -182,7 +182,7 @@ export class Router {
 
   handle(request: IncomingRequest, reply: Reply): void {
     if (this.#isClosed) {
-      refuse(reply, brokerEnding());
+      refuse(reply, brokerShuttingDown());
       return;
     }
     const method = methodByNumber(request.method);

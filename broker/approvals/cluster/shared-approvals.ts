@@ -4,7 +4,11 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { type Port, portOf } from '../../state/sqlite/port.ts';
-import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from '../../state/tables/approval-rows.ts';
+import {
+  type ApprovalNotificationRow,
+  ApprovalRows,
+  type NewApproval,
+} from '../../state/tables/approval-rows.ts';
 import { SharedApprovalRows } from '../../state/tables/shared-approval-rows.ts';
 import { WriteRows } from '../../state/tables/writes.ts';
 import type { ClusterApprovalParts, ClusterApprovals } from '../approval-service.ts';
@@ -90,8 +94,8 @@ export class SharedApprovals implements ClusterApprovals {
     return this.#cluster.obstacle !== undefined;
   }
 
-  get isSteward(): boolean {
-    return this.#cluster.isSteward;
+  get isLeader(): boolean {
+    return this.#cluster.isLeader;
   }
 
   get agreesWithLog(): boolean {
@@ -158,7 +162,7 @@ export class SharedApprovals implements ClusterApprovals {
     row: NewApproval,
     attachment: Uint8Array | undefined,
     leaf: number,
-    notice: ApprovalNoticeRow | undefined,
+    notice: ApprovalNotificationRow | undefined,
   ): Promise<string> {
     const id = await awaitStore(this.#shared.publish(row, attachment, leaf, notice));
     await this.#mirror.refresh(id);
@@ -189,7 +193,7 @@ export class SharedApprovals implements ClusterApprovals {
     const now = clock.now();
     const isDue = this.#runs++ % PRUNE_INTERVAL_RUNS === 0;
     if (isDue) for (const remembering of [quota, this.#mirror]) remembering.sweep(now);
-    if (!this.isSteward) return;
+    if (!this.isLeader) return;
     await this.#recount();
     const before = now - retentionMs;
     if (isDue && (await this.#shared.forgettable(before)).length > 0) await this.#shared.forget(before);

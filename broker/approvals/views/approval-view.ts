@@ -2,7 +2,11 @@
 
 import { escapeHidden } from '../../../policy/names/display-text.ts';
 import type { Quorum } from '../../../policy/quorum.ts';
-import type { ApprovalNoticeRow, ApprovalRow, ApprovalVoteRow } from '../../state/tables/approval-rows.ts';
+import type {
+  ApprovalNotificationRow,
+  ApprovalRow,
+  ApprovalVoteRow,
+} from '../../state/tables/approval-rows.ts';
 import {
   type ApprovalRequest,
   type ApprovalState,
@@ -119,7 +123,10 @@ export interface ApprovalNotification {
   readonly reason: string;
 }
 
-export function approvalNotificationOf(row: ApprovalNoticeRow, view: ApprovalView): ApprovalNotification {
+export function approvalNotificationOf(
+  row: ApprovalNotificationRow,
+  view: ApprovalView,
+): ApprovalNotification {
   const { act, quorum } = view;
   return {
     id: `${row.approval}:${row.kind}:${row.at}`,

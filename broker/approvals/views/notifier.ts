@@ -5,7 +5,11 @@
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { Log } from '../../common/telemetry/log.ts';
-import type { ApprovalNoticeRow, ApprovalRow, ApprovalStore } from '../../state/tables/approval-rows.ts';
+import type {
+  ApprovalNotificationRow,
+  ApprovalRow,
+  ApprovalStore,
+} from '../../state/tables/approval-rows.ts';
 import {
   type ApprovalNotification,
   type ApprovalNotificationKind,
@@ -19,7 +23,7 @@ export interface ApprovalNotifierOptions {
   readonly notify?: ((notice: ApprovalNotification) => Promise<void>) | undefined;
   readonly log: Log;
   /** In a cluster only the leader delivers notifications. */
-  readonly others?: { readonly isSteward: boolean } | undefined;
+  readonly others?: { readonly isLeader: boolean } | undefined;
 }
 
 /** Notifications per query. */
@@ -41,7 +45,7 @@ export class ApprovalNotifier {
    * Returns the outbox row to write atomically with the change, so that the notification survives a crash. Returns
    * undefined if notifications are not configured.
    */
-  row(approval: string, kind: ApprovalNotificationKind, at: number): ApprovalNoticeRow | undefined {
+  row(approval: string, kind: ApprovalNotificationKind, at: number): ApprovalNotificationRow | undefined {
     return this.#options.notify && { approval, kind, at };
   }
 
@@ -60,7 +64,7 @@ export class ApprovalNotifier {
   /** Delivers pending notifications. Never rejects: the next call retries any failure. */
   async deliver(): Promise<void> {
     const { notify, store, others } = this.#options;
-    if (notify === undefined || this.#isDelivering || others?.isSteward === false) return;
+    if (notify === undefined || this.#isDelivering || others?.isLeader === false) return;
     this.#isDelivering = true;
     try {
       // Drain the queue, so that notifications added meanwhile do not wait for the next tick.

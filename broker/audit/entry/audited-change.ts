@@ -1,6 +1,6 @@
 /** Audits a change with two entries: one for its start and one for its outcome. */
 
-import { namingFullDisk } from '../../common/errors/disk-full.ts';
+import { explainDiskFull } from '../../common/errors/disk-full.ts';
 import { asFailure, Failure } from '../../common/errors/failure.ts';
 import { AuditError, type AuditLog, type EntryDraft, type EntryValue } from './entry.ts';
 
@@ -38,7 +38,7 @@ export async function auditedChange<T>(
     const failure =
       error instanceof AuditError
         ? new Failure(error.reason, error.message, { performed: 'unknown', cause: error })
-        : namingFullDisk(asFailure(error));
+        : explainDiskFull(asFailure(error));
     const { reason, performed, metadata } = failure;
     try {
       await audit.append({ ...common, reason, performed, detail: { ...ended, ...metadata } });

@@ -1,7 +1,7 @@
 /** Maintains the broker's SQLite index, which holds the query blocks and the usage totals of each key version. */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
-import { clearDamaged, type OwnDatabase } from '../../common/fs/own-database.ts';
+import { clearDamaged, type DatabaseIdentity } from '../../common/fs/database-identity.ts';
 import { openPrivateDatabase } from '../../common/fs/private-database.ts';
 import type { VersionUse } from '../entry/version-use.ts';
 import { BlockStore, INDEX_FORMAT } from '../query/index/block-store.ts';
@@ -10,7 +10,7 @@ import type { EntryRow } from '../write/batch.ts';
 import { UseSums } from './use-sums.ts';
 
 /** ASCII `LMix`. */
-const OWN: OwnDatabase = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
+const OWN: DatabaseIdentity = { applicationId: 0x4c4d6978, tables: ['state', 'heads', 'bundles', 'terms'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), size INTEGER NOT NULL, last_hash TEXT NOT NULL);
   -- Empty: an earlier build, after a roll-back, cannot open an index without the tables that it wants to drop.

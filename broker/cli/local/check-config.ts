@@ -4,7 +4,7 @@ import { createPrivateKey, X509Certificate } from 'node:crypto';
 import { loadPolicy } from '../../../policy/load/load.ts';
 import { formatSourceIssue, PolicyError, type SourceIssue } from '../../../policy/source/source-issue.ts';
 import { missingFilesOf } from '../../common/config/file-checks.ts';
-import type { Place } from '../../common/config/paths.ts';
+import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { readBytes, readText } from '../../common/text/read-file.ts';
 import { MAX_JWKS_BYTES, readJwks, type SkippedKey } from '../../identity/jwt/jwks.ts';
@@ -33,7 +33,10 @@ export async function checkConfig(file: string): Promise<{ sha256: string; warni
 }
 
 /** Validates one referenced file and returns its warnings. Throws if the file is unusable. */
-async function checkFile({ kind, key, path }: Place, config: LastmileConfig): Promise<readonly string[]> {
+async function checkFile(
+  { kind, key, path }: ConfiguredPath,
+  config: LastmileConfig,
+): Promise<readonly string[]> {
   switch (kind) {
     case 'policy': {
       const { administrators, trustDomain } = config;

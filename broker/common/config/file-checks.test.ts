@@ -13,8 +13,8 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
 import { ConfigError, type LastmileConfig, loadConfig, parseConfig } from '../../server/config/config.ts';
-import { objectionTo } from './file-checks.ts';
-import type { Place } from './paths.ts';
+import { configuredPathProblem } from './file-checks.ts';
+import type { ConfiguredPath } from './paths.ts';
 
 /** A production configuration with everything that it can refer to, each in a directory of its own. */
 const WHOLE = `version: 1
@@ -54,8 +54,8 @@ const load = (): string[] => {
     throw error;
   }
 };
-const isDirectory = ({ kind }: Place): boolean => kind.endsWith('-directory');
-const isSecret = ({ kind }: Place): boolean => /key|pin$|secret|credential/.test(kind);
+const isDirectory = ({ kind }: ConfiguredPath): boolean => kind.endsWith('-directory');
+const isSecret = ({ kind }: ConfiguredPath): boolean => /key|pin$|secret|credential/.test(kind);
 
 beforeEach(() => {
   directory = mkdtempSync(join(tmpdir(), 'lastmile-places-'));
@@ -91,7 +91,7 @@ afterEach(() => {
 });
 
 /** Places whose directories above are their own, so that a test can spoil them one by one. */
-const own = (): readonly Place[] =>
+const own = (): readonly ConfiguredPath[] =>
   config.places.filter(({ path }) => dirname(path) !== directory && path !== directory);
 
 describe('A12: production', () => {
@@ -172,14 +172,15 @@ describe('A12: production', () => {
     const worker = config.isolation.uidBase + 12;
     const [directoryOf, module] = ['token-directory', 'module'].map((kind) =>
       own().find((place) => place.kind === kind),
-    ) as [Place, Place];
+    ) as [ConfiguredPath, ConfiguredPath];
     for (const [place, isFine] of [
       [directoryOf, true],
       [module, false],
     ] as const) {
       const restore = giveAway(place.path, worker);
       // Where this test does not run as root, it is the only thing that belongs to that user.
-      if (process.getuid?.() === 0) expect(objectionTo(place, config) === undefined, place.key).toBe(isFine);
+      if (process.getuid?.() === 0)
+        expect(configuredPathProblem(place, config) === undefined, place.key).toBe(isFine);
       restore();
     }
   });
@@ -194,12 +195,12 @@ describe('A12: production', () => {
   });
 
   test('judges a place anew when it is read again', () => {
-    const key = own().find(({ kind }) => kind === 'private-key') as Place;
-    expect(objectionTo(key, config)).toBeUndefined();
+    const key = own().find(({ kind }) => kind === 'private-key') as ConfiguredPath;
+    expect(configuredPathProblem(key, config)).toBeUndefined();
     chmodSync(key.path, 0o640);
-    expect(objectionTo(key, config)).toContain('can be read or changed by others');
+    expect(configuredPathProblem(key, config)).toContain('can be read or changed by others');
     rmSync(key.path);
-    expect(objectionTo(key, config)).toBe(`there is no file ${key.path}`);
+    expect(configuredPathProblem(key, config)).toBe(`there is no file ${key.path}`);
   });
 });
 

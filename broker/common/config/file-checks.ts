@@ -8,12 +8,12 @@ import { type Stats, statSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import type { TokenConfig } from '../../../hsm-adapters/adapter.ts';
 import type { YamlPath } from '../../../policy/source/source.ts';
-import { pathWaySync } from '../fs/path-way.ts';
+import { resolvePathStepsSync } from '../fs/path-resolution.ts';
 import { InputFileError } from '../text/decode.ts';
 import { pemCertificates, unusedSuffix } from '../text/pem.ts';
 import { readTextSync } from '../text/read-file.ts';
 import { messageOf } from '../unknown.ts';
-import type { Place, PlaceKind } from './paths.ts';
+import type { ConfiguredPath, ConfiguredPathKind } from './paths.ts';
 
 /** Name of the marker file that `lastmile init` writes next to development material. */
 export const DEVELOPMENT_MARKER = 'DEVELOPMENT';
@@ -47,7 +47,7 @@ interface PathRequirements {
 }
 
 /** Access to these paths would let another user control the broker or learn its secrets. */
-const REQUIREMENTS: Readonly<Record<PlaceKind, PathRequirements>> = {
+const REQUIREMENTS: Readonly<Record<ConfiguredPathKind, PathRequirements>> = {
   configuration: { isAlways: true },
   policy: { isNeeded: true, isMarked: true, isAlways: true },
   'trust-bundle': { isNeeded: true, isMarked: true, isAlways: true },
@@ -76,13 +76,17 @@ const REQUIREMENTS: Readonly<Record<PlaceKind, PathRequirements>> = {
 };
 
 /** The settings that determine how strict the checks are. */
-export interface Judging {
+export interface FileCheckSettings {
   readonly profile: 'development' | 'production';
   readonly isolation: { readonly uidBase: number };
 }
 
 /** Checks each path, and reports its problems at its position in lastmile.yaml. */
-export function lookAtPlaces(places: readonly Place[], config: Judging, findings: Findings): void {
+export function checkConfiguredPaths(
+  places: readonly ConfiguredPath[],
+  config: FileCheckSettings,
+  findings: Findings,
+): void {
   // Report an unsafe directory once, not once for each file below it.
   const causes = new Set<string>();
   for (const place of places) {
@@ -95,7 +99,7 @@ export function lookAtPlaces(places: readonly Place[], config: Judging, findings
 }
 
 /** Returns the reason why the file at this path must not be used, or undefined if it passes. */
-export function objectionTo(place: Place, config: Judging): FileFinding {
+export function configuredPathProblem(place: ConfiguredPath, config: FileCheckSettings): FileFinding {
   return findingsAt(place, config)[0]?.message;
 }
 
@@ -105,7 +109,7 @@ interface PathFinding {
   readonly about?: string;
 }
 
-function findingsAt(place: Place, config: Judging): readonly PathFinding[] {
+function findingsAt(place: ConfiguredPath, config: FileCheckSettings): readonly PathFinding[] {
   const { kind, path } = place;
   const { isNeeded, isAlways, isMarked, isDirectory } = REQUIREMENTS[kind];
   const production = config.profile === 'production';
@@ -118,7 +122,7 @@ function findingsAt(place: Place, config: Judging): readonly PathFinding[] {
   if (production) {
     if (isMarked === true) problems.push(findDevelopmentMarker(path));
     if (kind === 'trust-bundle' && missing === undefined) problems.push(findDevelopmentRoot(path));
-    problems.push(findUnsafeWay(path, ownersOf(kind, config)));
+    problems.push(findUnsafeAncestor(path, ownersOf(kind, config)));
   }
   return problems.flatMap((finding) => {
     if (finding === undefined) return [];
@@ -126,18 +130,25 @@ function findingsAt(place: Place, config: Judging): readonly PathFinding[] {
   });
 }
 
-function findUnsafePermissions({ kind, path }: Place, production: boolean, owners: Owners): FileFinding {
+function findUnsafePermissions(
+  { kind, path }: ConfiguredPath,
+  production: boolean,
+  owners: Owners,
+): FileFinding {
   const { isSecret, isDirectory } = REQUIREMENTS[kind];
   if (isSecret === true) return findExposedSecret(path);
   // The metrics file is replaced and never read, so only its parent directories matter. A sink file belongs to the
   // egress process.
   if (kind === 'metrics' || kind === 'sink-file') return undefined;
   // The egress process executes hooks, so a hook must not be group-writable even in development.
-  return findChangeable(path, production || kind === 'hook', { isDirectory: isDirectory === true, owners });
+  return findWritableByOthers(path, production || kind === 'hook', {
+    isDirectory: isDirectory === true,
+    owners,
+  });
 }
 
 /** Returns the users that may own the path, besides root and the broker's user. */
-function ownersOf(kind: PlaceKind, { isolation }: Judging): Owners {
+function ownersOf(kind: ConfiguredPathKind, { isolation }: FileCheckSettings): Owners {
   if (kind === 'metrics' || kind === 'sink-file') return 'anybody';
   if (REQUIREMENTS[kind].mayBeWorkers !== true) return undefined;
   // Matches the allocation in process-users.ts: ten user ids for other roles, then the workers.
@@ -183,7 +194,7 @@ type Owners = { readonly from: number; readonly to: number } | 'anybody' | undef
  *
  * @param groups also reject a group-writable file
  */
-export function findChangeable(
+export function findWritableByOthers(
   path: string,
   groups: boolean,
   { isDirectory = false, owners }: { readonly isDirectory?: boolean; readonly owners?: Owners } = {},
@@ -207,11 +218,11 @@ export function findChangeable(
  *
  * @returns the first problem, with the directory or link that causes it
  */
-export function findUnsafeWay(
+export function findUnsafeAncestor(
   path: string,
   owners?: Owners,
 ): { readonly message: string; readonly about: string } | undefined {
-  const { root, steps, end } = pathWaySync(path);
+  const { root, steps, end } = resolvePathStepsSync(path);
   const components: readonly (readonly [string, Stats])[] = [
     ['/', root],
     ...steps.flatMap(({ directory, name, stats }) =>

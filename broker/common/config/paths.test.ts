@@ -1,6 +1,6 @@
 import { describe, expect, test } from 'vitest';
 import { configSchema } from '../../server/config/schema.ts';
-import { placesOf, textsOf } from './paths.ts';
+import { configuredPathsOf, stringSettingsOf } from './paths.ts';
 
 /** Texts that lead to no file. A text that is new in the schema stands here or is marked with what it leads to. */
 const NO_PATHS = [
@@ -83,7 +83,7 @@ const NO_PATHS = [
 ];
 
 describe('F4, A12: every text of lastmile.yaml', () => {
-  const texts = [...textsOf(configSchema)];
+  const texts = [...stringSettingsOf(configSchema)];
 
   test('leads to a file or directory of a known kind, or to none', () => {
     expect(texts.filter(({ kind }) => kind === undefined).map(({ path }) => path)).toEqual(NO_PATHS);
@@ -168,7 +168,7 @@ describe('F4, A12: every text of lastmile.yaml', () => {
       ],
       telemetry: { metrics_file: 'm.prom' },
     };
-    const found = placesOf(configSchema, document, '/etc/lm');
+    const found = configuredPathsOf(configSchema, document, '/etc/lm');
     expect(found.map(({ kind, key, path }) => `${kind} ${key} ${path}`)).toEqual([
       'trust-bundle trust_bundle /etc/lm/b.pem',
       'certificate broker.certificate /etc/c.pem',

@@ -10,7 +10,7 @@ import { join, resolve } from 'node:path';
 import { z } from 'zod';
 import type { YamlPath } from '../../../policy/source/source.ts';
 
-export type PlaceKind =
+export type ConfiguredPathKind =
   /** lastmile.yaml itself. */
   | 'configuration'
   | 'policy'
@@ -53,24 +53,24 @@ export type PlaceKind =
   | 'metrics';
 
 /** Records which schemas describe paths. In a list the first element is the path; in a record every value is one. */
-const pathKinds = z.registry<{ readonly kind: PlaceKind }>();
+const pathKinds = z.registry<{ readonly kind: ConfiguredPathKind }>();
 
 /** Marks `schema` as a path of this kind, and returns it. */
-export function leadsTo<T extends z.ZodType>(kind: PlaceKind, schema: T): T {
+export function markAsPath<T extends z.ZodType>(kind: ConfiguredPathKind, schema: T): T {
   pathKinds.add(schema, { kind });
   return schema;
 }
 
-export const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096));
-export const credential = (kind: PlaceKind) =>
-  leadsTo(kind, z.string().regex(/^[A-Za-z0-9._-]{1,255}$/, 'must be the name of a systemd credential'));
+export const path = (kind: ConfiguredPathKind) => markAsPath(kind, z.string().min(1).max(4096));
+export const credential = (kind: ConfiguredPathKind) =>
+  markAsPath(kind, z.string().regex(/^[A-Za-z0-9._-]{1,255}$/, 'must be the name of a systemd credential'));
 /** A command line: the absolute path of a program, then its arguments. */
-export const program = (kind: PlaceKind) =>
-  leadsTo(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
+export const program = (kind: ConfiguredPathKind) =>
+  markAsPath(kind, z.array(z.string().min(1).max(4096)).min(1).max(64));
 
 /** A path found in lastmile.yaml. */
-export interface Place {
-  readonly kind: PlaceKind;
+export interface ConfiguredPath {
+  readonly kind: ConfiguredPathKind;
   /** The setting, such as `tokens[0].pin.file`. Empty for lastmile.yaml itself. */
   readonly key: string;
   readonly yaml: YamlPath;
@@ -89,9 +89,18 @@ export function credentialFile(name: string): string {
  * Returns all paths in a document that is valid for `schema`, in schema order. Relative paths resolve against
  * `directory`.
  */
-export function placesOf(schema: z.ZodType, document: unknown, directory: string): readonly Place[] {
-  return [...markedValues(schema, document, [])].flatMap(({ kind, value, yaml }): Place[] => {
-    const place = (path: string, at: YamlPath = yaml): Place => ({ kind, key: keyOf(at), yaml: at, path });
+export function configuredPathsOf(
+  schema: z.ZodType,
+  document: unknown,
+  directory: string,
+): readonly ConfiguredPath[] {
+  return [...markedValues(schema, document, [])].flatMap(({ kind, value, yaml }): ConfiguredPath[] => {
+    const place = (path: string, at: YamlPath = yaml): ConfiguredPath => ({
+      kind,
+      key: keyOf(at),
+      yaml: at,
+      path,
+    });
     switch (kind) {
       case 'pin-command':
       case 'hook': {
@@ -119,19 +128,19 @@ export function placesOf(schema: z.ZodType, document: unknown, directory: string
 }
 
 /** Yields every string setting with its path kind, so that a test can detect unmarked paths. Lists appear as `[]`. */
-export function* textsOf(
+export function* stringSettingsOf(
   schema: z.ZodType,
   path = '',
-): Generator<{ readonly path: string; readonly kind: PlaceKind | undefined }> {
+): Generator<{ readonly path: string; readonly kind: ConfiguredPathKind | undefined }> {
   const kind = pathKinds.get(schema)?.kind;
   if (kind !== undefined || schema instanceof z.ZodString) yield { path, kind };
   else if (schema instanceof z.ZodObject) {
     for (const [name, inner] of Object.entries(schema.shape)) {
-      yield* textsOf(inner as z.ZodType, path === '' ? name : `${path}.${name}`);
+      yield* stringSettingsOf(inner as z.ZodType, path === '' ? name : `${path}.${name}`);
     }
-  } else if (schema instanceof z.ZodArray) yield* textsOf(schema.element as z.ZodType, `${path}[]`);
-  else if (schema instanceof z.ZodRecord) yield* textsOf(schema.valueType as z.ZodType, `${path}{}`);
-  else if (innerSchema(schema) !== undefined) yield* textsOf(innerSchema(schema) as z.ZodType, path);
+  } else if (schema instanceof z.ZodArray) yield* stringSettingsOf(schema.element as z.ZodType, `${path}[]`);
+  else if (schema instanceof z.ZodRecord) yield* stringSettingsOf(schema.valueType as z.ZodType, `${path}{}`);
+  else if (innerSchema(schema) !== undefined) yield* stringSettingsOf(innerSchema(schema) as z.ZodType, path);
   else if (!isPlain(schema)) throw new Error(`${path}: unsupported schema type`);
 }
 
@@ -139,7 +148,7 @@ function* markedValues(
   schema: z.ZodType,
   value: unknown,
   yaml: YamlPath,
-): Generator<{ readonly kind: PlaceKind; readonly value: unknown; readonly yaml: YamlPath }> {
+): Generator<{ readonly kind: ConfiguredPathKind; readonly value: unknown; readonly yaml: YamlPath }> {
   if (value === undefined) return;
   const kind = pathKinds.get(schema)?.kind;
   if (kind !== undefined) yield { kind, value, yaml };

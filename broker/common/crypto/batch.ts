@@ -42,7 +42,7 @@ export class BatchWriter {
     this.#add(KEY, 0, number, spki, new Uint8Array(0));
   }
 
-  addQuestion(number: number, input: VerifyInput): void {
+  addVerification(number: number, input: VerifyInput): void {
     const kind = input.content === 'message' ? MESSAGE : DIGEST;
     const algorithm = SIGNATURE_ALGORITHMS.indexOf(input.algorithm);
     this.#add(kind, algorithm, number, input.data, input.signature);

@@ -4,7 +4,7 @@ import { p256, p384, p521 } from '@noble/curves/nist.js';
 import fc from 'fast-check';
 import { describe, expect, it } from 'vitest';
 import { runsOf } from '../../../test/fakes/property-runs.ts';
-import { verifyNow } from './signature-verifier.ts';
+import { verifySignatureSync } from './signature-verifier.ts';
 
 /**
  * ECDSA over digests, held against a second implementation: the library's own verification, which shares neither the way
@@ -51,7 +51,7 @@ function verdict(algorithm: Algorithm, { point, digest, r, s }: Question): boole
   const { library } = CURVES[algorithm];
   const signature = Buffer.concat([r, s].map((value) => toBytes(value, library.Point.Fp.BYTES)));
   const publicKey = spkiOf(algorithm, point);
-  const ours = verifyNow({ algorithm, publicKey, content: 'digest', data: digest, signature });
+  const ours = verifySignatureSync({ algorithm, publicKey, content: 'digest', data: digest, signature });
   const theirs = library.verify(signature, digest, point, { prehash: false, lowS: false, format: 'compact' });
   expect(ours, JSON.stringify([point, digest, signature].map((each) => each.toString('hex')))).toBe(theirs);
   return ours;
@@ -141,8 +141,8 @@ describe.each(ALGORITHMS)('%s over a digest', (algorithm) => {
       content: 'digest',
       signature,
     } as const;
-    expect(verifyNow({ ...input, data: digest })).toBe(true);
-    expect(verifyNow({ ...input, data: toBytes(z ^ 1n, digestBytes) })).toBe(false);
+    expect(verifySignatureSync({ ...input, data: digest })).toBe(true);
+    expect(verifySignatureSync({ ...input, data: toBytes(z ^ 1n, digestBytes) })).toBe(false);
   });
 });
 
@@ -171,7 +171,7 @@ describe('Wycheproof over digests', () => {
           const whole = hash(hashName, Buffer.from(msg, 'hex'), 'buffer');
           const data = whole.subarray(0, CURVES[algorithm].digestBytes);
           const signature = Buffer.from(sig, 'hex');
-          const isGood = verifyNow({ algorithm, publicKey, content: 'digest', data, signature });
+          const isGood = verifySignatureSync({ algorithm, publicKey, content: 'digest', data, signature });
           expect(isGood, `${tcId}: ${comment}`).toBe(result === 'valid');
           count += 1;
         }

@@ -12,7 +12,7 @@ import {
   rsa2048,
   signed,
 } from '../../../test/fakes/verify-inputs.ts';
-import { SignatureVerifier, verifyNow } from './signature-verifier.ts';
+import { SignatureVerifier, verifySignatureSync } from './signature-verifier.ts';
 import type { VerifyInput } from './verify-input.ts';
 
 const verifier = new SignatureVerifier({ threads: 1 });
@@ -25,7 +25,7 @@ describe('message and digest mode', () => {
     async (algorithm) => {
       const good = signed(algorithm, Buffer.from(`message for ${algorithm}`));
       for (const input of hasDigest(algorithm) ? [good, overDigest(good)] : [good]) {
-        expect(verifyNow(input)).toBe(true);
+        expect(verifySignatureSync(input)).toBe(true);
         const bits = 8 * input.signature.length;
         const flips = [0, 1, 7, bits >> 2, bits >> 1, bits - 8, bits - 1];
         const bad = [
@@ -55,7 +55,7 @@ describe('message and digest mode', () => {
         new Uint8Array(signature.length).fill(0xff),
         new Uint8Array(10_000),
       ];
-      for (const each of bad) expect(verifyNow({ ...input, signature: each })).toBe(false);
+      for (const each of bad) expect(verifySignatureSync({ ...input, signature: each })).toBe(false);
     }
   });
 
@@ -66,7 +66,7 @@ describe('message and digest mode', () => {
       Buffer.concat([input.data, Buffer.alloc(1)]),
       new Uint8Array(0),
     ]) {
-      expect(verifyNow({ ...input, data })).toBe(false);
+      expect(verifySignatureSync({ ...input, data })).toBe(false);
     }
   });
 
@@ -74,8 +74,8 @@ describe('message and digest mode', () => {
     '%s: takes a modulus that is no whole number of octets',
     (algorithm) => {
       const good = signed(algorithm, Buffer.from('odd modulus'), rsa(2050));
-      expect(verifyNow(good)).toBe(true);
-      expect(verifyNow(overDigest(good))).toBe(true);
+      expect(verifySignatureSync(good)).toBe(true);
+      expect(verifySignatureSync(overDigest(good))).toBe(true);
     },
   );
 
@@ -87,8 +87,8 @@ describe('message and digest mode', () => {
       saltLength: 20,
     });
     const input: VerifyInput = { ...signed('PS256', data), signature };
-    expect(verifyNow(input)).toBe(false);
-    expect(verifyNow(overDigest(input))).toBe(false);
+    expect(verifySignatureSync(input)).toBe(false);
+    expect(verifySignatureSync(overDigest(input))).toBe(false);
   });
 });
 
@@ -104,7 +104,7 @@ describe('keys', () => {
     ['RSA', rsa2048.spki],
     ['of another kind', PAIRS['ML-DSA-65'].spki],
   ])('rejects a key that is %s', async (_name, publicKey) => {
-    expect(() => verifyNow({ ...good, publicKey })).toThrow(
+    expect(() => verifySignatureSync({ ...good, publicKey })).toThrow(
       expect.objectContaining({ reason: 'key-rejected' }),
     );
     await expect(verifier.verify({ ...good, publicKey })).rejects.toMatchObject({ reason: 'key-rejected' });

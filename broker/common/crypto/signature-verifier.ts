@@ -5,8 +5,8 @@ import { ML_DSA, SIGNATURE_ALGORITHMS, type SignatureAlgorithm } from '../../../
 import { MAX_KEYS } from './batch.ts';
 import { CheckCache, prepare } from './check.ts';
 import { VerifierError } from './verifier-error.ts';
+import { VerifierThreadHandle } from './verifier-thread-handle.ts';
 import type { VerifyInput } from './verify-input.ts';
-import { VerifyingThread } from './verifying-thread.ts';
 
 interface SignatureVerifierOptions {
   /** Defaults to 1, or to 2 with at least 4 processors. */
@@ -54,7 +54,7 @@ function isQuick({ algorithm, content, data, signature }: VerifyInput): boolean 
  * - When a thread dies, all its pending requests reject and a new thread replaces it.
  */
 export class SignatureVerifier {
-  readonly #threads: (VerifyingThread | undefined)[];
+  readonly #threads: (VerifierThreadHandle | undefined)[];
   readonly #maxPending: number;
   readonly #maxPendingBytes: number;
   readonly #maxKeys: number;
@@ -129,8 +129,8 @@ export class SignatureVerifier {
     await Promise.all(this.#threads.map((thread) => thread?.end(error)));
   }
 
-  #start(index: number): VerifyingThread {
-    const thread = new VerifyingThread({
+  #start(index: number): VerifierThreadHandle {
+    const thread = new VerifierThreadHandle({
       maxKeys: this.#maxKeys,
       lost: (lost) => {
         this.#threads[index] = undefined;
@@ -144,6 +144,6 @@ export class SignatureVerifier {
 }
 
 /** Verifies synchronously on the calling thread, for key self-tests and tests. Throws where `verify` would reject. */
-export function verifyNow(input: VerifyInput): boolean {
+export function verifySignatureSync(input: VerifyInput): boolean {
   return prepare(input.publicKey, input.algorithm)[input.content](input.data, input.signature);
 }

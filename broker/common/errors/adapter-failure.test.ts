@@ -1,7 +1,7 @@
 import { describe, expect, it } from 'vitest';
 import { AdapterError, type AdapterReason } from '../../../hsm-adapters/adapter.ts';
 import type { Reason } from '../../proto/reasons.ts';
-import { isWorthAnotherAttempt, toFailure } from './adapter-failure.ts';
+import { isRetryableAdapterError, toFailure } from './adapter-failure.ts';
 import { Failure } from './failure.ts';
 
 // Written out once more on purpose: what a caller is told is a contract.
@@ -33,7 +33,7 @@ describe.each(Object.entries(TOLD) as [AdapterReason, readonly [Reason, boolean]
       expect(failure).toMatchObject({ reason: told, performed, cause: error });
       expect(failure.message).not.toMatch(/CKR_|secret detail|0x/);
       expect(failure.metadata).toEqual({});
-      expect(isWorthAnotherAttempt(error)).toBe(again);
+      expect(isRetryableAdapterError(error)).toBe(again);
     });
   },
 );
@@ -47,13 +47,13 @@ describe('everything else', () => {
       performed: 'unknown',
       cause,
     });
-    expect(isWorthAnotherAttempt(cause)).toBe(false);
+    expect(isRetryableAdapterError(cause)).toBe(false);
     expect(toFailure('text').reason).toBe('INTERNAL');
   });
 
   it('leaves a failure as it is', () => {
     const failure = new Failure('BUSY', 'later', { performed: 'no' });
     expect(toFailure(failure)).toBe(failure);
-    expect(isWorthAnotherAttempt(failure)).toBe(false);
+    expect(isRetryableAdapterError(failure)).toBe(false);
   });
 });

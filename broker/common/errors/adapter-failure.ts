@@ -46,7 +46,7 @@ export function toFailure(error: unknown): Failure {
 }
 
 /** Returns true if the same request may succeed on another session or token. */
-export function isWorthAnotherAttempt(error: unknown): boolean {
+export function isRetryableAdapterError(error: unknown): boolean {
   if (!(error instanceof AdapterError)) return false;
   switch (error.reason) {
     case 'TOKEN_UNREACHABLE':

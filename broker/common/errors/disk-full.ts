@@ -14,15 +14,15 @@ export function isDiskFull(error: unknown): boolean {
 }
 
 /** Describes a failed write to the state, for use in a message. */
-export function whyNotStored(cause: unknown): string {
+export function describeWriteFailure(cause: unknown): string {
   return isDiskFull(cause)
     ? "the state's disk is full (see docs/runbooks/disk-full.md)"
     : 'the state cannot be written';
 }
 
 /** Converts an internal error that a full disk caused into `STATE_UNAVAILABLE` with an explanation. */
-export function namingFullDisk(failure: Failure): Failure {
+export function explainDiskFull(failure: Failure): Failure {
   if (failure.reason !== 'INTERNAL' || !isDiskFull(failure)) return failure;
   const { performed, cause } = failure;
-  return new Failure('STATE_UNAVAILABLE', whyNotStored(failure), { performed, cause });
+  return new Failure('STATE_UNAVAILABLE', describeWriteFailure(failure), { performed, cause });
 }

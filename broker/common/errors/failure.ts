@@ -49,6 +49,6 @@ export function asFailure(error: unknown): Failure {
 }
 
 /** The request was not performed, and can be retried at the replacement broker. */
-export function brokerEnding(): Failure {
+export function brokerShuttingDown(): Failure {
   return new Failure('BUSY', 'this broker is shutting down or being replaced: send the request again');
 }

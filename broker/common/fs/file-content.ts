@@ -36,7 +36,7 @@ export async function readContent(path: string, maxBytes: number): Promise<FileC
  * Returns a string that changes when the file is written, replaced or has its mode changed. Use it to watch files that
  * this process must not read.
  */
-export function stampOf(path: string): string {
+export function fileChangeStamp(path: string): string {
   try {
     const { dev, ino, size, ctimeNs } = statSync(path, { bigint: true });
     return `${dev} ${ino} ${size} ${ctimeNs}`;

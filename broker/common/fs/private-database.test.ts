@@ -14,13 +14,13 @@ import { DatabaseSync } from 'node:sqlite';
 import { fileURLToPath } from 'node:url';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
 import { productFiles } from '../../../test/conformance/source-files.ts';
-import type { OwnDatabase } from './own-database.ts';
-import { openPrivateDatabase, whyNotOpened } from './private-database.ts';
+import type { DatabaseIdentity } from './database-identity.ts';
+import { describeDatabaseError, openPrivateDatabase } from './private-database.ts';
 
 const ROOT = fileURLToPath(new URL('../../../', import.meta.url));
 const WAL = 'PRAGMA journal_mode = WAL; CREATE TABLE IF NOT EXISTS t (x); INSERT INTO t VALUES (1);';
 
-const OWN: OwnDatabase = { applicationId: 0x4c4d7878, tables: ['t'] };
+const OWN: DatabaseIdentity = { applicationId: 0x4c4d7878, tables: ['t'] };
 
 let directory: string;
 let umask: number;
@@ -95,7 +95,7 @@ describe('why a database is not opened', () => {
     try {
       attempt();
     } catch (error) {
-      return whyNotOpened(error);
+      return describeDatabaseError(error);
     }
     return 'it worked';
   }

@@ -2,7 +2,7 @@
 
 import { chmodSync, closeSync, constants, openSync, statSync } from 'node:fs';
 import { DatabaseSync } from 'node:sqlite';
-import { claimDatabase, type OwnDatabase } from './own-database.ts';
+import { claimDatabase, type DatabaseIdentity } from './database-identity.ts';
 
 /** The files of one database. SQLite creates the auxiliary files with the mode of the main file. */
 const SUFFIXES = ['', '-wal', '-shm', '-journal'];
@@ -17,7 +17,7 @@ const OWNER_ONLY = 0o600;
  * @throws a system error if another user's file needs a mode change, or a SQLite error, as when another process has it
  * open
  */
-export function openPrivateDatabase(path: string, own: OwnDatabase): DatabaseSync {
+export function openPrivateDatabase(path: string, own: DatabaseIdentity): DatabaseSync {
   if (path !== ':memory:') createIfMissing(path);
   const db = new DatabaseSync(path);
   try {
@@ -39,7 +39,7 @@ const SQLITE_FULL = 13;
  * Explains to an operator why a database could not be opened or written. Suggests another broker only for a lock
  * conflict.
  */
-export function whyNotOpened(cause: unknown): string {
+export function describeDatabaseError(cause: unknown): string {
   if (!(cause instanceof Error)) return String(cause);
   const { code, errcode = 0 } = cause as { readonly code?: string; readonly errcode?: number };
   if ((errcode & 0xff) === SQLITE_BUSY) return 'is another broker running on it?';
@@ -49,7 +49,7 @@ export function whyNotOpened(cause: unknown): string {
 }
 
 /** Opens a database in an unnamed temporary file, which disappears when the process exits. */
-export function openNamelessDatabase(): DatabaseSync {
+export function openTemporaryDatabase(): DatabaseSync {
   return new DatabaseSync('');
 }
 

@@ -3,7 +3,7 @@
 import { type FSWatcher, watch } from 'node:fs';
 import { stat } from 'node:fs/promises';
 import { type FileContent, readContent } from './file-content.ts';
-import { pathWay } from './path-way.ts';
+import { resolvePathSteps } from './path-resolution.ts';
 
 export interface WatchedFilesOptions {
   /** These files are read together. If one changes, the callback gets the current content of all. */
@@ -141,7 +141,7 @@ export class WatchedFiles {
   async #directories(): Promise<Map<string, { directory: string; names: Set<string> }>> {
     const names = new Map<string, Set<string>>();
     for (const path of this.#options.paths) {
-      for (const { directory, name } of (await pathWay(path)).steps) {
+      for (const { directory, name } of (await resolvePathSteps(path)).steps) {
         const known = names.get(directory) ?? new Set();
         names.set(directory, known.add(name));
       }

@@ -29,7 +29,10 @@ export function createLog(): Log {
 const LEVELS: readonly LogLevel[] = ['info', 'warn', 'error'];
 
 /** Wraps `log` so that it drops lines below a minimum level, initially `first`. */
-export function fromLevel(first: LogLevel, log: Log): { log: Log; setLogLevel(level: LogLevel): void } {
+export function withMinimumLevel(
+  first: LogLevel,
+  log: Log,
+): { log: Log; setLogLevel(level: LogLevel): void } {
   let minimum = first;
   return {
     log: (level, message, fields) => {

@@ -3,7 +3,12 @@
 import { hash } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
 import { groupCommit } from '../../common/fs/group-commit.ts';
-import type { BearerClaim, BearerRow, BearerStore, Bound } from '../../state/tables/bearer-rows.ts';
+import type {
+  BearerBindResult,
+  BearerClaim,
+  BearerRow,
+  BearerStore,
+} from '../../state/tables/bearer-rows.ts';
 import type { Appraisal } from '../verifier/appraiser.ts';
 
 /**
@@ -14,7 +19,7 @@ export type BindBearerTokens = (
   appraisals: readonly Appraisal[],
   workload: string,
   jkt: string,
-) => Promise<Exclude<Bound, { refused: object }>>;
+) => Promise<Exclude<BearerBindResult, { refused: object }>>;
 
 /**
  * @param isShared true in a cluster, where a permanently bound token can be presented again without querying the

@@ -3,12 +3,12 @@
 import { z } from 'zod';
 import { findProfile } from '../../../hsm-adapters/profiles/profiles.ts';
 import type { Findings } from '../../common/config/file-checks.ts';
-import { leadsTo } from '../../common/config/paths.ts';
+import { markAsPath } from '../../common/config/paths.ts';
 import { duration } from '../../common/config/values.ts';
 
 const usageSource = z.strictObject({
   name: z.string().min(1).max(63).describe('Name of a token in `tokens`.'),
-  log: leadsTo('token-log', z.string().min(1).max(1024))
+  log: markAsPath('token-log', z.string().min(1).max(1024))
     .optional()
     .describe('Path of the HSM’s usage log, with one `TIME SERIAL CKA_ID` line per key use.'),
   counter: z

@@ -36,8 +36,8 @@ export async function waitForCluster(
 export function onBecomingLeader(cluster: Cluster, run: () => void): Disposable {
   let was = false;
   return cluster.watch(() => {
-    const isNew = cluster.isSteward && !was;
-    was = cluster.isSteward;
+    const isNew = cluster.isLeader && !was;
+    was = cluster.isLeader;
     if (isNew) run();
   });
 }
@@ -57,7 +57,7 @@ export class LeaderNotes implements Disposable {
       problem: note.problem.slice(0, MAX_TEXT_LENGTH),
     });
     this.#reporting = cluster.report(name, () =>
-      cluster.isSteward ? own().slice(0, MAX_NOTES).map(cut) : [],
+      cluster.isLeader ? own().slice(0, MAX_NOTES).map(cut) : [],
     );
   }
 

@@ -80,7 +80,7 @@ it('shows at any broker what the steward waits for', async () => {
   a = await all.start('a', { store: a.store });
   await once(
     b,
-    () => !b.cluster.isSteward && /1 ciphertexts would be lost/.test(b.destructions.list()[0]!.problem),
+    () => !b.cluster.isLeader && /1 ciphertexts would be lost/.test(b.destructions.list()[0]!.problem),
   );
   expect(all.token.objects).toHaveLength(1);
 });

@@ -100,7 +100,7 @@ export class Destructions {
   }
 
   list(): readonly Destruction[] {
-    const isOwn = this.#options.cluster?.isSteward !== false;
+    const isOwn = this.#options.cluster?.isLeader !== false;
     const problemOf = (id: string) =>
       (isOwn ? this.#problems.get(id) : this.#notes?.about(id)?.problem) ?? '';
     return this.#rows.map((row) => ({ ...row, problem: problemOf(idOf(row)) }));
@@ -169,7 +169,7 @@ export class Destructions {
   /** Runs the due steps. Never rejects: failures are reported and retried. */
   async #poll(): Promise<void> {
     const { store, log, cluster } = this.#options;
-    if (cluster?.isSteward === false) return;
+    if (cluster?.isLeader === false) return;
     try {
       // Another broker may have received a freeze or a cancellation.
       if (cluster !== undefined && this.#rows.length > 0) await cluster.catchUp();

@@ -7,7 +7,7 @@
 
 import { formatDuration } from '../../../policy/names/duration.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { verifyNow } from '../../common/crypto/signature-verifier.ts';
+import { verifySignatureSync } from '../../common/crypto/signature-verifier.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { messageOf } from '../../common/unknown.ts';
 import type { StaticDocument } from '../../proto/static-document.ts';
@@ -202,7 +202,7 @@ export class KeyStatusList {
       .join('.');
     const signature = await logKey.sign(input);
     const data = Buffer.from(input, 'ascii');
-    if (!verifyNow({ algorithm: 'Ed25519', publicKey, content: 'message', data, signature }))
+    if (!verifySignatureSync({ algorithm: 'Ed25519', publicKey, content: 'message', data, signature }))
       throw new Error('its signature does not verify');
     this.#entry = undefined;
     return {

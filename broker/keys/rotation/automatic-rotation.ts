@@ -1,7 +1,7 @@
 /** Starts automatic key rotations when the policy's age or use limit is reached, within its rotation windows. */
 
 import { formatDuration } from '../../../policy/names/duration.ts';
-import { givesWay } from '../../state/tables/rotation-rows.ts';
+import { isSupersedable } from '../../state/tables/rotation-rows.ts';
 import type { Rotations, RotationsOptions } from './key-rotation.ts';
 import { AUTOMATIC } from './plan-rotation.ts';
 import type { RotationStepOptions } from './rotation-steps.ts';
@@ -25,7 +25,7 @@ export async function startDueRotations(
     if (!isToGoOn()) return;
     const before = rotations.of(key);
     // Let a `keep` period finish. If each new rotation superseded it, no version would ever be deactivated.
-    if (before !== undefined && !(givesWay(before) && before.keepMs === undefined)) continue;
+    if (before !== undefined && !(isSupersedable(before) && before.keepMs === undefined)) continue;
     try {
       const reason = await rotationReason(key, options);
       if (reason !== undefined) await rotations.begin({ key, by: AUTOMATIC, reason });

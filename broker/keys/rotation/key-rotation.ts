@@ -3,12 +3,12 @@
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
 import { AuditError } from '../../audit/entry/entry.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import { isDiskFull, whyNotStored } from '../../common/errors/disk-full.ts';
+import { describeWriteFailure, isDiskFull } from '../../common/errors/disk-full.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { RestrictionWrites, SerialWork } from '../../state/restriction-writes.ts';
-import { givesWay, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
+import { isSupersedable, type RotationRow, type RotationStore } from '../../state/tables/rotation-rows.ts';
 import { startDueRotations } from './automatic-rotation.ts';
 import { awaitedConsumers, pausedOrResumed, Unaware } from './consumer-wait.ts';
 import { type LostVersion, planRotation, type RotationRequest, restarted, URGENT } from './plan-rotation.ts';
@@ -188,13 +188,13 @@ export class Rotations {
 
   #requireFree(key: string): void {
     const rotation = this.of(key);
-    if (rotation !== undefined && !givesWay(rotation)) throw alreadyRotating(rotation);
+    if (rotation !== undefined && !isSupersedable(rotation)) throw alreadyRotating(rotation);
   }
 
   #schedulePolicyCheck(afterMs: number): void {
     if (this.#isClosed) return;
     this.#policyTimer = setTimeout(() => {
-      const isToGoOn = (): boolean => !this.#isClosed && this.#options.cluster?.isSteward !== false;
+      const isToGoOn = (): boolean => !this.#isClosed && this.#options.cluster?.isLeader !== false;
       void startDueRotations(this, this.#options, isToGoOn).then(() =>
         this.#schedulePolicyCheck(POLICY_POLL_MS),
       );
@@ -365,7 +365,7 @@ export class Rotations {
         if (row === undefined || this.#isPaused(row) || this.#isClosed) return;
         const step = row.step as Step;
         const { clock, log, logKey, cluster } = this.#options;
-        if (step === 'queued' || cluster?.isSteward === false) return;
+        if (step === 'queued' || cluster?.isLeader === false) return;
         const isTimed = dueAt(row) > row.since;
         const waitMs = isTimed ? dueAt(row) - clock.now() : 0;
         if (waitMs > 0) {
@@ -387,7 +387,7 @@ export class Rotations {
           const problem = isReportable
             ? error.message
             : isDiskFull(error)
-              ? whyNotStored(error)
+              ? describeWriteFailure(error)
               : 'internal error';
           const isNew = this.#problems.get(key) !== problem;
           if (isNew) log('warn', 'a rotation waits', { key, step: row.step, why: errorForLog(error) });

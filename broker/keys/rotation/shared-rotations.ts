@@ -42,7 +42,7 @@ export class SharedRotations implements Disposable {
 
   /** Returns the leader's note on a rotation, or undefined if this broker is the leader. */
   noteOf(row: RotationRow): Omit<LeaderNote, 'about'> | undefined {
-    if (this.#cluster.isSteward) return undefined;
+    if (this.#cluster.isLeader) return undefined;
     return this.#notes.about(about(row)) ?? { problem: '', awaited: '' };
   }
 
@@ -51,7 +51,7 @@ export class SharedRotations implements Disposable {
     const cluster = this.#cluster;
     return waitForCluster(
       cluster,
-      () => isDone() || cluster.isSteward || cluster.obstacle !== undefined,
+      () => isDone() || cluster.isLeader || cluster.obstacle !== undefined,
       LEADER_WAIT_MS,
     );
   }

@@ -8,7 +8,7 @@ import { UseMeter } from '../../../hsm-adapters/supervisor/use-meter.ts';
 import { workerSpec } from '../../../hsm-adapters/supervisor/worker-start.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { systemClock } from '../../audit/write/clock.ts';
-import type { Judging } from '../../common/config/file-checks.ts';
+import type { FileCheckSettings } from '../../common/config/file-checks.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -41,7 +41,7 @@ const MAX_START_FAILURES = 2;
 const DRAINS = 'drain';
 
 interface ConfiguredTokensOptions {
-  readonly config: Judging & { readonly tokens: readonly TokenConfig[]; readonly state: string };
+  readonly config: FileCheckSettings & { readonly tokens: readonly TokenConfig[]; readonly state: string };
   readonly users: ProcessUsers;
   readonly store: StateStore;
   readonly cluster?: Cluster | undefined;

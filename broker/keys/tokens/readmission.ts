@@ -8,7 +8,7 @@
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { deviceText } from '../../../hsm-adapters/firmware.ts';
 import { isReservedKeyName } from '../../../policy/names/key-name.ts';
-import { givesWay } from '../../state/tables/rotation-rows.ts';
+import { isSupersedable } from '../../state/tables/rotation-rows.ts';
 import type { KeyCatalog, KeyVersion } from '../key-catalog.ts';
 import { isDestroyedOrDestroying } from '../key-state.ts';
 import { isLost, tokensMissingVersion, tokensOfVersion } from '../replicas.ts';
@@ -49,7 +49,7 @@ export function remedyFor(
     version !== undefined && tokensMissingVersion(version, keys).length > 0;
   const inUse = catalog.find(key, 0);
   // A new rotation may supersede one that is only waiting to deactivate the previous version.
-  if (rotation === undefined || givesWay(rotation)) {
+  if (rotation === undefined || isSupersedable(rotation)) {
     return lacksReplica(inUse) && inUse?.decryptOnly === false ? 'begin' : 'none';
   }
   // Until its first step is stored, a rotation will adopt any prepared version.

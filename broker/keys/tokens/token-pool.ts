@@ -2,7 +2,7 @@
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { isServing, type OperationContext, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';
-import { brokerEnding, Failure } from '../../common/errors/failure.ts';
+import { brokerShuttingDown, Failure } from '../../common/errors/failure.ts';
 import { FairQueue } from '../../common/fair-queue.ts';
 import type { Freezes } from '../../state/freezes.ts';
 import type { KeyVersion } from '../key-catalog.ts';
@@ -310,7 +310,7 @@ export class TokenPool {
     only: ReadonlySet<string> | undefined,
     now: number,
   ): readonly Binding[] {
-    if (this.#isClosed) throw brokerEnding();
+    if (this.#isClosed) throw brokerShuttingDown();
     const bound = version === undefined ? this.#anyToken() : this.#keys.bindings(version.id);
     const all = only === undefined ? bound : bound.filter(({ token }) => only.has(token.info?.serial ?? ''));
     const isCandidate = (binding: Binding): boolean =>

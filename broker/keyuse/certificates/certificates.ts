@@ -208,7 +208,7 @@ export class Certificates {
     this.#cancelTick = after(TICK_MS, () => this.#tick());
     const expiredBefore = Math.max(0, clock.now() - clock.doubtMs() - RETENTION_MS);
     void this.#runInBackground('expired certificates cannot be pruned', async () => {
-      if (cluster === undefined || (cluster.isSteward && (await this.store.hasExpired(expiredBefore))))
+      if (cluster === undefined || (cluster.isLeader && (await this.store.hasExpired(expiredBefore))))
         await this.store.prune(expiredBefore, PRUNE_BATCH);
     });
     void this.#send();

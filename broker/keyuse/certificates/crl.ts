@@ -144,7 +144,7 @@ export class Crl {
     const validityMs = profile.crl!.validity * 1000;
     const age = clock.now() - (row?.signedAt ?? 0);
     const lastsMs = (row?.nextUpdate ?? 0) - (row?.signedAt ?? 0);
-    const isSteward = cluster?.isSteward !== false;
+    const isSteward = cluster?.isLeader !== false;
     // Only the leader reacts to these, or brokers with different clocks or policies would keep replacing each other's
     // CRLs.
     const isOther = isSteward && (age < 0 || lastsMs !== validityMs);

@@ -48,7 +48,7 @@ async function stop(consuming: Consuming): Promise<void> {
 beforeEach(async () => {
   all = new MemoryCluster();
   // Seldom: a broker goes by what it has seen last, as in the half second after another has spent.
-  const members = await all.startAll({ lookEveryMs: 300 });
+  const members = await all.startAll({ pollIntervalMs: 300 });
   [a, b, c] = (await Promise.all(members.map((member) => open(member)))) as [Consuming, Consuming, Consuming];
 });
 afterEach(async () => {

@@ -52,7 +52,7 @@ export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
 export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs: number) => Promise<void> {
   let lookedAt = Number.NEGATIVE_INFINITY;
   return async (nowMs) => {
-    if (!cluster.isSteward || Math.abs(nowMs - lookedAt) < PRUNE_MS) return;
+    if (!cluster.isLeader || Math.abs(nowMs - lookedAt) < PRUNE_MS) return;
     lookedAt = nowMs;
     if (await requests.hasSurplus(nowMs)) await ignoreUnavailable(requests.prune(nowMs));
   };

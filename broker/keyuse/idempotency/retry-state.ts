@@ -9,7 +9,7 @@ import type { Attempt, EntryValue } from '../../audit/entry/entry.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import type { Caller } from '../../identity/caller.ts';
-import { digestOfBody, type RequestStore, type RequestTry } from '../../state/tables/request-rows.ts';
+import { digestOfBody, type RequestAttempt, type RequestStore } from '../../state/tables/request-rows.ts';
 import type { StateWriter, Write } from '../../state/tables/writes.ts';
 import type { Call } from './call.ts';
 import { rowOf, type StoredResult, storedRequest } from './stored-request.ts';
@@ -112,7 +112,7 @@ export class RetryState implements RequestKey {
   #isLookedUp = false;
   #isStored = false;
   /** In a cluster, the condition for this try's writes. Set once the try relies on its row, or on the row's absence. */
-  #try: RequestTry | undefined;
+  #try: RequestAttempt | undefined;
   #record: ReservationRecord | undefined;
   #content: Uint8Array | undefined;
   #attempts: readonly Attempt[] = [];

@@ -34,7 +34,7 @@ interface Body extends Pick<StoredRequest, 'attempts'> {
   readonly result?: Omit<StoredResult, 'bytes'> | undefined;
 }
 
-/** @param writer in a cluster, the `writer` of the `RequestTry` */
+/** @param writer in a cluster, the `writer` of the `RequestAttempt` */
 export function rowOf(request: StoredRequest, writer?: string): RequestRow {
   const { subject, id, digest, at, version, randoms, record, content, attempts, result } = request;
   const body: Body = {

@@ -12,13 +12,13 @@ import { auditFailure } from '../../audit/entry/audit-failure.ts';
 import type { Attempt, EntryDraft } from '../../audit/entry/entry.ts';
 import { lastmile } from '../../common/command-hint.ts';
 import { sameBytes } from '../../common/crypto/same-bytes.ts';
-import { isWorthAnotherAttempt, toFailure } from '../../common/errors/adapter-failure.ts';
+import { isRetryableAdapterError, toFailure } from '../../common/errors/adapter-failure.ts';
 import { Failure } from '../../common/errors/failure.ts';
 import { FACTS } from '../../keys/algorithms.ts';
 import type { KeyVersion } from '../../keys/key-catalog.ts';
 import type { KeyState } from '../../keys/key-state.ts';
 import { Quarantine } from '../../keys/tokens/quarantine.ts';
-import { staleView } from '../../state/cluster/freshness.ts';
+import { staleReplicaFailure } from '../../state/cluster/freshness.ts';
 import { type Content, describeContent } from '../request-validation.ts';
 import type { KeyUseStepsOptions } from '../steps.ts';
 import { TokenRegionFilter } from '../token-region-filter.ts';
@@ -75,7 +75,7 @@ export class IssuerSigning {
     const { name, id } = version;
     const conflict = (text: string): Failure => new Failure('CONFLICT', text);
     if (audit.failure !== undefined) return auditFailure(audit.failure, 'no');
-    if (this.#options.freshness?.isBeyondGrace() === true) return staleView();
+    if (this.#options.freshness?.isBeyondGrace() === true) return staleReplicaFailure();
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} cannot be used as an issuer key`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
@@ -173,7 +173,7 @@ export class IssuerSigning {
         pool.release(binding, error);
         if (error instanceof Failure) throw error;
         attempts.push(describeAttempt(token, 'failed', started, error));
-        if (attempts.length < 2 && isWorthAnotherAttempt(error)) continue;
+        if (attempts.length < 2 && isRetryableAdapterError(error)) continue;
         throw error;
       }
       pool.release(binding);

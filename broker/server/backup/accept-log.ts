@@ -13,7 +13,7 @@ import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { openState } from '../../state/open-state.ts';
 import { portOf } from '../../state/sqlite/port.ts';
 import { KeyRows } from '../../state/tables/key-rows.ts';
-import { LogRows, SignedTreeMemory } from '../../state/tables/log-rows.ts';
+import { LastSignedTree, LogRows } from '../../state/tables/log-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import { loadConfig } from '../config/config.ts';
 import { describePolicyMismatch, scanLastActivation } from '../policy/activations.ts';
@@ -62,7 +62,7 @@ export async function acceptLog(configPath: string, why: string, now: Date = new
     requireWritableLog(config, store);
     await checkLogFormat(directory);
     using _lock = lockDirectory(directory);
-    const remembered = new SignedTreeMemory(store, origin).last;
+    const remembered = new LastSignedTree(store, origin).last;
     const rows = new PolicyRows(store);
     const catalog = await KeyCatalog.open(portOf(KeyRows, store));
     const open = async (signedTree: typeof remembered): Promise<Sequencer> =>
@@ -141,7 +141,7 @@ async function findInconsistency(log: Sequencer, rows: PolicyRows): Promise<stri
   return failure?.message ?? dispute;
 }
 
-function treeToJson(tree: SignedTreeMemory['last']): { treeSize: number; rootHash: string } {
+function treeToJson(tree: LastSignedTree['last']): { treeSize: number; rootHash: string } {
   if (tree === undefined) return { treeSize: 0, rootHash: '' };
   return { treeSize: tree.treeSize, rootHash: Buffer.from(tree.rootHash).toString('base64') };
 }

@@ -10,7 +10,7 @@ import { sumsOf } from '../../audit/publish/pruned-sums.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import { createLog } from '../../common/telemetry/log.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
-import { isOfCluster, LEAVE_OPERATION } from '../../state/cluster/of-cluster.ts';
+import { isClusteredState, LEAVE_OPERATION } from '../../state/cluster/is-clustered.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { openState } from '../../state/open-state.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
@@ -43,7 +43,7 @@ export async function leaveCluster(
   if (!existsSync(file)) throw new CliError(EXIT.usage, `there is no state in ${config.state}`);
   await using opened = new AsyncDisposableStack();
   const store = opened.adopt(await openState(config.state), (open) => open.close());
-  if (!isOfCluster(store))
+  if (!isClusteredState(store))
     throw new CliError(EXIT.failed, `the state in ${config.state} does not belong to a cluster`);
   const counting = isNothingLost ? undefined : lifetimeAllowancesOf(await rulesOf(config, store));
   await checkLogFormat(config.audit.directory);

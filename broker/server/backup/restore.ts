@@ -15,12 +15,12 @@ import { parseTreeHead, type TreeHead } from '../../audit/tlog/checkpoint.ts';
 import { encodeBase64, TlogError } from '../../audit/tlog/hash.ts';
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { putApplicationId } from '../../common/fs/own-database.ts';
+import { putApplicationId } from '../../common/fs/database-identity.ts';
 import { createFile } from '../../common/fs/replace-file.ts';
 import { readText } from '../../common/text/read-file.ts';
 import { KeyCatalog } from '../../keys/key-catalog.ts';
 import { verifierKeyOf } from '../../keys/log-key/log-signers.ts';
-import { isOfCluster } from '../../state/cluster/of-cluster.ts';
+import { isClusteredState } from '../../state/cluster/is-clustered.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import { STATE_IDS, StateStore } from '../../state/sqlite/database.ts';
 import { portOf } from '../../state/sqlite/port.ts';
@@ -125,7 +125,7 @@ async function copyState(
 
 async function beginLog(restoring: RestoreContext, origin: string): Promise<RestoreReport> {
   const { options, config, store } = restoring;
-  if (isOfCluster(store)) {
+  if (isClusteredState(store)) {
     if (config.cluster !== undefined)
       throw new CliError(
         EXIT.usage,

@@ -10,7 +10,7 @@ import { type LogReport, type VerifyLogOptions, verifyLog } from '../../audit/tl
 import { FileStorage } from '../../audit/write/file-storage.ts';
 import { filesIn } from '../../audit/write/storage.ts';
 import { CliError, EXIT } from '../../common/errors/cli-error.ts';
-import { headerOf } from '../../common/fs/own-database.ts';
+import { headerOf } from '../../common/fs/database-identity.ts';
 import { isFileMissing } from '../../common/fs/replace-file.ts';
 import { STATE_IDS, STATE_SCHEMA } from '../../state/sqlite/database.ts';
 import { sha256OfFile } from '../recovery/snapshots.ts';

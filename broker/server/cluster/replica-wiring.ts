@@ -51,7 +51,7 @@ export async function openFreezes(
       .catch((error: unknown) =>
         log('warn', 'cannot audit that freezes were replicated', { error: String(error) }),
       );
-  return opened.use(new SharedFreezes(store, cluster, writes, { wasHeldUp, onSent }));
+  return opened.use(new SharedFreezes(store, cluster, writes, { wasDelayed: wasHeldUp, onSent }));
 }
 
 export function openClusterStatus({

@@ -6,7 +6,7 @@
 import { z } from 'zod';
 import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { leadsTo } from '../../common/config/paths.ts';
+import { markAsPath } from '../../common/config/paths.ts';
 import { duration, isLoopback } from '../../common/config/values.ts';
 import { checkIdTemplate, templatesOverlap } from '../../identity/oidc/id-template.ts';
 import { type Issuer, type JwksSource, PRESETS } from '../../identity/oidc/issuer.ts';
@@ -60,7 +60,7 @@ const issuer = z.strictObject({
     .max(16)
     .optional()
     .describe('Additional JWT header parameters to accept and ignore, such as Clerk’s `cat`.'),
-  jwks_file: leadsTo('jwks', text())
+  jwks_file: markAsPath('jwks', text())
     .optional()
     .describe(
       'A file with the issuer’s public keys as a JWK Set, reloaded when it changes. Cannot be combined with `jwks_url`.',
@@ -70,12 +70,12 @@ const issuer = z.strictObject({
     .describe(
       'The `https://` URL of the issuer’s JWK Set. In development, loopback addresses may use `http://`. Redirects are not followed. `github` and `gitlab` have a default; other types use OpenID discovery at `issuer`.',
     ),
-  jwks_ca: leadsTo('roots', text())
+  jwks_ca: markAsPath('roots', text())
     .optional()
     .describe(
       'A PEM file with the CA certificates that verify `jwks_url`, replacing the public roots. Read at each fetch.',
     ),
-  jwks_token_file: leadsTo('password', text())
+  jwks_token_file: markAsPath('password', text())
     .optional()
     .describe(
       'A file of mode 0400 or 0600 with a bearer token for discovery and `jwks_url`, as a Kubernetes API server requires. Read at each fetch.',

@@ -11,8 +11,8 @@ import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
 import { readWitnessPolicyFile, type WitnessPolicyFile } from '../../audit/witness/policy-file.ts';
 import { commandName } from '../../common/command-hint.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { lookAtPlaces } from '../../common/config/file-checks.ts';
-import { type Place, placesOf } from '../../common/config/paths.ts';
+import { checkConfiguredPaths } from '../../common/config/file-checks.ts';
+import { type ConfiguredPath, configuredPathsOf } from '../../common/config/paths.ts';
 import type { ListenAddress } from '../../common/config/values.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import type { LogLevel } from '../../common/telemetry/log.ts';
@@ -120,7 +120,7 @@ export interface LastmileConfig {
   };
   readonly logLevel: LogLevel;
   /** Every configured path, including lastmile.yaml itself, with the kind of file it names. */
-  readonly places: readonly Place[];
+  readonly places: readonly ConfiguredPath[];
   /** The input to `changesBetween`. */
   readonly settings: Settings;
 }
@@ -147,7 +147,7 @@ export const MAX_CONFIG_BYTES: number = 1024 * 1024;
 export function loadConfig(path: string, bytes: Uint8Array = readBytes(path)): LastmileConfig {
   const { config, source, document } = parse(bytes, resolve(path), path);
   const findings = new Issues(source);
-  lookAtPlaces(config.places, config, findings);
+  checkConfiguredPaths(config.places, config, findings);
   findings.throwIfAny();
   const { witnesses } = document.audit;
   if (witnesses === undefined) return config;
@@ -177,7 +177,11 @@ function readBytes(path: string): Uint8Array {
 }
 
 /** Builds an issue about a configured file, positioned at the key that names the file. */
-export function issueAt({ file }: LastmileConfig, { key, yaml }: Place, message: string): SourceIssue {
+export function issueAt(
+  { file }: LastmileConfig,
+  { key, yaml }: ConfiguredPath,
+  message: string,
+): SourceIssue {
   return parse(readBytes(file), file, file).source.issue(yaml, `${key}: ${message}`);
 }
 
@@ -323,7 +327,7 @@ function toConfig(document: ConfigDocument, written: unknown, file: string, sha2
     settings: { parsed: document, written },
     places: [
       { kind: 'configuration', key: '', yaml: [], path: file },
-      ...placesOf(configSchema, document, directory),
+      ...configuredPathsOf(configSchema, document, directory),
     ],
   };
 }

@@ -9,7 +9,7 @@ import { z } from 'zod';
 import { isFirmwareCondition } from '../../../hsm-adapters/firmware.ts';
 import { PROFILE_NAMES } from '../../../hsm-adapters/profiles/profiles.ts';
 import { commandName } from '../../common/command-hint.ts';
-import { credential, leadsTo, path, program } from '../../common/config/paths.ts';
+import { credential, markAsPath, path, program } from '../../common/config/paths.ts';
 import { duration, listenAddress, logOrigin, network, region, size } from '../../common/config/values.ts';
 import { reconciliationSchema } from '../../incident/reconciliation/config.ts';
 import { attestationSchema } from './attestation.ts';
@@ -101,7 +101,7 @@ const token = z.strictObject({
   directory: path('token-directory')
     .default('.')
     .describe('The worker’s working directory, for modules that read relative paths.'),
-  environment: leadsTo('module-variable', z.record(z.string(), z.string().max(4096)))
+  environment: markAsPath('module-variable', z.record(z.string(), z.string().max(4096)))
     .default({})
     .describe(
       'Environment variables for the module, such as `SOFTHSM2_CONF`. The worker inherits no others. Never put a PIN here.',

@@ -7,7 +7,7 @@ import { quoteSource } from '../../../policy/source/source-issue.ts';
 import type { CollectorConfig } from '../../api/egress/otlp-protocol.ts';
 import type { SinkConfig } from '../../api/egress/sink-protocol.ts';
 import type { FileFinding, Findings } from '../../common/config/file-checks.ts';
-import { leadsTo, type PlaceKind } from '../../common/config/paths.ts';
+import { type ConfiguredPathKind, markAsPath } from '../../common/config/paths.ts';
 import { duration, isLoopback, size } from '../../common/config/values.ts';
 import type { Sampling } from '../../common/telemetry/traces/sampler.ts';
 
@@ -33,7 +33,7 @@ const DEFAULT_MESSAGE_BYTES = 8_000;
 const MIN_INTERVALS_OF_LAG = 4;
 const SCHEMES = { otlp: ['https', 'http'], syslog: ['tls', 'tcp'], jsonl: ['https', 'tls', 'http', 'tcp'] };
 
-const path = (kind: PlaceKind) => leadsTo(kind, z.string().min(1).max(4096)).optional();
+const path = (kind: ConfiguredPathKind) => markAsPath(kind, z.string().min(1).max(4096)).optional();
 
 /** The TLS and authentication keys that sinks and the OTLP collector have in common. */
 const CREDENTIAL_KEYS = {

@@ -6,11 +6,11 @@
 import { z } from 'zod';
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 import type { Findings } from '../../common/config/file-checks.ts';
-import { leadsTo } from '../../common/config/paths.ts';
+import { markAsPath } from '../../common/config/paths.ts';
 import type { Egress } from '../../common/http/proxy.ts';
 import { type egressSchema, toEgress } from './egress.ts';
 
-const file = () => leadsTo('trust-bundle', z.string().min(1).max(4096)).optional();
+const file = () => markAsPath('trust-bundle', z.string().min(1).max(4096)).optional();
 const spiffeId = () =>
   z
     .string()

@@ -117,7 +117,7 @@ it('in a cluster a rule is frozen by the steward, once no broker can have used i
   let said = (): unknown => undefined;
   let look = (): void => undefined;
   const cluster = {
-    isSteward: true,
+    isLeader: true,
     peers: () => [peer],
     report: (_: string, value: () => unknown) => {
       said = value;
@@ -134,9 +134,9 @@ it('in a cluster a rule is frozen by the steward, once no broker can have used i
   peer = { ...other, isLive: false, silentMs: 11 * DAY, reports: { dormantRules: ['a', 'b'] } };
   expect(await frozenAfter(0)).toEqual([]);
   peer = { ...other, reports: { dormantRules: ['b'] } };
-  cluster.isSteward = false;
+  cluster.isLeader = false;
   expect(await frozenAfter(0)).toEqual([]);
-  cluster.isSteward = true;
+  cluster.isLeader = true;
   expect(await frozenAfter(0)).toEqual(['b']);
   look();
   expect(said()).toEqual(['a']);

@@ -19,7 +19,7 @@ interface DormantRulesOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: { questions(options: { signal: AbortSignal }): LogQueries };
   readonly clock: { now(): number; doubtMs(): number };
-  readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isSteward'> | undefined;
+  readonly cluster?: Pick<Cluster, 'report' | 'peers' | 'watch' | 'isLeader'> | undefined;
   readonly log: Log;
 }
 
@@ -139,7 +139,7 @@ export class DormantRules implements AsyncDisposable {
     const { cluster } = this.#options;
     if (cluster === undefined) return true;
     return (
-      cluster.isSteward &&
+      cluster.isLeader &&
       cluster
         .peers()
         .every(({ isLive, hasStopped, silentMs, reports: { [REPORT]: said } }) =>

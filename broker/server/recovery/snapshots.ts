@@ -10,7 +10,7 @@ import { pipeline } from 'node:stream/promises';
 import type { StateSnapshots } from '../../api/control/broker-service.ts';
 import type { Sequencer } from '../../audit/sequencer.ts';
 import { Failure } from '../../common/errors/failure.ts';
-import { putApplicationId } from '../../common/fs/own-database.ts';
+import { putApplicationId } from '../../common/fs/database-identity.ts';
 import { removeStateCopy, STATE_IDS, type StateStore } from '../../state/sqlite/database.ts';
 
 /**

@@ -10,9 +10,9 @@ import {
 } from '../../api/egress/parent/egress-supervisor.ts';
 import { DEFAULT_RETRIES, type EgressProcessConfiguration } from '../../api/egress/protocol.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { objectionTo } from '../../common/config/file-checks.ts';
-import type { Place } from '../../common/config/paths.ts';
-import { stampOf } from '../../common/fs/file-content.ts';
+import { configuredPathProblem } from '../../common/config/file-checks.ts';
+import type { ConfiguredPath } from '../../common/config/paths.ts';
+import { fileChangeStamp } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import type { LastmileConfig } from '../config/config.ts';
@@ -26,13 +26,13 @@ const FILE_KEYS = ['courier.', 'audit.witnesses.ca', 'audit.sinks[', 'telemetry.
 /**
  * The egress process reads its files before it drops privileges, so reloading them takes a new process. A trial process
  * runs first, and if it fails the old process continues unchanged. The broker never reads the secrets; it detects
- * changes with `stampOf`.
+ * changes with `fileChangeStamp`.
  */
 export class EgressReloader implements ReloadableComponent {
   readonly #options: ProcessOptions;
   #config: LastmileConfig;
   #courier: EgressProcess | undefined;
-  /** The `stampOf` value of each file that the running process loaded, by path. */
+  /** The `fileChangeStamp` value of each file that the running process loaded, by path. */
   #stamps: ReadonlyMap<string, string>;
   #refusal = '';
   #unreachable: readonly string[] = [];
@@ -62,7 +62,7 @@ export class EgressReloader implements ReloadableComponent {
     this.#watched = new WatchedFiles({
       paths: [...this.#stamps.keys()],
       maxBytes: 0,
-      read: (path) => ({ path, bytes: undefined, sha256: '', problem: stampOf(path) }),
+      read: (path) => ({ path, bytes: undefined, sha256: '', problem: fileChangeStamp(path) }),
       known: this.#stamps,
       changed: () => this.#renew(audit),
       onTrouble: (message, error) => this.#options.log('warn', message, { error: String(error) }),
@@ -129,7 +129,7 @@ export class EgressReloader implements ReloadableComponent {
     const stamps = stampsOf(config);
     const files = [...stamps.keys()].filter((path) => stamps.get(path) !== this.#stamps.get(path));
     const refusal =
-      filesOf(config).flatMap((place) => objectionTo(place, config) ?? [])[0] ??
+      filesOf(config).flatMap((place) => configuredPathProblem(place, config) ?? [])[0] ??
       (await dryRunEgressProcess(options).then(
         () => '',
         (error: Error) => error.message,
@@ -194,7 +194,7 @@ function configurationOf(config: LastmileConfig): EgressProcessConfiguration {
   };
 }
 
-function filesOf({ places }: LastmileConfig): readonly Place[] {
+function filesOf({ places }: LastmileConfig): readonly ConfiguredPath[] {
   return places.filter(
     ({ key, kind }) =>
       FILE_KEYS.some((prefix) => key.startsWith(prefix)) && kind !== 'hook' && kind !== 'sink-file',
@@ -202,5 +202,5 @@ function filesOf({ places }: LastmileConfig): readonly Place[] {
 }
 
 function stampsOf(config: LastmileConfig): ReadonlyMap<string, string> {
-  return new Map(filesOf(config).map(({ path }) => [path, stampOf(path)]));
+  return new Map(filesOf(config).map(({ path }) => [path, fileChangeStamp(path)]));
 }

@@ -1,7 +1,7 @@
 /** Tracks the expiry of certificates and trust roots, and warns as it approaches. */
 
 import { createHash, type X509Certificate } from 'node:crypto';
-import type { Place } from '../../common/config/paths.ts';
+import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import { expiryWarningLevel, fromNow, type Lifetime, validityStage } from '../../identity/x509/lifetime.ts';
 import type { TrustBundle } from '../../identity/x509/trust-bundle.ts';
@@ -17,7 +17,7 @@ export interface CertificateExpiry extends Lifetime {
 }
 
 export function certificateExpiry(
-  { key, path }: Pick<Place, 'key' | 'path'>,
+  { key, path }: Pick<ConfiguredPath, 'key' | 'path'>,
   { notBefore, notAfter }: Lifetime,
   consequence: string,
 ): CertificateExpiry {
@@ -31,7 +31,7 @@ export function certificateExpiry(
  * @param connections counts the open connections that depend on a root, given the hex SHA-256 of its DER
  */
 export function rootExpiries(
-  { key, path }: Pick<Place, 'key' | 'path'>,
+  { key, path }: Pick<ConfiguredPath, 'key' | 'path'>,
   { roots }: TrustBundle,
   connections: (authority: string) => number,
 ): readonly CertificateExpiry[] {

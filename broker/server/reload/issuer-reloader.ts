@@ -6,7 +6,7 @@ import { hash } from 'node:crypto';
 import { systemTimers, type Timers } from '../../../hsm-adapters/processes/child-process.ts';
 import { treeRoot } from '../../../hsm-adapters/processes/isolation.ts';
 import type { AuditLog } from '../../audit/entry/entry.ts';
-import { objectionTo } from '../../common/config/file-checks.ts';
+import { configuredPathProblem } from '../../common/config/file-checks.ts';
 import { readContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -188,7 +188,7 @@ export class IssuerReloader implements ReloadableComponent {
   async #read(kind: 'jwks' | 'roots' | 'password', path: string): Promise<Buffer> {
     const { bytes, problem } = await readContent(path, MAX_JWKS_BYTES);
     if (bytes === undefined) throw new Error(problem);
-    const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
+    const objection = configuredPathProblem({ kind, path, key: '', yaml: [] }, this.#options.config);
     if (objection !== undefined) throw new Error(objection);
     return bytes;
   }

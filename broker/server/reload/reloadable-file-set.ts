@@ -1,7 +1,7 @@
 /** Reloads related files atomically, and keeps the last valid set if the new one is invalid. */
 
-import { type Judging, objectionTo } from '../../common/config/file-checks.ts';
-import type { Place } from '../../common/config/paths.ts';
+import { configuredPathProblem, type FileCheckSettings } from '../../common/config/file-checks.ts';
+import type { ConfiguredPath } from '../../common/config/paths.ts';
 import { type FileContent, readContent } from '../../common/fs/file-content.ts';
 import { decodeText, InputFileError } from '../../common/text/decode.ts';
 import { type PemPurpose, pemCertificates } from '../../common/text/pem.ts';
@@ -14,15 +14,17 @@ export class NotTaken extends Error {
 export const MAX_FILE_BYTES: number = 1 << 20;
 
 /** Reads the files into the map by path that `ReloadableFileSet` expects. */
-export async function readFiles(places: readonly Place[]): Promise<ReadonlyMap<string, FileContent>> {
+export async function readFiles(
+  places: readonly ConfiguredPath[],
+): Promise<ReadonlyMap<string, FileContent>> {
   const contents = await Promise.all(places.map(({ path }) => readContent(path, MAX_FILE_BYTES)));
   return new Map(contents.map((content) => [content.path, content]));
 }
 
 /** Describes files that must be applied together, such as a certificate and its key. */
 interface FileSetOptions<T> {
-  readonly places: readonly [Place, ...Place[]];
-  readonly judging: Judging;
+  readonly places: readonly [ConfiguredPath, ...ConfiguredPath[]];
+  readonly judging: FileCheckSettings;
   /** The purpose of the certificates in the first file. Defaults to `serverAuth`. */
   readonly purpose?: PemPurpose;
   /**
@@ -73,7 +75,7 @@ export class ReloadableFileSet<T> {
     return this.#active.warnings;
   }
 
-  get places(): readonly [Place, ...Place[]] {
+  get places(): readonly [ConfiguredPath, ...ConfiguredPath[]] {
     return this.#options.places;
   }
 
@@ -119,7 +121,7 @@ export class ReloadableFileSet<T> {
         bytes: undefined,
         problem: `${place.path} was not read`,
       };
-      const objection = bytes === undefined ? problem : objectionTo(place, judging);
+      const objection = bytes === undefined ? problem : configuredPathProblem(place, judging);
       if (objection !== undefined) throw new NotTaken(objection);
       return bytes ?? Buffer.alloc(0);
     });

@@ -3,7 +3,7 @@ import { stat } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test, vi } from 'vitest';
-import type { Place, PlaceKind } from '../../common/config/paths.ts';
+import type { ConfiguredPath, ConfiguredPathKind } from '../../common/config/paths.ts';
 import { StaleFileDetector } from './stale-files.ts';
 
 vi.mock('node:fs/promises', { spy: true });
@@ -17,9 +17,9 @@ afterEach(() => rmSync(directory, { recursive: true }));
 const HOUR_MS = 3_600_000;
 
 function filesInForce(
-  kind: PlaceKind,
+  kind: ConfiguredPathKind,
   startedAt: number | undefined,
-  yaml: Place['yaml'] = ['tokens', 1, kind],
+  yaml: ConfiguredPath['yaml'] = ['tokens', 1, kind],
 ) {
   const path = join(directory, 'file');
   writeFileSync(path, 'as it was');
@@ -63,7 +63,7 @@ describe('F4: what is read once, and changes in the field', () => {
 
 test('a file system that hangs holds one thread, and leaves the others to the log', () => {
   const path = join(directory, 'file');
-  const place: Place = { kind: 'module', key: 'module', yaml: ['tokens', 0, 'module'], path };
+  const place: ConfiguredPath = { kind: 'module', key: 'module', yaml: ['tokens', 0, 'module'], path };
   const files = new StaleFileDetector({
     config: () => ({ places: Array(8).fill(place), tokens: [{ name: 'a' }] as never }),
     tokens: [{ name: 'a', worker: { pid: 1, uid: 1, restarts: 0, startedAt: 0 } }],

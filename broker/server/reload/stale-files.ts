@@ -6,7 +6,7 @@
 import { stat } from 'node:fs/promises';
 import type { TokenAdapter } from '../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../common/command-hint.ts';
-import type { Place, PlaceKind } from '../../common/config/paths.ts';
+import type { ConfiguredPath, ConfiguredPathKind } from '../../common/config/paths.ts';
 import type { LastmileConfig } from '../config/config.ts';
 
 interface StaleFileSources {
@@ -18,7 +18,7 @@ interface StaleFileSources {
  * The process that reads each kind of file once, at startup. Undefined if changes apply without a restart, or if only
  * Lastmile writes the file.
  */
-const READ_ONCE_BY: Readonly<Record<PlaceKind, 'worker' | undefined>> = {
+const READ_ONCE_BY: Readonly<Record<ConfiguredPathKind, 'worker' | undefined>> = {
   // ConfigReloader, the policy reloader, TlsReloader and EgressReloader watch these files and report their own
   // rejections.
   configuration: undefined,
@@ -66,7 +66,7 @@ export class StaleFileDetector {
     return [...new Set(found.filter((warning) => warning !== undefined))];
   }
 
-  async #warning(place: Place): Promise<string | undefined> {
+  async #warning(place: ConfiguredPath): Promise<string | undefined> {
     if (READ_ONCE_BY[place.kind] === undefined) return undefined;
     const [startedAt, name] = this.#worker(place);
     // A stopped worker will read the current files when it starts.
@@ -74,7 +74,7 @@ export class StaleFileDetector {
     return `${place.key}: ${place.path} has changed since the worker of token ${name} read it: ${lastmile`tokens swap-module ${name} --reason '…'`} loads it`;
   }
 
-  #worker({ yaml }: Place): [number | undefined, string] {
+  #worker({ yaml }: ConfiguredPath): [number | undefined, string] {
     const name = this.#sources.config().tokens[Number(yaml[1])]?.name;
     const token = this.#sources.tokens.find((candidate) => candidate.name === name);
     return [token?.worker?.startedAt, name ?? ''];

@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto';
 import { isDeepStrictEqual } from 'node:util';
 import type { GatewayConfiguration, TlsMaterial } from '../../api/gateway/protocol.ts';
-import type { Place } from '../../common/config/paths.ts';
+import type { ConfiguredPath } from '../../common/config/paths.ts';
 import type { FileContent } from '../../common/fs/file-content.ts';
 import { WatchedFiles } from '../../common/fs/watched-files.ts';
 import type { Log } from '../../common/telemetry/log.ts';
@@ -49,7 +49,7 @@ export interface TlsChange {
 
 /** The reload status of one file. */
 interface TlsFile {
-  readonly place: Place;
+  readonly place: ConfiguredPath;
   /** The hex SHA-256 of the active content. */
   readonly inForce: string;
   /** The reason why the file on disk was rejected, or empty if it is active. */

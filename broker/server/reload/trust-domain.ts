@@ -3,7 +3,7 @@
 import { hash } from 'node:crypto';
 import { join } from 'node:path';
 import { parseSpiffeId } from '../../../policy/names/spiffe-id.ts';
-import type { Judging } from '../../common/config/file-checks.ts';
+import type { FileCheckSettings } from '../../common/config/file-checks.ts';
 import type { FileContent } from '../../common/fs/file-content.ts';
 import type { PemPurpose } from '../../common/text/pem.ts';
 import { BundleEndpoint } from '../../identity/bundles/bundle-endpoint.ts';
@@ -21,7 +21,7 @@ import { NotTaken, ReloadableFileSet } from './reloadable-file-set.ts';
 import { asNotTaken } from './replacement-certificate.ts';
 
 interface Context {
-  readonly judging: Judging;
+  readonly judging: FileCheckSettings;
   /** The directory that caches fetched bundles. */
   readonly directory: string;
   readonly fetch: Fetch;

@@ -7,7 +7,7 @@
 import { existsSync } from 'node:fs';
 import { lstat, readdir, realpath } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
-import { findChangeable, findUnsafeWay } from '../../common/config/file-checks.ts';
+import { findUnsafeAncestor, findWritableByOthers } from '../../common/config/file-checks.ts';
 
 /**
  * @param path the path of a `broker/main.js`, which may contain symbolic links
@@ -18,7 +18,7 @@ import { findChangeable, findUnsafeWay } from '../../common/config/file-checks.t
 export async function checkProgram(path: string, isProduction: boolean): Promise<string> {
   const program = await realpath(path);
   const finding = isProduction
-    ? (findUnsafeWay(path)?.message ?? (await findChangeableBelow(dirname(dirname(program)), new Set())))
+    ? (findUnsafeAncestor(path)?.message ?? (await findChangeableBelow(dirname(dirname(program)), new Set())))
     : undefined;
   if (finding !== undefined) throw new Error(finding);
   return program;
@@ -30,10 +30,10 @@ async function findChangeableBelow(path: string, seen: Set<string>): Promise<str
   const stats = await lstat(path);
   if (stats.isSymbolicLink())
     return (
-      findUnsafeWay(path)?.message ??
+      findUnsafeAncestor(path)?.message ??
       (existsSync(path) ? findChangeableBelow(await realpath(path), seen) : undefined)
     );
-  let finding = findChangeable(path, true, { isDirectory: stats.isDirectory() });
+  let finding = findWritableByOthers(path, true, { isDirectory: stats.isDirectory() });
   if (stats.isDirectory())
     for (const name of await readdir(path)) finding ??= await findChangeableBelow(join(path, name), seen);
   return finding;

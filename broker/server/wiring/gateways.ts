@@ -6,7 +6,7 @@ import type { GatewayConfiguration, Refusal, RefusedPeer } from '../../api/gatew
 import { refusalOfIdentity } from '../../api/gateway/refusal.ts';
 import { HeldRequests, type Routing } from '../../api/wire/held-requests.ts';
 import { type Router, refuse } from '../../api/wire/router.ts';
-import { brokerEnding } from '../../common/errors/failure.ts';
+import { brokerShuttingDown } from '../../common/errors/failure.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { RequestCounter } from '../../common/telemetry/request-counter.ts';
 import { asUnauthenticatedPeer } from '../../identity/credential/holder.ts';
@@ -232,7 +232,10 @@ async function startGroup(
     stop: async () => {
       unfollow();
       await gateway.goAway({ limitMs: GO_AWAY_MS });
-      held.releaseTo({ opened: () => undefined, handle: (_request, reply) => refuse(reply, brokerEnding()) });
+      held.releaseTo({
+        opened: () => undefined,
+        handle: (_request, reply) => refuse(reply, brokerShuttingDown()),
+      });
       await gateway.stop();
     },
   };

@@ -9,9 +9,9 @@ import { perTokenKeysIn } from '../../keys/public-keys.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
 import { asPort, portOf } from '../../state/sqlite/port.ts';
-import { ActivatedRows } from '../../state/tables/activated-rows.ts';
+import { ActivationRows } from '../../state/tables/activation-rows.ts';
 import { ApprovalRows } from '../../state/tables/approval-rows.ts';
-import { FollowedRows } from '../../state/tables/policy-cursor-rows.ts';
+import { PolicyCursorRows } from '../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../state/tables/policy-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { ClusterPolicy } from '../policy/cluster/cluster-policy.ts';
@@ -39,14 +39,14 @@ export async function openPolicy(
   parts: PolicyParts,
 ): Promise<{ readonly policy: PolicyHolder; readonly clusterPolicy: ClusterPolicy | undefined }> {
   const { config, store, cluster, audit, approvals, log } = parts;
-  const followed = new FollowedRows(store);
+  const followed = new PolicyCursorRows(store);
   if (cluster === undefined) {
     followed.forgetCluster();
     return { policy: await openHolder(parts, undefined), clusterPolicy: undefined };
   }
   const clusterPolicy = await ClusterPolicy.open({
     cluster,
-    store: portOf(ActivatedRows, store),
+    store: portOf(ActivationRows, store),
     votes: portOf(ApprovalRows, store),
     followed,
     known: asPort(new PolicyRows(store)),

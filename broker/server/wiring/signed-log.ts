@@ -14,7 +14,7 @@ import { everyObject, type KeyCatalog } from '../../keys/key-catalog.ts';
 import { LogSigners, verifierKeyOf } from '../../keys/log-key/log-signers.ts';
 import type { TokenKeys } from '../../keys/token-keys.ts';
 import type { StateStore } from '../../state/sqlite/database.ts';
-import { SignedTreeMemory } from '../../state/tables/log-rows.ts';
+import { LastSignedTree } from '../../state/tables/log-rows.ts';
 import type { LastmileConfig } from '../config/config.ts';
 import { requireWritableLog } from '../recovery/restored.ts';
 import { requireStateAndLog } from './missing-data.ts';
@@ -54,7 +54,7 @@ export async function openSignedLog(options: {
 }): Promise<SignedLog> {
   const { config, store, catalog, log } = options;
   const { origin, key } = config.audit;
-  const signedTrees = new SignedTreeMemory(store, origin);
+  const signedTrees = new LastSignedTree(store, origin);
   const rememberSigned = (write: () => void): void => {
     try {
       write();

@@ -6,7 +6,7 @@ import { lastmile } from '../../common/command-hint.ts';
 import type { Log } from '../../common/telemetry/log.ts';
 import type { EncryptionCounter } from '../../keys/gcm-limits.ts';
 import type { Cluster, ClusterRepair } from '../../state/cluster/cluster.ts';
-import { isOfCluster, LEAVE_OPERATION } from '../../state/cluster/of-cluster.ts';
+import { isClusteredState, LEAVE_OPERATION } from '../../state/cluster/is-clustered.ts';
 import { Replica } from '../../state/cluster/replica.ts';
 import type { RestrictionWrites } from '../../state/restriction-writes.ts';
 import { StateError, type StateStore } from '../../state/sqlite/database.ts';
@@ -73,13 +73,13 @@ export class StateRecovery {
     const { cluster } = config;
     const state = new StateRecovery(options);
     await resumeAfterRestore(store, audit);
-    if (cluster === undefined && isOfCluster(store))
+    if (cluster === undefined && isClusteredState(store))
       throw new StateError(
         `this state belongs to a cluster, and a standalone broker could spend the same budgets and approvals as the other brokers: restore \`cluster\` in lastmile.yaml, or run ${lastmile`cluster leave --reason '…'`}`,
       );
     const seenVersion = cluster && (await versionSeenBy(audit));
     // A state that is about to found a cluster is not shared yet, so it gets one last full replay.
-    const isShared = isOfCluster(store) || seenVersion !== undefined;
+    const isShared = isClusteredState(store) || seenVersion !== undefined;
     await replayState({ store, audit, differences: state.differences, labels: labelsOf(config), isShared });
     if (cluster !== undefined) {
       state.hadUnsent = new Replica(store).unsent().length > 0;

@@ -47,7 +47,7 @@ export interface Cluster {
    * True on the leader, which runs scheduled work: the first listed broker that is live and can write to the database.
    * This is not a lock. There can briefly be no leader or two, so the leader's work must use conditional writes.
    */
-  readonly isSteward: boolean;
+  readonly isLeader: boolean;
   /** Returns the other brokers in `cluster.members`. */
   peers(): readonly Peer[];
   /**

@@ -21,7 +21,7 @@ export function freshnessOf(cluster: Pick<Cluster, 'viewAgeMs'>, graceMs: () => 
 }
 
 /** Workloads see this failure, so it omits the cause and is identical for every key and rule. */
-export function staleView(): Failure {
+export function staleReplicaFailure(): Failure {
   return new Failure(
     'STATE_UNAVAILABLE',
     "this broker's replica of the cluster state is too stale for this request",

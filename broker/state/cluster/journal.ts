@@ -62,7 +62,7 @@ export interface Page {
   readonly records: readonly StoredRecord[];
 }
 
-export interface Look extends Page {
+export interface JournalPoll extends Page {
   readonly durability: Durability;
   /** Each broker's latest heartbeat, with its age on the database's clock. */
   readonly heartbeats: readonly (Signed & { readonly ageMs: number })[];
@@ -120,7 +120,7 @@ export class JournalError extends Error {
  * reject with `JournalError`. A broker makes one call at a time, plus at most one concurrent snapshot or prune call.
  */
 export interface Journal {
-  look(fromVersion: number): Promise<Look>;
+  look(fromVersion: number): Promise<JournalPoll>;
   /**
    * Returns the page after `from`, read after the append. That page, or a later one, shows whether a record was
    * appended.

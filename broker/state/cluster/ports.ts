@@ -3,12 +3,12 @@
  *
  * A write is appended to the journal by method name, and every broker runs it on its replica in journal order. Such a
  * method must be deterministic: its result may depend only on its parameters and the shared tables, not on a clock, a
- * random number or `OWN_TABLES`. Once released, it must keep its name and behaviour, because brokers of two versions
+ * random number or `LOCAL_TABLES`. Once released, it must keep its name and behaviour, because brokers of two versions
  * run it side by side.
  */
 
 import type { RowsClass } from '../sqlite/database.ts';
-import { ActivatedRows } from '../tables/activated-rows.ts';
+import { ActivationRows } from '../tables/activation-rows.ts';
 import { ApprovalRows } from '../tables/approval-rows.ts';
 import { BearerRows } from '../tables/bearer-rows.ts';
 import { BudgetRows } from '../tables/budget-rows.ts';
@@ -149,7 +149,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
   minDecrypt: port(MinDecryptRows, { all: 'local', of: 'local', change: 'change' }),
   pins: port(PinRows, { all: 'local', put: 'local' }),
   plans: port(PlanRows, { all: 'local', add: 'change', pause: 'change', cancel: 'change' }),
-  policy: port(ActivatedRows, {
+  policy: port(ActivationRows, {
     number: 'local',
     freshNumber: 'fresh',
     from: 'local',
@@ -222,7 +222,7 @@ export const SHARED_PORTS: Readonly<Record<string, SharedPort>> = {
 };
 
 /** The tables that are local to one broker, each with the reason. All other tables are replicated. */
-export const OWN_TABLES: Readonly<Record<string, string>> = {
+export const LOCAL_TABLES: Readonly<Record<string, string>> = {
   token_device: 'the devices behind a name in lastmile.yaml are specific to this machine',
   login_attempt: 'keyed by PIN source, which is specific to this machine; `login_turn` is shared',
   token_pin: 'names PIN sources on this machine; `pin_plan` is shared',

@@ -4,7 +4,7 @@ import { CertificateRows } from '../tables/certificate-rows.ts';
 import { FreezeRows } from '../tables/freeze-rows.ts';
 import { UnsentCertificateRows } from '../tables/unsent-certificate-rows.ts';
 import { callOf, encodeCall } from './call.ts';
-import { isOfCluster } from './of-cluster.ts';
+import { isClusteredState } from './is-clustered.ts';
 import { Replica } from './replica.ts';
 
 const FREEZE = {
@@ -26,7 +26,7 @@ test('a state that leaves its cluster keeps the freezes and certificates that it
   replica.keepUnsent(encodeCall(callOf(FreezeRows, 'put', FREEZE)));
   new UnsentCertificateRows(store).keep([ISSUED]);
   replica.leave();
-  expect(isOfCluster(store)).toBe(false);
+  expect(isClusteredState(store)).toBe(false);
   expect(new FreezeRows(store).all()).toMatchObject([FREEZE]);
   expect(new CertificateRows(store).changedAfter(0, 10)).toMatchObject([{ serial: '01' }]);
   expect([replica.unsent(), new UnsentCertificateRows(store).first(1)]).toEqual([[], []]);

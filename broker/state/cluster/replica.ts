@@ -7,10 +7,10 @@ import { RequestRows } from '../tables/request-rows.ts';
 import { UnsentCertificateRows } from '../tables/unsent-certificate-rows.ts';
 import { type Call, decodeCall } from './call.ts';
 import { nextRoot, type Position, recordId, type StoredRecord } from './journal.ts';
-import { OWN_TABLES, SHARED_PORTS } from './ports.ts';
+import { LOCAL_TABLES, SHARED_PORTS } from './ports.ts';
 
 /** The broker's persisted knowledge of the database. */
-export interface Remembered {
+export interface ReplicaMetadata {
   /** The cluster's name, a space, and a random id generated at its founding. */
   readonly cluster: string;
   /** Empty until the first epoch is seen. */
@@ -43,14 +43,14 @@ export class Replica {
   }
 
   /** Returns undefined if the state does not belong to a cluster. */
-  remembered(): Remembered | undefined {
+  remembered(): ReplicaMetadata | undefined {
     const row = this.store
       .sql('SELECT cluster, epoch, in_doubt AS isInDoubt, beat, fresh_at AS freshAt FROM cluster_copy')
-      .get() as (Omit<Remembered, 'isInDoubt'> & { readonly isInDoubt: number }) | undefined;
+      .get() as (Omit<ReplicaMetadata, 'isInDoubt'> & { readonly isInDoubt: number }) | undefined;
     return row && { ...row, isInDoubt: row.isInDoubt !== 0 };
   }
 
-  remember({ cluster, epoch, isInDoubt, beat, freshAt }: Remembered): void {
+  remember({ cluster, epoch, isInDoubt, beat, freshAt }: ReplicaMetadata): void {
     this.store
       .sql('REPLACE INTO cluster_copy VALUES (1, ?, ?, ?, ?, ?)')
       .run(cluster, epoch, Number(isInDoubt), beat, Math.floor(freshAt));
@@ -116,7 +116,7 @@ export class Replica {
       .sql("SELECT name FROM main.sqlite_schema WHERE type = 'table' AND name NOT LIKE 'sqlite_%'")
       .all()
       .map(({ name }) => String(name))
-      .filter((name) => !Object.hasOwn(OWN_TABLES, name));
+      .filter((name) => !Object.hasOwn(LOCAL_TABLES, name));
   }
 
   get position(): Position {

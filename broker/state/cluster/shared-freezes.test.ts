@@ -7,7 +7,7 @@ import { SharedFreezes } from './shared-freezes.ts';
 function brokerOf(member: MemoryMember) {
   const writes = new RestrictionWrites();
   const sent = { times: 0 };
-  const sending = { wasHeldUp: member.cluster.unsentCount > 0, onSent: () => void sent.times++ };
+  const sending = { wasDelayed: member.cluster.unsentCount > 0, onSent: () => void sent.times++ };
   return {
     ...member,
     writes,

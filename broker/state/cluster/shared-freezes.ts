@@ -10,7 +10,7 @@ import type { Cluster } from './cluster.ts';
 
 interface ReplicationOptions {
   /** True if a freeze could not be sent before this start. It may have been sent since. */
-  readonly wasHeldUp: boolean;
+  readonly wasDelayed: boolean;
   /** Called once all delayed freezes are in the journal. */
   readonly onSent: () => void;
 }
@@ -35,7 +35,7 @@ export class SharedFreezes extends Freezes implements Disposable {
     store: StateStore,
     cluster: Pick<Cluster, 'follow' | 'unsent'>,
     writes: RestrictionWrites,
-    { wasHeldUp, onSent }: ReplicationOptions,
+    { wasDelayed: wasHeldUp, onSent }: ReplicationOptions,
   ) {
     const port = portOf(FreezeRows, store);
     super(port, writes, []);
@@ -52,7 +52,7 @@ export class SharedFreezes extends Freezes implements Disposable {
   /** Must be synchronous, because a freeze can move from the outbox to the replica between event loop turns. */
   #reload(): void {
     const own = [...this.#unsent(), ...this.#unpersisted.values()];
-    this.holdOnly([...this.#replica.all(), ...own]);
+    this.replaceActive([...this.#replica.all(), ...own]);
     if (!this.#wasDelayed || own.length > 0) return;
     this.#wasDelayed = false;
     this.#onSent();
@@ -82,7 +82,7 @@ export class SharedFreezes extends Freezes implements Disposable {
       outcome: 'frozen',
       apply: () => {
         this.#unpersisted.set(subject, row);
-        this.holdOnly([...this.list(), row]);
+        this.replaceActive([...this.list(), row]);
       },
       write: async () => {
         try {

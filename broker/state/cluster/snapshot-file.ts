@@ -7,7 +7,7 @@ import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { removeStateCopy, StateError, StateStore } from '../sqlite/database.ts';
 import type { Position } from './journal.ts';
-import { OWN_TABLES } from './ports.ts';
+import { LOCAL_TABLES } from './ports.ts';
 import { Replica } from './replica.ts';
 
 /** @param file a temporary file, in a directory that other users cannot read */
@@ -23,7 +23,7 @@ export async function takeSnapshot(
   // Overwrite deleted rows with zeros, which compress to almost nothing.
   copy.sql('PRAGMA secure_delete = ON').run();
   copy.sql('PRAGMA synchronous = OFF').run();
-  for (const table of Object.keys(OWN_TABLES))
+  for (const table of Object.keys(LOCAL_TABLES))
     if (table !== 'written_by') copy.sql(`DELETE FROM ${table}`).run();
   copy.close();
   return { position, content: await promisify(gzip)(await readFile(file)) };

@@ -10,8 +10,8 @@ import { rm, writeFile } from 'node:fs/promises';
 import { backup, type DatabaseSync, type StatementSync } from 'node:sqlite';
 import { redactPinCommand } from '../../../hsm-adapters/pin-command-name.ts';
 import { commandName } from '../../common/command-hint.ts';
-import { ForeignDatabaseError, headerOf, type OwnDatabase } from '../../common/fs/own-database.ts';
-import { openPrivateDatabase, whyNotOpened } from '../../common/fs/private-database.ts';
+import { type DatabaseIdentity, ForeignDatabaseError, headerOf } from '../../common/fs/database-identity.ts';
+import { describeDatabaseError, openPrivateDatabase } from '../../common/fs/private-database.ts';
 import { VERSION } from '../../common/telemetry/version.ts';
 import { MIGRATIONS } from './migrations.ts';
 
@@ -37,7 +37,10 @@ const RENAME_PIN_COMMANDS = `
     WHERE old <> without_arguments(old) OR next <> without_arguments(next);`;
 
 /** The application id is `LMst` in ASCII. */
-const OWN: OwnDatabase = { applicationId: 0x4c4d7374, tables: ['key_version', 'freeze', 'login_attempt'] };
+const OWN: DatabaseIdentity = {
+  applicationId: 0x4c4d7374,
+  tables: ['key_version', 'freeze', 'login_attempt'],
+};
 
 /**
  * The `PRAGMA application_id` of a live state, and of a state inside a backup (`LMbk`), which no broker version opens.
@@ -48,14 +51,14 @@ export const STATE_IDS = { live: OWN.applicationId, backup: 0x4c4d626b } as cons
 export type RowsClass<T extends object = object> = new (store: StateStore) => T;
 
 /** Executes port calls in a cluster. */
-export interface Sharing {
+export interface ReplicatedCalls {
   /** @throws Failure STATE_UNAVAILABLE, or the method's own error */
   call(Rows: RowsClass, method: string, parameters: readonly unknown[]): Promise<unknown>;
 }
 
 export class StateStore {
   /** Set while the broker is in a cluster: see `portOf`. */
-  sharing: Sharing | undefined;
+  sharing: ReplicatedCalls | undefined;
   #db!: DatabaseSync;
   #isApplying = false;
   readonly #statements = new Map<string, StatementSync>();
@@ -185,5 +188,5 @@ function openError(file: string, cause: unknown): StateError {
       `\`${file}\` was copied from a backup, and would undo the limits and approvals consumed since: remove the copy, and see ${commandName('restore')}`,
     );
   if (cause instanceof ForeignDatabaseError) return new StateError(cause.message, { cause });
-  return new StateError(`state at \`${file}\` cannot be opened: ${whyNotOpened(cause)}`, { cause });
+  return new StateError(`state at \`${file}\` cannot be opened: ${describeDatabaseError(cause)}`, { cause });
 }

@@ -8,7 +8,7 @@ import {
   NEXT_CHANGE,
   type UseCount,
   UseRows,
-  withTaken,
+  withReserved,
 } from './approval-uses.ts';
 import { LogRows } from './log-rows.ts';
 import { type Write, WriteRows } from './writes.ts';
@@ -53,7 +53,7 @@ export interface ApprovalClosing {
   readonly from: readonly string[];
   readonly ending: ApprovalEnding;
   /** Queued only if this call closes the approval. */
-  readonly notice: ApprovalNoticeRow | undefined;
+  readonly notice: ApprovalNotificationRow | undefined;
   /** If the approval is already exhausted, this is stored as its reason, so that a released use cannot reopen it. */
   readonly orIfUsed?: string | undefined;
 }
@@ -75,7 +75,7 @@ export interface ApprovalVoteRow {
 }
 
 /** A notification that is waiting for delivery. */
-export interface ApprovalNoticeRow {
+export interface ApprovalNotificationRow {
   readonly approval: string;
   readonly kind: string;
   /** Unix milliseconds. */
@@ -83,7 +83,7 @@ export interface ApprovalNoticeRow {
 }
 
 /** A reservation of several uses of one approval, with the writes that commit atomically with it. */
-export interface UseTaking {
+export interface UseReservationRequest {
   readonly approval: string;
   /** The use numbers that appeared free at the last read. Empty when handing out uses that were reserved earlier. */
   readonly numbers: readonly number[];
@@ -93,13 +93,13 @@ export interface UseTaking {
   readonly isLast: boolean;
   readonly at: number;
   readonly writes: readonly Write[];
-  readonly notice: ApprovalNoticeRow | undefined;
+  readonly notice: ApprovalNotificationRow | undefined;
 }
 
 /**
  * `not-free` means that one of the numbers is already reserved but others remain. Uses are reserved only on `taken`.
  */
-export interface UseAnswer {
+export interface UseReservationResult {
   readonly outcome: 'taken' | 'not-free' | 'used-up' | 'closed';
   /** The count before this call. Undefined if the approval is not open. */
   readonly count: UseCount | undefined;
@@ -205,7 +205,7 @@ export class ApprovalRows {
   }
 
   /** Opens the approval once its audit entry is durable. */
-  open(id: string, leaf: number, notice?: ApprovalNoticeRow): void {
+  open(id: string, leaf: number, notice?: ApprovalNotificationRow): void {
     this.#store.transaction(() => {
       this.#store
         .sql(`UPDATE approval SET opened_leaf = ?, change = ${NEXT_CHANGE} WHERE id = ?`)
@@ -273,7 +273,7 @@ export class ApprovalRows {
   countVote(
     { approval, number, leaf }: Pick<ApprovalVoteRow, 'approval' | 'number'> & { readonly leaf: number },
     isApproved: boolean,
-    notice?: ApprovalNoticeRow,
+    notice?: ApprovalNotificationRow,
   ): void {
     this.#store.transaction(() => {
       this.#store
@@ -293,7 +293,7 @@ export class ApprovalRows {
     all: readonly {
       readonly id: string;
       readonly isApproved: boolean;
-      readonly notice: ApprovalNoticeRow | undefined;
+      readonly notice: ApprovalNotificationRow | undefined;
     }[],
   ): void {
     this.#store.transaction(() => {
@@ -309,15 +309,23 @@ export class ApprovalRows {
   }
 
   /** Processes each reservation independently, in one transaction. */
-  takeUses(takings: readonly UseTaking[]): readonly UseAnswer[] {
+  takeUses(takings: readonly UseReservationRequest[]): readonly UseReservationResult[] {
     return this.#store.transaction(() => takings.map((taking) => this.#take(taking)));
   }
 
-  #take({ approval, numbers, uses, isLast, at, writes, notice }: UseTaking): UseAnswer {
+  #take({
+    approval,
+    numbers,
+    uses,
+    isLast,
+    at,
+    writes,
+    notice,
+  }: UseReservationRequest): UseReservationResult {
     const count = this.#uses.ofOpen(approval);
     if (count === undefined) return { outcome: 'closed', count };
     const isExhausted = numbers.length > 0 && freeNumbers(count, uses, 1).length === 0;
-    const after = isExhausted ? undefined : withTaken(count, numbers);
+    const after = isExhausted ? undefined : withReserved(count, numbers);
     if (!isExhausted && (after === undefined || after.used > uses || after.taken > uses))
       return { outcome: 'not-free', count };
     if (after !== undefined) {
@@ -359,13 +367,13 @@ export class ApprovalRows {
     });
   }
 
-  putNotices(notices: readonly ApprovalNoticeRow[]): void {
+  putNotices(notices: readonly ApprovalNotificationRow[]): void {
     this.#store.transaction(() => {
       for (const notice of notices) this.#queueNotification(notice);
     });
   }
 
-  #queueNotification(notice: ApprovalNoticeRow | undefined): void {
+  #queueNotification(notice: ApprovalNotificationRow | undefined): void {
     if (notice !== undefined)
       this.#store
         .sql('INSERT INTO approval_notice (approval, kind, at) VALUES (?, ?, ?) ON CONFLICT DO NOTHING')
@@ -373,13 +381,13 @@ export class ApprovalRows {
   }
 
   /** Returns emergency access notifications first, and otherwise the oldest first. */
-  notices(limit: number): readonly ApprovalNoticeRow[] {
+  notices(limit: number): readonly ApprovalNotificationRow[] {
     return this.#store
       .sql(`SELECT approval, kind, at FROM approval_notice ORDER BY kind = 'emergency-used' DESC, at LIMIT ?`)
-      .all(limit) as unknown as ApprovalNoticeRow[];
+      .all(limit) as unknown as ApprovalNotificationRow[];
   }
 
-  removeNotice({ approval, kind, at }: ApprovalNoticeRow): void {
+  removeNotice({ approval, kind, at }: ApprovalNotificationRow): void {
     this.#store
       .sql('DELETE FROM approval_notice WHERE approval = ? AND kind = ? AND at = ?')
       .run(approval, kind, at);

@@ -36,7 +36,7 @@ export function freeNumbers({ used, taken, returned }: UseCount, uses: number, c
 }
 
 /** Returns the count after reserving `numbers`, or undefined if one of them is not free. */
-export function withTaken(
+export function withReserved(
   { used, taken, returned }: UseCount,
   numbers: readonly number[],
 ): UseCount | undefined {
@@ -51,7 +51,7 @@ export function withTaken(
 }
 
 /** Returns the count after releasing `numbers`. Numbers that are already free are ignored. */
-export function withReturned({ used, taken, returned }: UseCount, numbers: readonly number[]): UseCount {
+export function withReleased({ used, taken, returned }: UseCount, numbers: readonly number[]): UseCount {
   const free = numbersIn(returned);
   const back = numbers.filter((number) => number <= taken && !free.includes(number));
   const all = [...free, ...back].sort((a, b) => a - b);
@@ -108,7 +108,7 @@ export class UseRows {
   give(id: string, numbers: readonly number[], ending: ApprovalEnding = OPEN_AGAIN): void {
     const count = this.#store.sql('SELECT used, taken, returned FROM approval WHERE id = ?').get(id);
     if (count === undefined) return;
-    this.put(id, withReturned(count as unknown as UseCount, numbers));
+    this.put(id, withReleased(count as unknown as UseCount, numbers));
     this.#store
       .sql(
         `UPDATE approval SET state = 'expired', change = ${NEXT_CHANGE} WHERE id = ? AND state = 'used' AND reason <> ''`,

@@ -28,7 +28,7 @@ export interface BearerClaim extends Omit<BearerRow, 'number'> {
  * On success, the current binding for each claim in order, and the digests that were just rebound. Otherwise the first
  * refused claim.
  */
-export type Bound =
+export type BearerBindResult =
   | { readonly rows: readonly BearerRow[]; readonly moved: readonly string[] }
   | { readonly refused: BearerClaim };
 
@@ -45,7 +45,7 @@ export class BearerRows {
    * Binds the tokens of each attestation, all or none, and prunes some expired rows. All attestations share one
    * transaction. A digest must not occur twice within one attestation.
    */
-  bind(attestations: readonly (readonly BearerClaim[])[], now: number): Bound[] {
+  bind(attestations: readonly (readonly BearerClaim[])[], now: number): BearerBindResult[] {
     return this.#store.transaction(() => {
       // Keep rows for an hour after expiry, for the rebind count and for clock skew. Pruning outpaces insertion, but is
       // bounded per call.
@@ -80,7 +80,7 @@ export class BearerRows {
     return insert.run(digest, number, holder, pod, at, expires).changes > 0;
   }
 
-  #bindAll(claims: readonly BearerClaim[]): Bound {
+  #bindAll(claims: readonly BearerClaim[]): BearerBindResult {
     const rows: BearerRow[] = [];
     const moved: string[] = [];
     for (const claim of claims) {

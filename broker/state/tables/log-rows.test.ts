@@ -1,17 +1,17 @@
 import { afterEach, beforeEach, expect, it, vi } from 'vitest';
 import { StateStore } from '../sqlite/database.ts';
-import { LogRows, SignedTreeMemory } from './log-rows.ts';
+import { LastSignedTree, LogRows } from './log-rows.ts';
 
 const ORIGIN = 'log.example';
 const tree = (treeSize: number) => ({ treeSize, rootHash: Buffer.alloc(32, treeSize) });
 
 let store: StateStore;
 let now: number;
-let memory: SignedTreeMemory;
+let memory: LastSignedTree;
 beforeEach(() => {
   store = new StateStore(':memory:');
   now = 0;
-  memory = new SignedTreeMemory(store, ORIGIN, () => now);
+  memory = new LastSignedTree(store, ORIGIN, () => now);
 });
 afterEach(() => store.close());
 
@@ -27,13 +27,13 @@ it('remembers the first tree at once, later ones once a minute, and the last at 
   expect(memory.last).toEqual(tree(3));
   memory.signed(tree(4));
   memory.flush();
-  expect(new SignedTreeMemory(store, ORIGIN).last).toEqual(tree(4));
+  expect(new LastSignedTree(store, ORIGIN).last).toEqual(tree(4));
 });
 
 it('never goes back, and keeps each log apart', () => {
   memory.signed(tree(9));
-  new SignedTreeMemory(store, ORIGIN).signed(tree(3));
-  new SignedTreeMemory(store, 'other.example').signed(tree(5));
+  new LastSignedTree(store, ORIGIN).signed(tree(3));
+  new LastSignedTree(store, 'other.example').signed(tree(5));
   expect(memory.last).toEqual(tree(9));
 });
 

@@ -84,7 +84,7 @@ const STORE_EVERY_MS = 60_000;
  * Each write syncs the disk, so the tree is stored at the first signature, then once a minute, and at shutdown. A crash
  * loses at most the last minute.
  */
-export class SignedTreeMemory {
+export class LastSignedTree {
   readonly #rows: LogRows;
   readonly #origin: string;
   readonly #now: () => number;

@@ -2,7 +2,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 
-export class FollowedRows {
+export class PolicyCursorRows {
   readonly #store: StateStore;
 
   constructor(store: StateStore) {

@@ -26,7 +26,7 @@ export interface RequestRow {
 }
 
 /** One attempt of a request at one broker of a cluster, with the row that it observed. */
-export interface RequestTry {
+export interface RequestAttempt {
   /** The attempt's unique id. It is also the `writer` field of each body that the attempt writes. */
   readonly writer: string;
   /** `digestOfBody` of the row that the attempt found, or undefined if it found none. */
@@ -69,10 +69,10 @@ export class RequestRows {
    * Returns true if another attempt has changed the row: it is neither the one that this attempt found nor one that it
    * wrote.
    */
-  isOvertaken(subject: string, id: Uint8Array, { writer, found }: RequestTry): boolean {
+  isOvertaken(subject: string, id: Uint8Array, { writer, found }: RequestAttempt): boolean {
     const row = this.find(subject, id);
     if (row === undefined) return found !== undefined;
-    return (JSON.parse(row.body) as Partial<RequestTry>).writer !== writer && digestOfBody(row) !== found;
+    return (JSON.parse(row.body) as Partial<RequestAttempt>).writer !== writer && digestOfBody(row) !== found;
   }
 
   put({ subject, id, digest, at, body, result }: RequestRow): void {

@@ -43,7 +43,7 @@ export type RotationStore = Port<RotationRows>;
  * Returns true if a new rotation may replace this one, because only the old version's deactivation remains, possibly
  * months away.
  */
-export function givesWay({ step, isPaused }: RotationRow): boolean {
+export function isSupersedable({ step, isPaused }: RotationRow): boolean {
   return step === 'deactivate' && !isPaused;
 }
 
@@ -120,7 +120,7 @@ export class RotationRows {
     }));
   }
 
-  /** Returns false if the key is already rotating. Replaces a rotation for which `givesWay` is true. */
+  /** Returns false if the key is already rotating. Replaces a rotation for which `isSupersedable` is true. */
   begin(row: RotationRow): boolean {
     const { changes } = this.#store
       .sql(

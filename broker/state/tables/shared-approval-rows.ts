@@ -1,8 +1,8 @@
 /** Approval operations for clusters. Each resolves atomically a race that a standalone broker resolves in memory. */
 
 import type { StateStore } from '../sqlite/database.ts';
-import { type ApprovalNoticeRow, ApprovalRows, type NewApproval } from './approval-rows.ts';
-import { freeNumbers, UseRows, withTaken } from './approval-uses.ts';
+import { type ApprovalNotificationRow, ApprovalRows, type NewApproval } from './approval-rows.ts';
+import { freeNumbers, UseRows, withReserved } from './approval-uses.ts';
 import { type Write, WriteRows } from './writes.ts';
 
 interface UseRequest {
@@ -14,7 +14,7 @@ interface UseRequest {
   readonly at: number;
   /** These refer to `number`, so they are applied only if that number is reserved. */
   readonly writes: readonly Write[];
-  readonly notice: ApprovalNoticeRow | undefined;
+  readonly notice: ApprovalNotificationRow | undefined;
 }
 
 interface Tally {
@@ -53,7 +53,7 @@ export class SharedApprovalRows {
     row: NewApproval,
     attachment: Uint8Array | undefined,
     leaf: number,
-    notice: ApprovalNoticeRow | undefined,
+    notice: ApprovalNotificationRow | undefined,
   ): string {
     return this.#store.transaction(() => {
       const first = this.#store
@@ -80,8 +80,8 @@ export class SharedApprovalRows {
       const count = this.#uses.ofOpen(approval);
       if (count === undefined) return undefined;
       const [next] = freeNumbers(count, uses, 1);
-      const taken = next !== undefined && number <= uses && withTaken(count, [number]) ? number : next;
-      const after = taken === undefined ? count : withTaken(count, [taken])!;
+      const taken = next !== undefined && number <= uses && withReserved(count, [number]) ? number : next;
+      const after = taken === undefined ? count : withReserved(count, [taken])!;
       this.#uses.put(approval, after);
       if (taken === number) this.#writer.within(writes);
       if (taken !== undefined && notice !== undefined) this.#approvals.putNotices([notice]);

@@ -2,7 +2,7 @@
 
 import type { StateStore } from '../sqlite/database.ts';
 
-export interface Followed {
+export interface TokenCursor {
   /** The last `LoginTurn.unblocks` applied. */
   readonly unblocks: number;
   /** The last `PinPlan.changes` applied. */
@@ -17,7 +17,7 @@ export interface Followed {
 }
 
 /** The table is local and has no port. */
-export class FollowedRows {
+export class TokenCursorRows {
   readonly #store: StateStore;
 
   constructor(store: StateStore) {
@@ -25,17 +25,17 @@ export class FollowedRows {
   }
 
   /** Returns undefined if this broker has never used the device in a cluster. */
-  find(serial: string): Followed | undefined {
+  find(serial: string): TokenCursor | undefined {
     const row = this.#store
       .sql(
         'SELECT unblocks, changes, drained AS isDrained, after_hold AS afterHold FROM token_followed WHERE serial = ?',
       )
       .get(serial);
-    return row && ({ ...row, isDrained: row['isDrained'] === 1 } as Followed);
+    return row && ({ ...row, isDrained: row['isDrained'] === 1 } as TokenCursor);
   }
 
   /** Durable on return. */
-  put(serial: string, { unblocks, changes, isDrained, afterHold }: Followed): void {
+  put(serial: string, { unblocks, changes, isDrained, afterHold }: TokenCursor): void {
     this.#store
       .sql('REPLACE INTO token_followed VALUES (?, ?, ?, ?, ?)')
       .run(serial, unblocks, changes, Number(isDrained), afterHold);

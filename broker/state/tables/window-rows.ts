@@ -16,7 +16,7 @@ export function leaseMs(perMs: number): number {
 }
 
 /** The row numbers up to which windows of length `perMs` have expired. */
-export interface RunOut {
+export interface WindowExpiry {
   readonly perMs: number;
   /** Spent rows up to this number are older than `perMs`. */
   readonly spentUpTo: number;
@@ -25,7 +25,7 @@ export interface RunOut {
 }
 
 /** The window of one limit for one subject. */
-export interface SharedWindow extends RunOut {
+export interface SharedWindow extends WindowExpiry {
   readonly counter: string;
   readonly subject: string;
   readonly max: number;
@@ -43,7 +43,7 @@ export interface WindowClaim extends SharedWindow {
  * Reports a lease's usage and requests its renewal. Any part of the old lease that is neither kept nor used is
  * released.
  */
-export interface LeaseAsk extends SharedWindow {
+export interface LeaseRequest extends SharedWindow {
   /** Identifies one run of one broker. */
   readonly holder: string;
   /** The amount used since the last request that got a response. */
@@ -135,7 +135,7 @@ export class WindowRows {
       .run(...windowKey(claim), claim.id);
   }
 
-  lease(ask: LeaseAsk): LeaseResult {
+  lease(ask: LeaseRequest): LeaseResult {
     return this.#store.transaction(() => {
       for (const { spentIn, amount } of ask.unspent)
         this.#store
@@ -160,7 +160,7 @@ export class WindowRows {
   }
 
   /** Deletes the expired rows of all limits and subjects. */
-  prune(all: readonly RunOut[]): void {
+  prune(all: readonly WindowExpiry[]): void {
     this.#store.transaction(() => {
       for (const { perMs, spentUpTo, heldUpTo } of all)
         this.#store
@@ -184,7 +184,7 @@ export class WindowRows {
    * Adds a spent amount. A row that it is merged with gets the new number, and so expires later.
    * @returns the row's original number
    */
-  #spend(ask: LeaseAsk, amount: number): number {
+  #spend(ask: LeaseRequest, amount: number): number {
     const joined = this.#store
       .sql(
         `DELETE FROM window_use WHERE number = (SELECT max(number) FROM window_use WHERE ${OF_WINDOW} AND began > ?)

@@ -12,7 +12,7 @@ import { type Port, portOf } from '../sqlite/port.ts';
 import { type ApprovalEnding, UseRows } from './approval-uses.ts';
 import { type BudgetClaim, BudgetRows } from './budget-rows.ts';
 import { type GuardClaim, GuardRows } from './guard-rows.ts';
-import { type RequestRow, RequestRows, type RequestTry } from './request-rows.ts';
+import { type RequestAttempt, type RequestRow, RequestRows } from './request-rows.ts';
 import { type WindowClaim, WindowRows } from './window-rows.ts';
 
 /** A reservation against a budget, a guard, or a small cluster-wide rate limit. */
@@ -27,7 +27,7 @@ export type Write =
       readonly kind: 'own-request';
       readonly subject: string;
       readonly id: Uint8Array;
-      readonly by: RequestTry;
+      readonly by: RequestAttempt;
     }
   /**
    * Releases a claim, only if its operation provably did not run. Send it once: a second release would free another

@@ -6,7 +6,7 @@ import type {
   ApprovalClosing,
   ApprovalStore,
   NewApproval,
-  UseTaking,
+  UseReservationRequest,
 } from '../../../broker/state/tables/approval-rows.ts';
 import type { SharedApprovalRows } from '../../../broker/state/tables/shared-approval-rows.ts';
 
@@ -20,7 +20,10 @@ const approval = (id: string): NewApproval => ({
   openedAt: 1000,
   notAfter: 2000,
 });
-const taking = (numbers: readonly number[], more: Partial<UseTaking> = {}): UseTaking => ({
+const taking = (
+  numbers: readonly number[],
+  more: Partial<UseReservationRequest> = {},
+): UseReservationRequest => ({
   approval: 'a',
   numbers,
   uses: 3,
@@ -47,7 +50,7 @@ export function describeApprovalStore(name: string, make: () => ApprovalStore): 
       store = make();
       for (const id of ['a', 'b']) await store.insert(approval(id), new Uint8Array([7]));
     });
-    const outcomes = async (takings: readonly UseTaking[]) =>
+    const outcomes = async (takings: readonly UseReservationRequest[]) =>
       (await Promise.all(takings.map((one) => store.takeUses([one])))).map(([answer]) => answer?.outcome);
 
     it('has each once, as it was put first, however often that is asked', async () => {

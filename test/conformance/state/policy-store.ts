@@ -5,7 +5,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, it } from 'vitest';
 import { PolicyHistory, type PolicyHistoryStore, policyHash } from '../../../broker/server/policy/history.ts';
-import type { ActivatedStore, Activation } from '../../../broker/state/tables/activated-rows.ts';
+import type { Activation, ActivationStore } from '../../../broker/state/tables/activation-rows.ts';
 import type { KnownPolicy, PolicyStore } from '../../../broker/state/tables/policy-rows.ts';
 
 const [one, two]: readonly KnownPolicy[] = [
@@ -49,7 +49,7 @@ export function describePolicyStore(name: string, make: () => PolicyStore): void
 }
 
 /** @param make an empty store */
-export function describeActivatedStore(name: string, make: () => ActivatedStore): void {
+export function describeActivatedStore(name: string, make: () => ActivationStore): void {
   describe(`the policy of a cluster in ${name}`, () => {
     const activation = (id: string): Activation => ({
       id,
@@ -63,7 +63,7 @@ export function describeActivatedStore(name: string, make: () => ActivatedStore)
       furtherDifferences: 0,
     });
     const text = (hash: string) => ({ hash, packed: new Uint8Array(Buffer.from(hash)) });
-    let store: ActivatedStore;
+    let store: ActivationStore;
     beforeEach(async () => {
       store = make();
       await store.found(activation('first'), text('first'));

@@ -2,7 +2,7 @@
 
 import type { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { asPort, type Port, portOf } from '../../../broker/state/sqlite/port.ts';
-import { ActivatedRows } from '../../../broker/state/tables/activated-rows.ts';
+import { ActivationRows } from '../../../broker/state/tables/activation-rows.ts';
 import { ApprovalRows } from '../../../broker/state/tables/approval-rows.ts';
 import { BearerRows } from '../../../broker/state/tables/bearer-rows.ts';
 import { BudgetRows } from '../../../broker/state/tables/budget-rows.ts';
@@ -94,7 +94,7 @@ hold(BearerRows, describeBearerStore);
 hold(KeyRows, describeKeyStore);
 hold(FreezeRows, describeFreezeStore);
 hold(EncryptionRows, describeEncryptionStore);
-hold(ActivatedRows, describeActivatedStore);
+hold(ActivationRows, describeActivatedStore);
 hold(TokenRows, describeTokenStore);
 hold(SerialRows, describeSerialStore);
 holdTaken(BudgetRows, describeBudgetStore);

@@ -1,7 +1,7 @@
 /** Each store of the broker's state against the suite of its port: its own file, the same behind a bad network, and a cluster's journal. */
 
 import { expect, test } from 'vitest';
-import { OWN_TABLES } from '../../../broker/state/cluster/ports.ts';
+import { LOCAL_TABLES } from '../../../broker/state/cluster/ports.ts';
 import { StateStore } from '../../../broker/state/sqlite/database.ts';
 import { awkward } from '../../fakes/awkward-store.ts';
 import { MemoryDatabase } from '../../fakes/memory-journal.ts';
@@ -27,8 +27,8 @@ test('every table is behind a port that has a suite, or it is said why it is one
     .map(({ name }) => String(name));
   const isWritten = (table: string) =>
     behindPorts.some((source) => new RegExp(`(INTO|UPDATE|FROM) ${table}\\b`).test(source));
-  expect(tables.filter((table) => !isWritten(table) || Object.hasOwn(OWN_TABLES, table)).sort()).toEqual(
+  expect(tables.filter((table) => !isWritten(table) || Object.hasOwn(LOCAL_TABLES, table)).sort()).toEqual(
     // The last is shared, and written with every record.
-    [...Object.keys(OWN_TABLES), 'cluster_origin'].sort(),
+    [...Object.keys(LOCAL_TABLES), 'cluster_origin'].sort(),
   );
 });

@@ -1,7 +1,7 @@
 /** What every store of windows that brokers share does: what is held and what is spent is never more than `max`. */
 
 import { beforeEach, describe, expect, it } from 'vitest';
-import type { LeaseAsk, WindowClaim, WindowRows } from '../../../broker/state/tables/window-rows.ts';
+import type { LeaseRequest, WindowClaim, WindowRows } from '../../../broker/state/tables/window-rows.ts';
 import type { TakenStore } from './budget-store.ts';
 
 const WINDOW = { counter: 'c', subject: 's', perMs: 1000, max: 100, spentUpTo: 0, heldUpTo: 0 };
@@ -15,7 +15,7 @@ export function describeWindowStore(name: string, make: () => TakenStore<WindowR
       ({ rows, state } = make());
     });
     const NOTHING = { used: 0, keeps: 0, needs: 0, wants: 0, unspent: [], joinsAfter: 0, isRecall: false };
-    const lease = (holder: string, ask: Partial<LeaseAsk>) =>
+    const lease = (holder: string, ask: Partial<LeaseRequest>) =>
       rows.lease({ ...WINDOW, ...NOTHING, holder, ...ask });
     const standing = async () => (await rows.rows(WINDOW)).map(({ holder, amount }) => [holder, amount]);
 

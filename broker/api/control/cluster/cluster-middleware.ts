@@ -12,7 +12,7 @@ import type { Confirmed } from '../../../proto/gen/lastmile/v1/Confirmed.ts';
 import type { UnconfirmedBroker } from '../../../proto/gen/lastmile/v1/UnconfirmedBroker.ts';
 import type { Method } from '../../../proto/methods.ts';
 import type { Cluster, Peer } from '../../../state/cluster/cluster.ts';
-import { type Freshness, staleView } from '../../../state/cluster/freshness.ts';
+import { type Freshness, staleReplicaFailure } from '../../../state/cluster/freshness.ts';
 import type { Handler } from '../../wire/handler.ts';
 import { effectOf } from './method-effects.ts';
 
@@ -69,7 +69,8 @@ export function clusterMiddleware(
     const isOperator = (): boolean =>
       options.hasRole(caller.identity.spiffeId.id, name) && standing.objection(caller) === undefined;
     try {
-      if (grants && freshness.isBeyondGrace()) throw await standing.refuse(caller, call, name, staleView());
+      if (grants && freshness.isBeyondGrace())
+        throw await standing.refuse(caller, call, name, staleReplicaFailure());
       const answer = await handler(caller, call, payload);
       // Concatenated protobuf messages decode as one message with the fields of both.
       return isShared ? Buffer.concat([answer, await confirmation(call, takesAway, isOperator())]) : answer;

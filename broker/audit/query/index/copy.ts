@@ -1,8 +1,8 @@
 /** Opens a copy of a log for queries, with either a temporary index or a reusable index file. */
 
 import type { DatabaseSync } from 'node:sqlite';
-import type { OwnDatabase } from '../../../common/fs/own-database.ts';
-import { openNamelessDatabase, openPrivateDatabase } from '../../../common/fs/private-database.ts';
+import type { DatabaseIdentity } from '../../../common/fs/database-identity.ts';
+import { openPrivateDatabase, openTemporaryDatabase } from '../../../common/fs/private-database.ts';
 import { treeRoot } from '../../tlog/proof.ts';
 import { readPruned, retainedEntriesOf } from '../../tlog/pruned.ts';
 import { type PublishedLog, requireTile } from '../../tlog/published.ts';
@@ -11,7 +11,7 @@ import { BlockStore, INDEX_FORMAT } from './block-store.ts';
 import { type EntrySource, SearchIndex } from './search-index.ts';
 
 /** ASCII `LMcx`. A broker's own index has a different application ID and is rejected here. */
-const OWN: OwnDatabase = { applicationId: 0x4c4d6378, tables: ['indexed_tree'] };
+const OWN: DatabaseIdentity = { applicationId: 0x4c4d6378, tables: ['indexed_tree'] };
 
 export interface OpenCopy extends Disposable {
   readonly index: SearchIndex;
@@ -38,7 +38,7 @@ export async function openCopy(
       retainedEntriesOf(pruned, index) ??
       splitBundle(await requireTile(log, { level: 'entries', index, width: tileWidth(treeSize, 0, index) })),
   };
-  const db = path === undefined ? openNamelessDatabase() : openPrivateDatabase(path, OWN);
+  const db = path === undefined ? openTemporaryDatabase() : openPrivateDatabase(path, OWN);
   try {
     const store = path === undefined ? new BlockStore(db, 0) : await persistentStore(db, log, treeSize);
     return { index: new SearchIndex(store, onWarning), source, [Symbol.dispose]: () => db.close() };

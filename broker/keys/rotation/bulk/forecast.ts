@@ -5,7 +5,7 @@ import type { VersionUse } from '../../../audit/entry/version-use.ts';
 import { lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { PlanRow } from '../../../state/tables/plan-rows.ts';
-import { givesWay, type RotationRow } from '../../../state/tables/rotation-rows.ts';
+import { isSupersedable, type RotationRow } from '../../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../../key-catalog.ts';
 import { replicasOf } from '../../replicas.ts';
 import type { FirmwareHistory } from '../../tokens/firmware-history.ts';
@@ -127,7 +127,7 @@ function* forecastKey(
       return 'cannot tell whether it is affected: it was created elsewhere, or its token reported too little; --with-unknown includes it';
     if (next.state === 'pre-activation' && selection.isOfPast && isAffected(next) === true)
       return `its next version already exists and is affected too: revoke it with ${lastmile`keys compromise KEY@VERSION --reason '…'`}`;
-    if (rotation === undefined || givesWay(rotation)) return undefined;
+    if (rotation === undefined || isSupersedable(rotation)) return undefined;
     return rotation.plan === ''
       ? `already rotating: ${lastmile`keys rotation list`}`
       : `plan ${rotation.plan} has it: ${lastmile`rotate status ${rotation.plan}`}`;

@@ -236,7 +236,7 @@ export class RotationPlans {
     const open = this.#open();
     try {
       for (const plan of open) {
-        const isSteward = cluster?.isSteward !== false;
+        const isSteward = cluster?.isLeader !== false;
         if (isSteward && isLate(plan) && !this.#late.has(plan.id)) {
           this.#late.add(plan.id);
           onLate(plan);

@@ -12,7 +12,7 @@ import {
   SerialRows,
   type SerialStore,
 } from '../../../state/tables/serial-rows.ts';
-import { type Followed, FollowedRows } from '../../../state/tables/token-cursor-rows.ts';
+import { type TokenCursor, TokenCursorRows } from '../../../state/tables/token-cursor-rows.ts';
 import { TokenRows } from '../../../state/tables/token-rows.ts';
 
 /** Reads are synchronous, so a caller can act on them before the state changes. */
@@ -22,14 +22,14 @@ export class SharedTokenState {
   /** This broker's logins and drains, and the findings of all brokers. */
   readonly own: TokenRows;
   readonly #replica: SerialRows;
-  readonly #followed: FollowedRows;
+  readonly #followed: TokenCursorRows;
 
   constructor(store: StateStore, cluster: Cluster) {
     this.cluster = cluster;
     this.steps = portOf(SerialRows, store);
     this.own = new TokenRows(store);
     this.#replica = new SerialRows(store);
-    this.#followed = new FollowedRows(store);
+    this.#followed = new TokenCursorRows(store);
   }
 
   turn(serial: string): LoginTurn {
@@ -68,7 +68,7 @@ export class SharedTokenState {
    * Returns the cluster state that this broker has applied. Unblocks from before it had the device do not apply to its
    * logins.
    */
-  followed(serial: string): Followed {
+  followed(serial: string): TokenCursor {
     return (
       this.#followed.find(serial) ?? {
         unblocks: this.#replica.turn(serial).unblocks,
@@ -80,7 +80,7 @@ export class SharedTokenState {
   }
 
   /** Durable when it returns. */
-  noteFollowed(serial: string, change: Partial<Followed>): void {
+  noteFollowed(serial: string, change: Partial<TokenCursor>): void {
     this.#followed.put(serial, { ...this.followed(serial), ...change });
   }
 

@@ -8,8 +8,8 @@ import { pinName } from '../../../../hsm-adapters/supervisor/pin-source.ts';
 import type { PinChanger } from '../../../../hsm-adapters/supervisor/token-supervisor.ts';
 import type { AuditLog } from '../../../audit/entry/entry.ts';
 import { lastmile } from '../../../common/command-hint.ts';
-import { type Judging, objectionTo } from '../../../common/config/file-checks.ts';
-import type { PlaceKind } from '../../../common/config/paths.ts';
+import { configuredPathProblem, type FileCheckSettings } from '../../../common/config/file-checks.ts';
+import type { ConfiguredPathKind } from '../../../common/config/paths.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
@@ -30,7 +30,7 @@ type Supervise = (options: {
 }) => PinChanger;
 
 interface TokenWorkersOptions {
-  readonly config: Judging & { readonly state: string };
+  readonly config: FileCheckSettings & { readonly state: string };
   readonly tokens: () => readonly SwappingToken[];
   readonly keys: () => TokenKeys;
   readonly pins: ActivePins;
@@ -249,21 +249,21 @@ export class TokenWorkers {
 
   /** Repeats the startup file checks, because ownership may have changed since. Throws Failure CONFLICT. */
   #check({ module, directory, environment, pin, nextPin }: TokenConfig): void {
-    const places: readonly (readonly [PlaceKind, string])[] = [
+    const places: readonly (readonly [ConfiguredPathKind, string])[] = [
       ['module', module],
       ['token-directory', directory],
       ...Object.values(environment).map((value) => ['module-variable', resolve(directory, value)] as const),
       ...[pin, nextPin].flatMap(pathsOfPin),
     ];
     for (const [kind, path] of places) {
-      const objection = objectionTo({ kind, path, key: '', yaml: [] }, this.#options.config);
+      const objection = configuredPathProblem({ kind, path, key: '', yaml: [] }, this.#options.config);
       if (objection !== undefined) throw new Failure('CONFLICT', objection);
     }
   }
 }
 
 /** Returns the PIN paths to check. A systemd credential needs none, because it cannot change while the service runs. */
-function pathsOfPin(pin: PinReference | undefined): readonly (readonly [PlaceKind, string])[] {
+function pathsOfPin(pin: PinReference | undefined): readonly (readonly [ConfiguredPathKind, string])[] {
   return pin?.kind === 'file'
     ? [['pin', pin.path]]
     : pin?.kind === 'command'

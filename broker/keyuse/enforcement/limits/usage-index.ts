@@ -5,7 +5,7 @@
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { UsageSpan } from '../../../../policy/counting/smooth-window.ts';
-import { clearDamaged, type OwnDatabase } from '../../../common/fs/own-database.ts';
+import { clearDamaged, type DatabaseIdentity } from '../../../common/fs/database-identity.ts';
 import { openPrivateDatabase } from '../../../common/fs/private-database.ts';
 import type { LoggedCharge } from './charges.ts';
 import type { UsageHistory } from './memory-limits.ts';
@@ -74,7 +74,7 @@ interface BudgetTotal {
 
 const FORMAT = 1;
 /** The application id is `LMus` in ASCII. */
-const OWN: OwnDatabase = { applicationId: 0x4c4d7573, tables: ['state', 'usage'] };
+const OWN: DatabaseIdentity = { applicationId: 0x4c4d7573, tables: ['state', 'usage'] };
 const SCHEMA = `
   CREATE TABLE IF NOT EXISTS state (id INTEGER PRIMARY KEY CHECK (id = 1), origin TEXT NOT NULL, size INTEGER NOT NULL);
   CREATE TABLE IF NOT EXISTS usage (

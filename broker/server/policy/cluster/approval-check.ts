@@ -20,7 +20,7 @@ import {
   VoteFormatError,
   verifyVote,
 } from '../../../approvals/signatures/vote-signature.ts';
-import type { Activation, Agreement } from '../../../state/tables/activated-rows.ts';
+import type { Activation, ActivationApproval } from '../../../state/tables/activation-rows.ts';
 import { changeHeading, POLICY_ACTIVATE } from '../proposal.ts';
 
 /**
@@ -55,14 +55,17 @@ export async function checkActivationApproval(
     : `has ${counting.length} of the ${quorum.approvals} signatures that \`governance\` requires`;
 }
 
-function approvedText({ content }: ApprovalRequest, { attached = '' }: Agreement): string {
+function approvedText({ content }: ApprovalRequest, { attached = '' }: ActivationApproval): string {
   if (content.kind === 'shown') return content.text;
   const bytes = Buffer.from(attached, 'base64');
   const isAttached = content.kind === 'attached' && contentProblem(content, bytes) === undefined;
   return isAttached ? bytes.toString() : '';
 }
 
-async function verifiedVotes({ act, votes }: Agreement): Promise<ReadonlyMap<CastVote, VerifiedVote>> {
+async function verifiedVotes({
+  act,
+  votes,
+}: ActivationApproval): Promise<ReadonlyMap<CastVote, VerifiedVote>> {
   const verified = new Map<CastVote, VerifiedVote>();
   for (const row of votes) {
     const key = JSON.parse(row.key) as ApproverKey;

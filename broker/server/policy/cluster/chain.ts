@@ -5,28 +5,28 @@
 
 import type { ApprovalPolicy } from '../../../../policy/quorum.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
-import type { Activated, ActivatedStore, Activation } from '../../../state/tables/activated-rows.ts';
-import type { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
+import type { Activation, ActivationRecord, ActivationStore } from '../../../state/tables/activation-rows.ts';
+import type { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { KnownPolicy } from '../../../state/tables/policy-rows.ts';
 import { compileWhileServing } from '../reader.ts';
 import { checkActivationApproval } from './approval-check.ts';
 import { activatedText } from './texts.ts';
 
 export interface VerifiedActivations {
-  readonly latest: Activated;
+  readonly latest: ActivationRecord;
   /** The last accepted activation. It is the one in `latest` unless `objection` is set. */
   readonly inForce: Activation;
   readonly objection: string | undefined;
 }
 
 export class ActivationChain {
-  readonly #store: ActivatedStore;
-  readonly #followed: FollowedRows;
+  readonly #store: ActivationStore;
+  readonly #followed: PolicyCursorRows;
   #number: number;
   /** Returns this broker's active policy, to avoid compiling it again. */
   atHand: () => ApprovalPolicy | undefined = () => undefined;
 
-  private constructor(store: ActivatedStore, followed: FollowedRows, number: number) {
+  private constructor(store: ActivationStore, followed: PolicyCursorRows, number: number) {
     this.#store = store;
     this.#followed = followed;
     this.#number = number;
@@ -39,8 +39,8 @@ export class ActivationChain {
    * @throws StateError
    */
   static async open(
-    store: ActivatedStore,
-    followed: FollowedRows,
+    store: ActivationStore,
+    followed: PolicyCursorRows,
     own: KnownPolicy | undefined,
   ): Promise<ActivationChain> {
     const last = await store.number();

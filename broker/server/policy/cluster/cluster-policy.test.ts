@@ -12,8 +12,8 @@ import {
 } from '../../../../test/fakes/policy-cluster.ts';
 import { StateStore } from '../../../state/sqlite/database.ts';
 import { portOf } from '../../../state/sqlite/port.ts';
-import { ActivatedRows, type Agreement } from '../../../state/tables/activated-rows.ts';
-import { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
+import { type ActivationApproval, ActivationRows } from '../../../state/tables/activation-rows.ts';
+import { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import { PolicyRows } from '../../../state/tables/policy-rows.ts';
 import { compressPolicy } from './texts.ts';
 
@@ -118,7 +118,7 @@ describe('the policy of a cluster', () => {
 
   it('is forgotten by a broker that goes on alone', async () => {
     const store = new StateStore(':memory:');
-    const [rows, followed] = [new ActivatedRows(store), new FollowedRows(store)];
+    const [rows, followed] = [new ActivationRows(store), new PolicyCursorRows(store)];
     rows.found(forged(ONE, undefined), await compressPolicy(Buffer.from(ONE)));
     followed.put(1);
     followed.forgetCluster();
@@ -126,7 +126,7 @@ describe('the policy of a cluster', () => {
   });
 });
 
-function forged(text: string, agreement: Agreement | undefined) {
+function forged(text: string, agreement: ActivationApproval | undefined) {
   const told = { by: OPERATOR, why: '', origin: 'c', differences: [], furtherDifferences: 0 };
   return {
     id: crypto.randomUUID(),
@@ -165,8 +165,8 @@ describe('under governance', () => {
     const [a, b, c] = all.brokers;
     await all.start([a, b]);
     await b.stop();
-    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
-    const send = async (text: string, agreement?: Agreement) => {
+    const rogue = portOf(ActivationRows, (await all.members.start(c.origin)).store);
+    const send = async (text: string, agreement?: ActivationApproval) => {
       const inForce = forged(text, agreement);
       await rogue.change(
         { number: (await rogue.freshNumber()) + 1, inForce },
@@ -207,7 +207,7 @@ describe('under governance', () => {
       await all.signers.approve((await a.policy.propose(Buffer.from(text), OPERATOR, '', true)).approval);
       await a.activate(text, 'at-once');
     }
-    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const rogue = portOf(ActivationRows, (await all.members.start(c.origin)).store);
     const number = (await rogue.freshNumber()) + 1;
     const [earlier, last] = await rogue.from(2);
     const inForce =
@@ -224,7 +224,7 @@ describe('under governance', () => {
     await all.signers.approve((await a.policy.propose(Buffer.from(TWO), OPERATOR, '', false)).approval);
     await a.activate(TWO, { steps: [1], holdMs: 60_000, minRequests: 10, expectsDenials: false });
     await a.policy.abort(OPERATOR, 'called off');
-    const rogue = portOf(ActivatedRows, (await all.members.start(c.origin)).store);
+    const rogue = portOf(ActivationRows, (await all.members.start(c.origin)).store);
     const [last] = await rogue.from(await rogue.freshNumber());
     await rogue.change({ number: last!.number + 1, inForce: last!.stage!.activation });
     await a.until(() => isTroubled(a) || a.hash === hashOf(TWO));

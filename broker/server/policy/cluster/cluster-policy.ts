@@ -10,7 +10,7 @@ import { commandName, lastmile } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Reason } from '../../../proto/reasons.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
-import type { FollowedRows } from '../../../state/tables/policy-cursor-rows.ts';
+import type { PolicyCursorRows } from '../../../state/tables/policy-cursor-rows.ts';
 import type { PolicyStore } from '../../../state/tables/policy-rows.ts';
 import type { PolicyHolder, PolicyProposal, SharedStart } from '../policy-holder.ts';
 import { ActivationChain } from './chain.ts';
@@ -20,7 +20,7 @@ import { StagedRollout, type StageView } from './staged-rollout.ts';
 import { activatedText, compressPolicy, sharedText } from './texts.ts';
 
 interface ClusterPolicyOptions extends Omit<ClusterPolicyChangesOptions, 'chain' | 'holder'> {
-  readonly followed: FollowedRows;
+  readonly followed: PolicyCursorRows;
   readonly known: PolicyStore;
   /** True if this broker's policy initialises a cluster that has none. */
   readonly isFounder: boolean;

@@ -12,7 +12,12 @@ import type {
 } from '../../../approvals/request/approval-requirement.ts';
 import { commandName } from '../../../common/command-hint.ts';
 import { Failure } from '../../../common/errors/failure.ts';
-import type { Activated, Activation, Agreement, StagePlan } from '../../../state/tables/activated-rows.ts';
+import type {
+  Activation,
+  ActivationApproval,
+  ActivationRecord,
+  StagePlan,
+} from '../../../state/tables/activation-rows.ts';
 import type { ApprovalStore } from '../../../state/tables/approval-rows.ts';
 import { firstDifferences } from '../activations.ts';
 import { policyHash } from '../history.ts';
@@ -188,7 +193,7 @@ export class ClusterPolicyChanges {
     return { differences: shown, gain, governed: { petition, approvals } };
   }
 
-  async #agreement(id: string, { attachment }: ApprovalRequirement): Promise<Agreement> {
+  async #agreement(id: string, { attachment }: ApprovalRequirement): Promise<ActivationApproval> {
     const { votes: rows } = this.#options;
     const act = (await rows.find(id))?.act ?? '';
     const votes = (await rows.votes([id])).map(({ approver, key, signature }) => ({
@@ -232,7 +237,11 @@ export class ClusterPolicyChanges {
 
 const NO_APPROVAL_NEEDED = { id: '', isApproved: true } as const;
 
-function changed(latest: Activated, activation: Activation, plan: StagePlan | undefined): Activated {
+function changed(
+  latest: ActivationRecord,
+  activation: Activation,
+  plan: StagePlan | undefined,
+): ActivationRecord {
   if (plan !== undefined)
     return withNextStage(latest, { activation, plan, step: 0, brokers: [], finding: '' });
   const stage = activeStage(latest);
@@ -241,7 +250,7 @@ function changed(latest: Activated, activation: Activation, plan: StagePlan | un
   return { ...withNextStage(latest, { ...stage, outcome: 'overtaken', finding }), inForce: activation };
 }
 
-function refuseDuringStage(latest: Activated): void {
+function refuseDuringStage(latest: ActivationRecord): void {
   const staged = activeStage(latest)?.activation;
   if (staged !== undefined)
     throw new Failure(

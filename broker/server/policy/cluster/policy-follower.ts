@@ -5,12 +5,12 @@ import type { Log } from '../../../common/telemetry/log.ts';
 import { messageOf } from '../../../common/unknown.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
 import {
-  type Activated,
-  ActivatedRows,
-  type ActivatedStore,
   type Activation,
+  type ActivationRecord,
+  ActivationRows,
+  type ActivationStore,
   type Stage,
-} from '../../../state/tables/activated-rows.ts';
+} from '../../../state/tables/activation-rows.ts';
 import type { ActivationNote, PolicyLog } from '../activations.ts';
 import type { PolicyHolder } from '../policy-holder.ts';
 import { compileInSlices, compileWhileServing } from '../reader.ts';
@@ -20,7 +20,7 @@ import { activatedText } from './texts.ts';
 
 export interface PolicyFollowerOptions {
   readonly cluster: Cluster;
-  readonly store: ActivatedStore;
+  readonly store: ActivationStore;
   readonly chain: ActivationChain;
   readonly holder: PolicyHolder;
   readonly audit: PolicyLog & { readonly size: number };
@@ -43,14 +43,14 @@ const RETRY_MS = 2000;
 const LOADING = 'the activated policy is still loading';
 const STAGE_ENTRY = { kind: 'policy', subject: 'lastmile', operation: 'stage', decision: 'allow' } as const;
 
-export function activeStage({ stage }: Activated): Stage | undefined {
+export function activeStage({ stage }: ActivationRecord): Stage | undefined {
   return stage?.outcome === undefined ? stage : undefined;
 }
 
 /** @param own hash of this broker's active policy */
 export function activationNoteOf(
   activation: Activation,
-  { stage }: Activated,
+  { stage }: ActivationRecord,
   own: string | undefined,
 ): ActivationNote {
   const { by, why, way, origin, agreement, differences, furtherDifferences } = activation;
@@ -133,7 +133,7 @@ export class PolicyFollower {
     this.#listening?.[Symbol.dispose]();
     if (this.#ended.signal.aborted) return;
     const { cluster, store } = this.#options;
-    this.#listening = cluster.follow(ActivatedRows, async () => {
+    this.#listening = cluster.follow(ActivationRows, async () => {
       const isSame = (await store.number()) === this.believed.latest.number && this.#open === 0;
       if (isSame && this.trouble === undefined) return;
       if (isSame && performance.now() < this.#retryAt) throw new Error(this.trouble);
@@ -196,7 +196,7 @@ export class PolicyFollower {
   async #refusal(
     inForce: Activation,
     { activation }: Stage,
-    { number }: Activated,
+    { number }: ActivationRecord,
   ): Promise<string | undefined> {
     const objection = await this.#options.chain.objection(inForce, activation, number);
     return objection && `refuses it: ${objection}`;

@@ -4,7 +4,7 @@
  */
 
 import { Failure } from '../../../common/errors/failure.ts';
-import type { Activated, Stage } from '../../../state/tables/activated-rows.ts';
+import type { ActivationRecord, Stage } from '../../../state/tables/activation-rows.ts';
 import {
   activeStage,
   type PolicyFollower,
@@ -104,7 +104,7 @@ export class StagedRollout {
     // A disconnected canary would not learn of a rollback.
     if (stage.brokers.includes(cluster.origin) && cluster.viewAgeMs() > SILENCE_TIMEOUT_MS)
       this.#following.giveUp(trial, 'lost contact with the cluster during the stage');
-    if (!cluster.isSteward) return;
+    if (!cluster.isLeader) return;
     this.#deciding ??= this.#decide(believed.latest, stage)
       .catch((error) =>
         log('warn', 'cannot advance or roll back the staged policy yet', { error: String(error) }),
@@ -114,7 +114,7 @@ export class StagedRollout {
       });
   }
 
-  async #decide(latest: Activated, stage: Stage): Promise<void> {
+  async #decide(latest: ActivationRecord, stage: Stage): Promise<void> {
     const verdict = this.#verdict(stage);
     if (verdict.is === 'wait') return;
     const judged = { ...stage, finding: verdict.why };
@@ -146,6 +146,6 @@ export class StagedRollout {
 }
 
 /** Builds the change that follows `latest`, with the given stage starting now. */
-export function withNextStage(latest: Activated, stage: Omit<Stage, 'since'>): Activated {
+export function withNextStage(latest: ActivationRecord, stage: Omit<Stage, 'since'>): ActivationRecord {
   return { ...latest, number: latest.number + 1, stage: { ...stage, since: new Date().toISOString() } };
 }

@@ -4,7 +4,7 @@ import { promisify } from 'node:util';
 import { gunzip, gzip } from 'node:zlib';
 import { MAX_POLICY_BYTES } from '../../../../policy/load/load.ts';
 import { StateError } from '../../../state/sqlite/database.ts';
-import type { ActivatedStore, PackedPolicy } from '../../../state/tables/activated-rows.ts';
+import type { ActivationStore, PackedPolicy } from '../../../state/tables/activation-rows.ts';
 import { policyHash } from '../history.ts';
 
 export async function compressPolicy(bytes: Uint8Array): Promise<PackedPolicy> {
@@ -13,7 +13,7 @@ export async function compressPolicy(bytes: Uint8Array): Promise<PackedPolicy> {
 
 /** Returns undefined if the cluster has no text that matches the hash. */
 export async function sharedText(
-  store: Pick<ActivatedStore, 'text'>,
+  store: Pick<ActivationStore, 'text'>,
   hash: string,
 ): Promise<Uint8Array | undefined> {
   const packed = await store.text(hash);
@@ -22,7 +22,7 @@ export async function sharedText(
 }
 
 /** @throws StateError */
-export async function activatedText(store: Pick<ActivatedStore, 'text'>, hash: string): Promise<Uint8Array> {
+export async function activatedText(store: Pick<ActivationStore, 'text'>, hash: string): Promise<Uint8Array> {
   const bytes = await sharedText(store, hash);
   if (bytes === undefined) throw new StateError(`the cluster has activated ${hash} and lacks its text`);
   return bytes;

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest';
-import type { Activation, Stage } from '../../../state/tables/activated-rows.ts';
+import type { Activation, Stage } from '../../../state/tables/activation-rows.ts';
 import { type BrokerStageStatus, judgeRollout, reportOf, type StageReport, type Traffic } from './verdict.ts';
 
 const HOLD = 600_000;

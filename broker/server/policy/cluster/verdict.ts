@@ -5,7 +5,7 @@
 
 import { z } from 'zod';
 import { formatDuration } from '../../../../policy/names/duration.ts';
-import type { Stage } from '../../../state/tables/activated-rows.ts';
+import type { Stage } from '../../../state/tables/activation-rows.ts';
 
 const amount = z.number().min(0);
 

@@ -2,8 +2,8 @@
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { StateError } from '../../sqlite/database.ts';
-import { JournalError, type Look } from '../journal.ts';
-import type { Remembered } from '../replica.ts';
+import { JournalError, type JournalPoll } from '../journal.ts';
+import type { ReplicaMetadata } from '../replica.ts';
 import { adoptSnapshot, type SnapshotParts } from './snapshots.ts';
 
 /** Joining replaces the shared tables, so it is refused if any of these has a row. */
@@ -17,7 +17,7 @@ const DUPLICATE_POLL_MS = 250;
  *
  * @throws StateError
  */
-export async function enter(parts: SnapshotParts, name: string): Promise<Remembered> {
+export async function foundOrJoin(parts: SnapshotParts, name: string): Promise<ReplicaMetadata> {
   const { replica, journal, statements } = parts;
   const known = replica.remembered();
   if (known !== undefined && nameOf(known.cluster) !== name)
@@ -68,9 +68,9 @@ function requireNothingToLose({ replica }: SnapshotParts): void {
 async function refuseDuplicateBroker(
   { journal, statements }: SnapshotParts,
   cluster: string,
-  first: Look,
+  first: JournalPoll,
 ): Promise<void> {
-  const own = ({ heartbeats }: Look) => {
+  const own = ({ heartbeats }: JournalPoll) => {
     const signed = heartbeats.find(({ origin }) => origin === statements.origin);
     const heartbeat = signed && statements.read('heartbeat', cluster, signed);
     return typeof heartbeat === 'object' ? { ...heartbeat, ageMs: Math.max(0, signed!.ageMs) } : undefined;

@@ -73,7 +73,7 @@ describe('while all is well', () => {
 
   test('a spend, and a freeze that is still on its way, are confirmed without waiting for a look', async () => {
     await using slow = new MemoryCluster();
-    const [first] = (await slow.startAll({ lookEveryMs: 600_000 })) as [MemoryMember];
+    const [first] = (await slow.startAll({ pollIntervalMs: 600_000 })) as [MemoryMember];
     const freezing = freezes(first).put(row('k'));
     expect((await first.cluster.confirmed(4000)).confirmed).toHaveLength(2);
     await freezing;
@@ -91,10 +91,10 @@ describe('while all is well', () => {
   });
 
   test('the first that is live is steward', async () => {
-    expect([a, b, c].map(({ cluster }) => cluster.isSteward)).toEqual([true, false, false]);
+    expect([a, b, c].map(({ cluster }) => cluster.isLeader)).toEqual([true, false, false]);
     await all.stop(a);
-    await once(b, () => b.cluster.isSteward);
-    expect(c.cluster.isSteward).toBe(false);
+    await once(b, () => b.cluster.isLeader);
+    expect(c.cluster.isLeader).toBe(false);
   });
 
   test('the journal is pruned, and a broker that has lost its disk joins by the snapshot', async () => {

@@ -3,16 +3,16 @@
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
-import type { RowsClass, Sharing, StateStore } from '../../sqlite/database.ts';
+import type { ReplicatedCalls, RowsClass, StateStore } from '../../sqlite/database.ts';
 import { type Call, type CallOf, decodeCall, encodeCall } from '../call.ts';
 import type { Cluster, ClusterRepair, Peer } from '../cluster.ts';
 import { type Durability, type Journal, JournalError } from '../journal.ts';
 import { nameOfPort, stepOf } from '../ports.ts';
 import { Replica } from '../replica.ts';
-import { Exchange } from './exchange.ts';
-import { enter } from './joining.ts';
+import { foundOrJoin } from './joining.ts';
 import { unavailable } from './sender.ts';
 import { type Members, Statements } from './statements.ts';
+import { SyncLoop } from './sync-loop.ts';
 
 export interface MemberOptions {
   readonly store: StateStore;
@@ -33,19 +33,19 @@ export interface MemberOptions {
   readonly seenVersion?: number;
   /** The number of records between snapshots. */
   readonly snapshotEvery?: number;
-  readonly lookEveryMs?: number;
+  readonly pollIntervalMs?: number;
   readonly log: Log;
 }
 
 const CONFIRM_MS = 1500;
 
-export class Member implements Cluster, ClusterRepair, Sharing {
+export class Member implements Cluster, ClusterRepair, ReplicatedCalls {
   readonly origin: string;
   readonly #journal: Journal;
   readonly #replica: Replica;
-  readonly #exchange: Exchange;
+  readonly #exchange: SyncLoop;
 
-  private constructor({ origin, journal }: MemberOptions, replica: Replica, exchange: Exchange) {
+  private constructor({ origin, journal }: MemberOptions, replica: Replica, exchange: SyncLoop) {
     this.origin = origin;
     this.#journal = journal;
     this.#replica = replica;
@@ -59,17 +59,30 @@ export class Member implements Cluster, ClusterRepair, Sharing {
    * @throws StateError
    */
   static async open(options: MemberOptions): Promise<Member> {
-    const { store, journal, seenVersion = 0, snapshotEvery = 10_000, lookEveryMs = 500 } = options;
+    const {
+      store,
+      journal,
+      seenVersion = 0,
+      snapshotEvery = 10_000,
+      pollIntervalMs: lookEveryMs = 500,
+    } = options;
     await using opening = new AsyncDisposableStack();
     opening.defer(() => journal.close());
     const replica = new Replica(store);
     const statements = new Statements(options.origin, options.privateKey, options.members);
-    const parts = { ...options, replica, statements, seenVersion, snapshotEvery, lookEveryMs };
+    const parts = {
+      ...options,
+      replica,
+      statements,
+      seenVersion,
+      snapshotEvery,
+      pollIntervalMs: lookEveryMs,
+    };
     const isNew = replica.remembered() === undefined;
-    const exchange = new Exchange({ ...parts, remembered: await enter(parts, options.name) });
+    const exchange = new SyncLoop({ ...parts, remembered: await foundOrJoin(parts, options.name) });
     await exchange.start();
     // If the first poll started a snapshot, wait for it: the next broker needs it to join.
-    if (isNew) await exchange.upkeep.settled();
+    if (isNew) await exchange.compactor.settled();
     await exchange.followers.tell();
     opening.move();
     const member = new Member(options, replica, exchange);
@@ -96,7 +109,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
 
   #read(): Promise<void> {
     const exchange = this.#exchange;
-    return exchange.afterLook(() => {
+    return exchange.afterPoll(() => {
       if (exchange.cutOff !== undefined) throw unavailable(exchange.cutOff);
       if (!exchange.sender.isSettled) throw unavailable('the outcome of an earlier commit is not known yet');
     });
@@ -118,8 +131,8 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     return this.#exchange.durability;
   }
 
-  get isSteward(): boolean {
-    return this.#exchange.isSteward;
+  get isLeader(): boolean {
+    return this.#exchange.isLeader;
   }
 
   peers(): readonly Peer[] {
@@ -160,14 +173,14 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     const pending = new Set(this.#replica.unsent());
     let version: number | undefined;
     const hasConfirmed = (peer: Peer): boolean =>
-      version !== undefined && peer.version >= version && exchange.view.isOfOurHistory(peer.origin);
+      version !== undefined && peer.version >= version && exchange.view.sharesHistory(peer.origin);
     const { promise, resolve } = Promise.withResolvers<void>();
     const check = (): void => {
       if (version === undefined && !this.#replica.unsent().some((call) => pending.has(call)))
         version = exchange.view.version;
       if (exchange.cutOff !== undefined || this.peers().every((peer) => hasConfirmed(peer) || !peer.isLive))
         resolve();
-      else if (version !== undefined) exchange.askToConfirm(version);
+      else if (version !== undefined) exchange.requestConfirmation(version);
     };
     using waiting = new DisposableStack();
     waiting.adopt(setTimeout(resolve, withinMs), clearTimeout);
@@ -182,7 +195,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   }
 
   report(name: string, value: () => unknown): Disposable {
-    const { reports } = this.#exchange.heart;
+    const { reports } = this.#exchange.heartbeatSender;
     reports.set(name, value);
     return { [Symbol.dispose]: () => void reports.delete(name) };
   }
@@ -221,7 +234,7 @@ export class Member implements Cluster, ClusterRepair, Sharing {
   rewriteJournal(): Promise<void> {
     const { view } = this.#exchange;
     return this.#operate(async ({ epoch, head }) => {
-      if (view.isElsewhere) throw new Failure('CONFLICT', view.fault!);
+      if (view.isOtherCluster) throw new Failure('CONFLICT', view.fault!);
       const { cluster } = view;
       await this.#journal.rewrite({ epoch, headVersion: head.version, cluster, base: this.#replica.base });
     });
@@ -248,9 +261,9 @@ export class Member implements Cluster, ClusterRepair, Sharing {
     }
   }
 
-  async #operate(task: Parameters<typeof Exchange.prototype.afterLook<void>>[0]): Promise<void> {
+  async #operate(task: Parameters<typeof SyncLoop.prototype.afterPoll<void>>[0]): Promise<void> {
     try {
-      await this.#exchange.afterLook(task);
+      await this.#exchange.afterPoll(task);
     } catch (error) {
       if (!(error instanceof JournalError)) throw error;
       throw unavailable(error.message, error.kind === 'unknown' ? 'unknown' : 'no');

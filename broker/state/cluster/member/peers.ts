@@ -1,7 +1,7 @@
 /** Tracks the other brokers by their latest verified heartbeats. */
 
 import type { Peer } from '../cluster.ts';
-import type { Look } from '../journal.ts';
+import type { JournalPoll } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
 /** A broker that is silent for this long cannot be leader, and its confirmations are not awaited. */
@@ -27,7 +27,7 @@ export class Peers {
   }
 
   /** Accepts the heartbeats that verify and are newer than the known ones, so a replayed heartbeat has no effect. */
-  hear(cluster: string, heartbeats: Look['heartbeats']): void {
+  hear(cluster: string, heartbeats: JournalPoll['heartbeats']): void {
     for (const signed of heartbeats) {
       const before = this.#latest.get(signed.origin);
       if (signed.origin === this.#statements.origin) continue;

@@ -11,8 +11,8 @@ import { type Call, encodeCall } from '../call.ts';
 import { recordId, type Signed } from '../journal.ts';
 import type { Step } from '../ports.ts';
 import type { Replica } from '../replica.ts';
+import type { Applied } from './replicator.ts';
 import type { Statement, Statements } from './statements.ts';
-import type { Applied } from './view.ts';
 
 type WriteStep = Exclude<Step, 'local' | 'fresh'>;
 
@@ -97,7 +97,7 @@ export class Sender {
   }
 
   /** Builds the record that ends rollback recovery. No other record may be in flight. */
-  goingOn(cluster: string, now: number, epoch: string, calls: readonly Call[]): Outgoing {
+  recoveryEndRecord(cluster: string, now: number, epoch: string, calls: readonly Call[]): Outgoing {
     const waiting = calls.map(
       (call): QueuedCall => ({ text: encodeCall(call), step: 'change', caller: undefined }),
     );

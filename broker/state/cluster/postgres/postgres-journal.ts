@@ -1,13 +1,20 @@
 /** Implements `Journal` on PostgreSQL. Importing this file loads `pg`, which a standalone broker does not need. */
 
 import { z } from 'zod';
-import { type Journal, JournalError, type Look, type Page, type Signed, type Snapshot } from '../journal.ts';
+import {
+  type Journal,
+  JournalError,
+  type JournalPoll,
+  type Page,
+  type Signed,
+  type Snapshot,
+} from '../journal.ts';
 import {
   HAS_FAILOVER_CANDIDATE,
   MIGRATIONS,
   type Migration,
-  migrating,
-  requireServed,
+  migrationSql,
+  requireCompatibleSchema,
   WAL_ARCHIVERS,
 } from './schema.ts';
 import { type DatabaseSettings, Session } from './session.ts';
@@ -62,7 +69,7 @@ export class PostgresJournal implements Journal {
     this.#migrations = migrations;
   }
 
-  async look(fromVersion: number): Promise<Look> {
+  async look(fromVersion: number): Promise<JournalPoll> {
     const { page, ...more } = read(LOOK, await this.#call('reads', 'look', [fromVersion]));
     if (more.durability === 'asynchronous' && !(await this.#hasFailoverCandidate()))
       more.durability = 'single';
@@ -151,7 +158,7 @@ export class PostgresJournal implements Journal {
   }
 
   #checkSchema({ serves, ...page }: z.output<typeof PAGE>): Page {
-    requireServed(serves, this.#migrations);
+    requireCompatibleSchema(serves, this.#migrations);
     return page;
   }
 
@@ -183,9 +190,9 @@ export class PostgresJournal implements Journal {
     const session = await Session.open(settings, limitMs);
     try {
       // Counts as a read: if the migration fails, the caller's operation has had no effect.
-      await session.run('reads', { text: migrating(this.#migrations) });
+      await session.run('reads', { text: migrationSql(this.#migrations) });
       const row = await session.run('reads', { text: 'SELECT serves FROM lastmile.schema' });
-      requireServed(row?.['serves'], this.#migrations);
+      requireCompatibleSchema(row?.['serves'], this.#migrations);
       return session;
     } catch (error) {
       session.close();

@@ -202,7 +202,7 @@ const MIGRATION_LOCK = 0x4c4d7374;
  * creates the schema only if it is missing, so a role with an existing schema needs no CREATE privilege on the
  * database.
  */
-export function migrating(migrations: readonly Migration[]): string {
+export function migrationSql(migrations: readonly Migration[]): string {
   const steps = migrations.map(
     ({ sql, serves }, had) => `IF (SELECT version FROM lastmile.schema) = ${had} THEN
       EXECUTE $migration$${sql}$migration$;
@@ -220,7 +220,7 @@ export function migrating(migrations: readonly Migration[]): string {
 }
 
 /** @throws JournalError */
-export function requireServed(serves: unknown, migrations: readonly Migration[]): void {
+export function requireCompatibleSchema(serves: unknown, migrations: readonly Migration[]): void {
   if (typeof serves !== 'number')
     throw new JournalError('away', 'the shared database has no schema version: is it being restored?');
   if (serves > migrations.length)

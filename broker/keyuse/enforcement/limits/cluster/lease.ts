@@ -6,7 +6,7 @@
 import type { Limit } from '../../../../../policy/decision.ts';
 import type { Cluster } from '../../../../state/cluster/cluster.ts';
 import type { Port } from '../../../../state/sqlite/port.ts';
-import { type LeaseAsk, leaseMs, type WindowRows } from '../../../../state/tables/window-rows.ts';
+import { type LeaseRequest, leaseMs, type WindowRows } from '../../../../state/tables/window-rows.ts';
 import type { RowAges } from './row-ages.ts';
 
 export interface LeaseContext {
@@ -249,7 +249,7 @@ export class Lease {
     this.#isRecalled = false;
     this.#left = wasRecalled ? 0 : this.left;
     const reported = this.#batch;
-    const ask: LeaseAsk = {
+    const ask: LeaseRequest = {
       ...ages.windowOf({ limit: this.#limit, subject: this.#subject }),
       holder,
       used: reported.used,
@@ -286,7 +286,7 @@ export class Lease {
     return this.#inFlight;
   }
 
-  #takeUnspent(): LeaseAsk['unspent'] {
+  #takeUnspent(): LeaseRequest['unspent'] {
     const all = [...this.#withUnspent].flatMap(({ spentIn, unspent }) =>
       spentIn === undefined ? [] : [{ spentIn, amount: unspent }],
     );

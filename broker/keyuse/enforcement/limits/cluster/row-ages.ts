@@ -1,14 +1,14 @@
 /** Gives a lower bound on the age of shared window rows: how long this broker has run since it first saw each row. */
 
 import type { StateStore } from '../../../../state/sqlite/database.ts';
-import { SeenRows, type Sighting } from '../../../../state/tables/seen-rows.ts';
 import {
   leaseMs,
-  type RunOut,
   type SharedWindow,
+  type WindowExpiry,
   type WindowRow,
   WindowRows,
 } from '../../../../state/tables/window-rows.ts';
+import { type Sighting, WindowSightingRows } from '../../../../state/tables/window-sighting-rows.ts';
 import type { Charge } from '../charges.ts';
 
 /** Once sightings have been thinned, a row can look younger than it is by this fraction of its age. */
@@ -21,7 +21,7 @@ const THINNING_INTERVAL = 1024;
  */
 export class RowAges {
   readonly #rows: WindowRows;
-  readonly #seen: SeenRows;
+  readonly #seen: WindowSightingRows;
   readonly #now: () => number;
   readonly #offsetMs: number;
   #sightings: Sighting[];
@@ -30,7 +30,7 @@ export class RowAges {
   /** @param now returns monotonic milliseconds */
   constructor(store: StateStore, now: () => number) {
     this.#rows = new WindowRows(store);
-    this.#seen = new SeenRows(store);
+    this.#seen = new WindowSightingRows(store);
     this.#now = now;
     const { runMs, sightings } = this.#seen.get();
     this.#offsetMs = runMs - now();
@@ -59,7 +59,7 @@ export class RowAges {
     return this.#sightings[this.#first(([, at]) => at > latest) - 1]?.[0] ?? 0;
   }
 
-  runOut(perMs: number): RunOut {
+  runOut(perMs: number): WindowExpiry {
     return { perMs, spentUpTo: this.olderThan(perMs), heldUpTo: this.olderThan(perMs + leaseMs(perMs)) };
   }
 

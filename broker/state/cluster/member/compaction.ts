@@ -1,7 +1,7 @@
 /** Compacts the journal: takes periodic snapshots, and prunes the records that no member needs. */
 
 import type { Log } from '../../../common/telemetry/log.ts';
-import type { Look } from '../journal.ts';
+import type { JournalPoll } from '../journal.ts';
 import type { Peers } from './peers.ts';
 import { publishSnapshot, type SnapshotParts } from './snapshots.ts';
 
@@ -16,7 +16,7 @@ interface CompactionOptions extends SnapshotParts {
   readonly log: Log;
 }
 
-export class Upkeep {
+export class JournalCompactor {
   readonly #options: CompactionOptions;
   #work: Promise<void> | undefined;
   #notBefore = Number.NEGATIVE_INFINITY;
@@ -32,7 +32,7 @@ export class Upkeep {
   }
 
   /** Starts a snapshot or a prune if one is due. Call it after a poll that is consistent with the replica. */
-  after(look: Look, cluster: string, isSteward: boolean): void {
+  after(look: JournalPoll, cluster: string, isSteward: boolean): void {
     if (this.#work !== undefined) return;
     const { replica, journal, statements, peers, snapshotEvery, now } = this.#options;
     const { snapshotVersion } = look;

@@ -5,7 +5,7 @@ import { open } from 'node:fs/promises';
 import type { DatabaseSync } from 'node:sqlite';
 
 /** Identifies one of Lastmile's databases. A path alone does not prove that a file is safe to change or remove. */
-export interface OwnDatabase {
+export interface DatabaseIdentity {
   /** `PRAGMA application_id`: four ASCII letters as a number, unique to this kind of database. */
   readonly applicationId: number;
   /** Tables that identify a database from an older version, which set no application id. */
@@ -23,7 +23,7 @@ export class ForeignDatabaseError extends Error {
  *
  * @throws ForeignDatabaseError if the database belongs to another application; it is left unchanged
  */
-export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase): void {
+export function claimDatabase(db: DatabaseSync, file: string, own: DatabaseIdentity): void {
   const id = db.prepare('PRAGMA application_id').get()?.['application_id'];
   if (id === own.applicationId) return;
   const tables = db
@@ -42,7 +42,7 @@ export function claimDatabase(db: DatabaseSync, file: string, own: OwnDatabase):
 /**
  * Makes way for rebuilding a damaged database. Deletes the file if it has our application id, and otherwise renames it.
  */
-export function clearDamaged(file: string, own: OwnDatabase): void {
+export function clearDamaged(file: string, own: DatabaseIdentity): void {
   if (headerOf(file)?.applicationId === own.applicationId) {
     for (const suffix of ['', '-wal', '-shm']) rmSync(file + suffix, { force: true });
     return;

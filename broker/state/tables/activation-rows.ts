@@ -4,7 +4,7 @@ import type { StateStore } from '../sqlite/database.ts';
 import type { Port } from '../sqlite/port.ts';
 
 /** The signed approval for an activation. Every broker verifies it independently. */
-export interface Agreement {
+export interface ActivationApproval {
   /** The approval's id. */
   readonly id: string;
   /** The approval request, in canonical form. */
@@ -31,7 +31,7 @@ export interface Activation {
   /** The differences that fit in an audit entry. `furtherDifferences` counts the rest. */
   readonly differences: readonly string[];
   readonly furtherDifferences: number;
-  readonly agreement?: Agreement | undefined;
+  readonly agreement?: ActivationApproval | undefined;
 }
 
 export interface StagePlan {
@@ -61,7 +61,7 @@ export interface Stage {
 }
 
 /** The cluster's policy state after one change. */
-export interface Activated {
+export interface ActivationRecord {
   /** Consecutive, starting at 1. */
   readonly number: number;
   readonly inForce: Activation;
@@ -75,13 +75,13 @@ export interface PackedPolicy {
   readonly packed: Uint8Array;
 }
 
-export type ActivatedStore = Port<ActivatedRows>;
+export type ActivationStore = Port<ActivationRows>;
 
 /** The number of policies kept that were proposed but never activated. */
 const MAX_PROPOSED = 16;
 
 /** The activation history is append-only, so a broker that was offline can verify every change that it missed. */
-export class ActivatedRows {
+export class ActivationRows {
   readonly #store: StateStore;
 
   constructor(store: StateStore) {
@@ -99,11 +99,11 @@ export class ActivatedRows {
   }
 
   /** Returns this change and all later ones, in order. */
-  from(number: number): readonly Activated[] {
+  from(number: number): readonly ActivationRecord[] {
     return this.#store
       .sql('SELECT body FROM policy_activated WHERE number >= ? ORDER BY number')
       .all(number)
-      .map(({ body }) => JSON.parse(String(body)) as Activated);
+      .map(({ body }) => JSON.parse(String(body)) as ActivationRecord);
   }
 
   /**
@@ -134,7 +134,7 @@ export class ActivatedRows {
    * @param text the text of a policy that the change references for the first time; it is kept permanently
    * @returns false, without writing, if `next.number` is not the next number
    */
-  change(next: Activated, text?: PackedPolicy): boolean {
+  change(next: ActivationRecord, text?: PackedPolicy): boolean {
     return this.#store.transaction(() => {
       if (next.number !== this.number() + 1) return false;
       this.#store.sql('INSERT INTO policy_activated VALUES (?, ?)').run(next.number, JSON.stringify(next));

@@ -4,23 +4,23 @@ import { Failure } from '../../../common/errors/failure.ts';
 import type { Log } from '../../../common/telemetry/log.ts';
 import type { Call } from '../call.ts';
 import { ASYNCHRONOUS_STANDBY } from '../cluster.ts';
-import { type Durability, JournalError, type Look } from '../journal.ts';
+import { type Durability, JournalError, type JournalPoll } from '../journal.ts';
 import { stepOf } from '../ports.ts';
-import type { Remembered } from '../replica.ts';
+import type { ReplicaMetadata } from '../replica.ts';
+import { JournalCompactor } from './compaction.ts';
 import { Followers } from './followers.ts';
-import { Heart } from './heart.ts';
+import { HeartbeatSender } from './heartbeat.ts';
 import { Peers } from './peers.ts';
+import { type Applied, Replicator } from './replicator.ts';
 import { type Outgoing, Sender, unavailable } from './sender.ts';
 import type { SnapshotParts } from './snapshots.ts';
-import { Upkeep } from './upkeep.ts';
-import { type Applied, View } from './view.ts';
 
 interface ExchangeOptions extends SnapshotParts {
-  readonly remembered: Remembered;
+  readonly remembered: ReplicaMetadata;
   readonly seenVersion: number;
   readonly acceptsLoss: () => boolean;
   readonly snapshotEvery: number;
-  readonly lookEveryMs: number;
+  readonly pollIntervalMs: number;
   readonly log: Log;
 }
 
@@ -34,14 +34,14 @@ const DUPLICATE_BROKER_MS = 5000;
 
 const now = (): number => performance.now();
 
-export class Exchange {
+export class SyncLoop {
   readonly #options: ExchangeOptions;
   readonly peers: Peers;
-  readonly view: View;
+  readonly view: Replicator;
   readonly sender: Sender;
   readonly followers: Followers;
-  readonly heart: Heart;
-  readonly upkeep: Upkeep;
+  readonly heartbeatSender: HeartbeatSender;
+  readonly compactor: JournalCompactor;
   readonly watchers = new Set<() => void>();
   durability: Durability | undefined;
   /** On the monotonic clock, in milliseconds. */
@@ -59,7 +59,10 @@ export class Exchange {
   #reportedVersion = 0;
   #awaits = 0;
   /** Tasks to run after the next poll. They reject if it fails. */
-  #tasks: { readonly run: (look: Look) => Promise<void>; readonly reject: (error: unknown) => void }[] = [];
+  #tasks: {
+    readonly run: (look: JournalPoll) => Promise<void>;
+    readonly reject: (error: unknown) => void;
+  }[] = [];
   #wake: (() => void) | undefined;
   #isClosed = false;
   #running: Promise<void> | undefined;
@@ -70,9 +73,9 @@ export class Exchange {
     this.peers = new Peers(statements, now);
     this.sender = new Sender(replica, statements);
     this.followers = new Followers(log);
-    this.heart = new Heart(statements, remembered.beat);
-    this.upkeep = new Upkeep({ ...options, peers: this.peers, now });
-    this.view = new View({
+    this.heartbeatSender = new HeartbeatSender(statements, remembered.beat);
+    this.compactor = new JournalCompactor({ ...options, peers: this.peers, now });
+    this.view = new Replicator({
       ...options,
       peers: this.peers,
       signedHere: (id, signature) => this.sender.signedHere(id, signature),
@@ -109,7 +112,7 @@ export class Exchange {
     return undefined;
   }
 
-  get isSteward(): boolean {
+  get isLeader(): boolean {
     return this.obstacle === undefined && this.peers.isFirst;
   }
 
@@ -132,7 +135,7 @@ export class Exchange {
    * Asks the peers to confirm `version` as soon as they apply it. Otherwise they report `spend` steps only in their
    * next heartbeat.
    */
-  askToConfirm(version: number): void {
+  requestConfirmation(version: number): void {
     if (version <= this.#awaits) return;
     this.#awaits = version;
     this.announce();
@@ -142,7 +145,7 @@ export class Exchange {
    * Runs `task` after the next poll that starts, while no other call is in progress.
    * @throws Failure STATE_UNAVAILABLE
    */
-  afterLook<T>(task: (look: Look) => T | Promise<T>): Promise<T> {
+  afterPoll<T>(task: (look: JournalPoll) => T | Promise<T>): Promise<T> {
     if (this.#connectionProblem !== undefined) return Promise.reject(unavailable(this.#connectionProblem));
     const { promise, resolve, reject } = Promise.withResolvers<T>();
     this.#tasks.push({ run: async (look) => resolve(await task(look)), reject });
@@ -209,19 +212,19 @@ export class Exchange {
     if (outgoing !== undefined && (!outgoing.wasSent || now() - outgoing.since >= SETTLE_MS))
       this.sender.giveUp(why);
     this.#due.look =
-      now() + Math.min(this.#options.lookEveryMs, outgoing === undefined ? 2.5 * RETRY_MS : RETRY_MS);
+      now() + Math.min(this.#options.pollIntervalMs, outgoing === undefined ? 2.5 * RETRY_MS : RETRY_MS);
   }
 
-  async #poll(): Promise<Look> {
+  async #poll(): Promise<JournalPoll> {
     const { view } = this;
     const began = now();
-    this.#due.look = began + this.#options.lookEveryMs;
+    this.#due.look = began + this.#options.pollIntervalMs;
     const recoveryState = (): string => [view.isBehindLog, view.asks, ...view.answers].join();
     const stateBefore = recoveryState();
     const look = await view.look((seen) => {
-      const own = this.heart.readBack(view.cluster, seen);
-      if (own === 'lost') view.beginDoubt('it has lost a heartbeat that it acknowledged');
-      if (this.#connectionProblem !== undefined) view.takeOverDoubt(seen);
+      const own = this.heartbeatSender.readBack(view.cluster, seen);
+      if (own === 'lost') view.beginRollbackRecovery('it has lost a heartbeat that it acknowledged');
+      if (this.#connectionProblem !== undefined) view.joinRollbackRecovery(seen);
       if (own === 'twin') this.#duplicateUntil = now() + DUPLICATE_BROKER_MS;
     });
     if (this.#connectionProblem !== undefined && this.durability !== undefined)
@@ -236,7 +239,7 @@ export class Exchange {
     // This primary's standby may have been promoted, and the other brokers may have moved to it.
     const mayBeStalePrimary = look.durability === 'standby-away' && !this.peers.isMajority;
     this.#notifyListeners(this.#inconsistency === undefined && !mayBeStalePrimary ? began : undefined);
-    if (this.#inconsistency === undefined) this.upkeep.after(look, view.cluster, this.peers.isFirst);
+    if (this.#inconsistency === undefined) this.compactor.after(look, view.cluster, this.peers.isFirst);
     return look;
   }
 
@@ -311,13 +314,13 @@ export class Exchange {
   }
 
   /**
-   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterLook`.
+   * Appends the record that ends rollback recovery without the awaited brokers. Call it within `afterPoll`.
    * @throws Failure
    */
   async goOn(alongside: readonly Call[]): Promise<void> {
     const { view, sender } = this;
     if (view.fault !== undefined) throw new Failure('CONFLICT', view.fault);
-    const outgoing = sender.goingOn(view.cluster, now(), view.epoch, alongside);
+    const outgoing = sender.recoveryEndRecord(view.cluster, now(), view.epoch, alongside);
     try {
       await this.#append(outgoing);
     } finally {
@@ -335,7 +338,7 @@ export class Exchange {
     this.#due.beat = now() + BEAT_MS;
     this.#reportedVersion = this.#appliedVersion;
     // Never write to another cluster's database.
-    if (view.isElsewhere) return;
+    if (view.isOtherCluster) return;
     const pulse = {
       cluster: view.cluster,
       position: this.#options.replica.position,
@@ -349,13 +352,13 @@ export class Exchange {
       asks: view.asks,
       answers: [...view.answers],
     };
-    await this.heart.beat(this.#options.journal, pulse, isUrgent || hasStopped);
+    await this.heartbeatSender.beat(this.#options.journal, pulse, isUrgent || hasStopped);
   }
 
   #persist(): void {
     this.#due.remember = now() + PERSIST_MS;
     const freshAt = Math.max(0, Date.now() - (now() - this.freshAt));
-    this.view.remember({ beat: this.heart.acknowledged, freshAt });
+    this.view.remember({ beat: this.heartbeatSender.acknowledged, freshAt });
   }
 
   /** Sends the queued calls and a final heartbeat that announces the shutdown. Never rejects. */
@@ -363,7 +366,7 @@ export class Exchange {
     this.#isClosed = true;
     this.wake();
     await this.#running;
-    await this.upkeep.settled();
+    await this.compactor.settled();
     try {
       if (this.#connectionProblem === undefined) {
         await this.#send();

@@ -24,10 +24,10 @@ const ENTRY = new URL(
  * The thread caches up to `maxKeys` public keys, numbered here by the identity of their arrays. A new key reuses the
  * number of the least recently used one.
  */
-export class VerifyingThread {
+export class VerifierThreadHandle {
   readonly #worker: Worker;
   readonly #maxKeys: number;
-  readonly #lost: (thread: VerifyingThread) => void;
+  readonly #lost: (thread: VerifierThreadHandle) => void;
   /** Least recently used first. */
   readonly #keyNumbers = new Map<Uint8Array, number>();
   #latestKey: Uint8Array | undefined;
@@ -40,7 +40,7 @@ export class VerifyingThread {
   #hasAnswered = false;
   #error: VerifierError | undefined;
 
-  constructor(options: { readonly maxKeys: number; readonly lost: (thread: VerifyingThread) => void }) {
+  constructor(options: { readonly maxKeys: number; readonly lost: (thread: VerifierThreadHandle) => void }) {
     this.#maxKeys = options.maxKeys;
     this.#lost = options.lost;
     this.#worker = new Worker(ENTRY, {
@@ -79,7 +79,7 @@ export class VerifyingThread {
       this.#batch = new BatchWriter();
       setImmediate(() => this.#post());
     }
-    this.#batch.addQuestion(this.#numberOf(input.publicKey, this.#batch), input);
+    this.#batch.addVerification(this.#numberOf(input.publicKey, this.#batch), input);
     const bytes = input.data.length + input.signature.length;
     if (this.#pending === 0) this.#worker.ref();
     this.#pending += 1;

@@ -11,7 +11,7 @@ interface SightingHistory {
   readonly sightings: readonly Sighting[];
 }
 
-export class SeenRows {
+export class WindowSightingRows {
   readonly #store: Tables;
 
   constructor(store: Tables) {

@@ -2,7 +2,7 @@ import { mkdirSync, mkdtempSync, realpathSync, rmSync, symlinkSync, writeFileSyn
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { afterEach, beforeEach, describe, expect, test } from 'vitest';
-import { type PathWay, pathWay, pathWaySync } from './path-way.ts';
+import { type PathResolution, resolvePathSteps, resolvePathStepsSync } from './path-resolution.ts';
 
 let directory: string;
 const at = (...names: string[]): string => join(directory, ...names);
@@ -12,14 +12,14 @@ beforeEach(() => {
 });
 afterEach(() => rmSync(directory, { recursive: true }));
 
-async function wayTo(path: string): Promise<PathWay> {
-  const way = pathWaySync(path);
-  expect(places(await pathWay(path))).toEqual(places(way));
+async function wayTo(path: string): Promise<PathResolution> {
+  const way = resolvePathStepsSync(path);
+  expect(places(await resolvePathSteps(path))).toEqual(places(way));
   return way;
 }
 
 /** A way without the times at which somebody looked at it. */
-function places({ root, steps, end }: PathWay): unknown {
+function places({ root, steps, end }: PathResolution): unknown {
   return {
     root: root.ino,
     steps: steps.map(({ stats, ...step }) => ({ ...step, ino: stats?.ino, mode: stats?.mode })),
@@ -28,7 +28,7 @@ function places({ root, steps, end }: PathWay): unknown {
 }
 
 /** The steps below the test's own directory. */
-function below({ steps }: PathWay): string[] {
+function below({ steps }: PathResolution): string[] {
   return steps
     .map(({ directory: in_, name }) => join(in_, name))
     .filter((path) => path.startsWith(`${directory}/`))

@@ -17,7 +17,7 @@ interface PathStep {
  * components of its target. Write access to any of these directories allows replacing the file, and a change in any of
  * them can redirect the path.
  */
-export interface PathWay {
+export interface PathResolution {
   readonly root: Stats;
   readonly steps: readonly PathStep[];
   /** The resolved absolute path. Undefined if it does not exist or the links form a loop. */
@@ -34,7 +34,7 @@ interface DirectoryEntry {
 }
 
 /** @throws any system error other than a missing name */
-export function pathWaySync(path: string): PathWay {
+export function resolvePathStepsSync(path: string): PathResolution {
   const walk = walkTo(path);
   let step = walk.next();
   while (step.done !== true) {
@@ -52,7 +52,7 @@ export function pathWaySync(path: string): PathWay {
 }
 
 /** @throws any system error other than a missing name */
-export async function pathWay(path: string): Promise<PathWay> {
+export async function resolvePathSteps(path: string): Promise<PathResolution> {
   const walk = walkTo(path);
   let step = walk.next();
   while (step.done !== true) {
@@ -70,7 +70,7 @@ export async function pathWay(path: string): Promise<PathWay> {
 }
 
 /** Yields each path to examine and receives the result, so that the sync and async versions share the algorithm. */
-function* walkTo(path: string): Generator<string, PathWay, DirectoryEntry | undefined> {
+function* walkTo(path: string): Generator<string, PathResolution, DirectoryEntry | undefined> {
   const root = yield '/';
   if (root === undefined) throw new Error('there is no root directory');
   const steps: PathStep[] = [];

@@ -1,12 +1,12 @@
 /** Sends this broker's heartbeats, and reads them back to detect a database rollback or a duplicate broker. */
 
 import { randomUUID } from 'node:crypto';
-import type { Journal, Look } from '../journal.ts';
+import type { Journal, JournalPoll } from '../journal.ts';
 import type { Statement, Statements } from './statements.ts';
 
 type HeartbeatFields = Omit<Statement<'heartbeat'>, 'origin' | 'run' | 'beat' | 'time' | 'reports'>;
 
-export class Heart {
+export class HeartbeatSender {
   readonly #statements: Statements;
   readonly #run = randomUUID();
   readonly reports = new Map<string, () => unknown>();
@@ -37,7 +37,7 @@ export class Heart {
    * Returns `lost` if the database lacks a heartbeat that it acknowledged, and `twin` if another broker is using this
    * origin.
    */
-  readBack(cluster: string, { heartbeats }: Look): 'lost' | 'twin' | undefined {
+  readBack(cluster: string, { heartbeats }: JournalPoll): 'lost' | 'twin' | undefined {
     const signed = heartbeats.find(({ origin }) => origin === this.#statements.origin);
     if (signed && this.#signature && Buffer.compare(signed.signature, this.#signature) === 0)
       return undefined;

@@ -11,9 +11,16 @@
 import { randomUUID } from 'node:crypto';
 import type { Log } from '../../../common/telemetry/log.ts';
 import { type Call, decodeCall } from '../call.ts';
-import { type Journal, JournalError, type Look, type Page, recordId, type StoredRecord } from '../journal.ts';
+import {
+  type Journal,
+  JournalError,
+  type JournalPoll,
+  type Page,
+  recordId,
+  type StoredRecord,
+} from '../journal.ts';
 import { stepOf } from '../ports.ts';
-import type { Outcome, Remembered, Replica } from '../replica.ts';
+import type { Outcome, Replica, ReplicaMetadata } from '../replica.ts';
 import type { Peers } from './peers.ts';
 import type { Statement, Statements } from './statements.ts';
 
@@ -27,7 +34,7 @@ export interface Applied {
 
 interface ViewOptions {
   readonly replica: Replica;
-  readonly remembered: Remembered;
+  readonly remembered: ReplicaMetadata;
   readonly journal: Journal;
   readonly statements: Statements;
   readonly peers: Peers;
@@ -42,9 +49,9 @@ interface ViewOptions {
 const RESTORE_BATCH_SIZE = 200;
 const RUNBOOK = 'docs/runbooks/database-restored.md';
 
-export class View {
+export class Replicator {
   readonly #options: ViewOptions;
-  #remembered: Remembered;
+  #remembered: ReplicaMetadata;
   #seenVersion: number;
   /** This broker's challenge to its peers. Set only during rollback recovery. */
   asks: string | undefined;
@@ -53,7 +60,7 @@ export class View {
   /** The reason why this broker cannot follow the journal, if any. */
   fault: string | undefined;
   /** True if the database belongs to another cluster. */
-  isElsewhere = false;
+  isOtherCluster = false;
   /** The local replica's version. */
   version: number;
   /** By origin, the last heartbeat number when an operator ended recovery. `ahead` ignores heartbeats up to it. */
@@ -76,7 +83,7 @@ export class View {
   }
 
   /** Durable on return. */
-  remember(changes: Partial<Remembered>): void {
+  remember(changes: Partial<ReplicaMetadata>): void {
     const remembered = { ...this.#remembered, ...changes };
     this.#options.replica.remember(remembered);
     this.#remembered = remembered;
@@ -133,7 +140,7 @@ export class View {
    * Starts rollback recovery. Each call issues a new challenge, because earlier answers may predate the latest
    * rollback.
    */
-  beginDoubt(why: string): void {
+  beginRollbackRecovery(why: string): void {
     if (this.asks === undefined)
       this.#options.log('warn', 'the shared database may have lost records', { why });
     this.asks = randomUUID();
@@ -145,16 +152,16 @@ export class View {
    * Joins the peers' rollback recovery. A new or reconnecting broker may have no evidence of its own that a rollback
    * happened.
    */
-  takeOverDoubt({ epoch }: Look): void {
+  joinRollbackRecovery({ epoch }: JournalPoll): void {
     const { peers } = this.#options;
     if (this.asks !== undefined) return;
     // A diverged broker keeps its challenge forever and answers none.
     const heartbeats = peers.heartbeats.filter(({ hasParted }) => !hasParted);
     const challenger = heartbeats.find(({ origin, asks }) => asks !== undefined && peers.isLive(origin));
     const isVouchedFor = heartbeats.some((one) => one.epoch === epoch && one.asks === undefined);
-    if (challenger !== undefined) this.beginDoubt(`${challenger.origin} suspects a rollback`);
+    if (challenger !== undefined) this.beginRollbackRecovery(`${challenger.origin} suspects a rollback`);
     else if (this.epoch === '' && peers.heartbeats.length > 0 && !isVouchedFor)
-      this.beginDoubt('no other broker has used its timeline');
+      this.beginRollbackRecovery('no other broker has used its timeline');
   }
 
   #endRecovery(): void {
@@ -170,16 +177,16 @@ export class View {
    * @returns the last poll result
    * @throws JournalError
    */
-  async look(onLook: (look: Look) => void): Promise<Look> {
+  async look(onLook: (look: JournalPoll) => void): Promise<JournalPoll> {
     const { journal, replica, peers } = this.#options;
     // Detects a database that acknowledges restored records but does not store them, which would otherwise loop
     // forever.
     let previousHead = '';
     for (;;) {
       const look = await journal.look(replica.position.version);
-      this.isElsewhere = look.cluster !== undefined && look.cluster !== this.cluster;
+      this.isOtherCluster = look.cluster !== undefined && look.cluster !== this.cluster;
       peers.hear(this.cluster, look.heartbeats);
-      if (!this.isElsewhere) onLook(look);
+      if (!this.isOtherCluster) onLook(look);
       if (
         previousHead === `${look.epoch} ${look.head.version}` &&
         (look.cluster === undefined || look.head.version < this.version)
@@ -226,7 +233,7 @@ export class View {
   }
 
   /** Returns true if the position in the peer's last heartbeat is part of this broker's history. */
-  isOfOurHistory(origin: string): boolean {
+  sharesHistory(origin: string): boolean {
     const position = this.#options.peers.heartbeatOf(origin)?.position;
     return position !== undefined && this.#has(position);
   }
@@ -235,11 +242,11 @@ export class View {
    * Restores missing records to the database, and sets `fault`. Returns true if it wrote, in which case the caller
    * polls again.
    */
-  async #repairJournal(look: Look): Promise<boolean> {
+  async #repairJournal(look: JournalPoll): Promise<boolean> {
     const { journal, replica } = this.#options;
     const { position, base } = replica;
     this.fault = undefined;
-    if (this.isElsewhere) {
+    if (this.isOtherCluster) {
       this.fault = 'the database belongs to another cluster: correct cluster.database';
       return false;
     }
@@ -249,7 +256,7 @@ export class View {
       return true;
     }
     if (look.epoch !== this.epoch) {
-      if (this.epoch !== '') this.beginDoubt('it has another timeline, or was recreated');
+      if (this.epoch !== '') this.beginRollbackRecovery('it has another timeline, or was recreated');
       this.remember({ epoch: look.epoch });
     }
     const { epoch, head } = look;
@@ -267,7 +274,9 @@ export class View {
       this.fault = this.#forked();
       return false;
     }
-    this.beginDoubt(`it ends at version ${head.version}, and this broker has seen ${position.version}`);
+    this.beginRollbackRecovery(
+      `it ends at version ${head.version}, and this broker has seen ${position.version}`,
+    );
     if (isTooOld) await journal.rewrite({ epoch, headVersion: head.version, cluster: this.cluster, base });
     else {
       const records = replica.recordsAfter(head.version, RESTORE_BATCH_SIZE);

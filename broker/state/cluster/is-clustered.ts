@@ -6,7 +6,7 @@ import type { StateStore } from '../sqlite/database.ts';
 export const LEAVE_OPERATION = 'cluster.leave';
 
 /** Also works on a state that was opened without migration and has an older schema. */
-export function isOfCluster(store: StateStore): boolean {
+export function isClusteredState(store: StateStore): boolean {
   return (
     store.sql("SELECT 1 FROM sqlite_schema WHERE name = 'cluster_copy'").get() !== undefined &&
     store.sql('SELECT 1 FROM cluster_copy').get() !== undefined
