@@ -1,13 +1,9 @@
-/**
- * Lists the top-level commands and the module that defines each. A run loads only its own command's module, and
- * `lastmile --help` loads none, because together they import about 900 modules.
- */
+/** Lists the top-level commands. Each loads on demand, because together they import about 900 modules. */
 
 import type { Command } from 'commander';
 import type { CliContext } from './shared/context.ts';
 
 interface Verbs {
-  /** The heading in `lastmile --help`. */
   readonly group: string;
   /** The `lastmile --help` summary of each command that the module adds, by command name. */
   readonly summaries: Readonly<Record<string, string>>;

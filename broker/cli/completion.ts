@@ -57,7 +57,6 @@ const SCRIPTS = {
   fish,
 };
 
-/** @param wholeProgram builds the program with every command loaded */
 export function addCompletion(
   program: Command,
   context: CliContext,

@@ -22,14 +22,7 @@ Exit codes:
      or a broker in the cluster has not confirmed a restrictive change
 `;
 
-/**
- * Builds the `lastmile` command. Parsing with it throws CommanderError, CliError or LastmileError, which `runCli`
- * handles.
- *
- * @param verb the only command to load; the others are listed by name for help and suggestions. Defaults to loading
- * all.
- * @param argv the command line, which usage errors may quote
- */
+/** Loads only `verb`, if given, and lists the other commands by name. Usage errors may quote `argv`. */
 export async function buildProgram(
   context: CliContext,
   verb?: string,
@@ -66,10 +59,7 @@ function summaryOf(command: Command): string {
   return command.summary() || sentence.charAt(0).toLowerCase() + sentence.slice(1);
 }
 
-/**
- * Removes `--help` after an unknown subcommand. For `audit exprot --help`, commander would otherwise print the help of
- * `audit` and not report the typo.
- */
+/** For `audit exprot --help`, commander would print the help of `audit` and not report the typo. */
 function dropHelpAfterUnknownCommand(program: Command, argv: readonly string[]): readonly string[] {
   let at = program;
   for (const word of argv) {
@@ -103,11 +93,8 @@ function escapeQuotedLines(text: string, argv: readonly string[]): string {
 }
 
 /**
- * Runs one command line and returns its exit code. A failure goes to standard error with its reason and a hint. With
- * `--json`, it is written as `{"error": …}`, in the same document as any `warnings`.
- *
- * @param argv the arguments, without the interpreter and the script
- * @throws any unexpected error, which indicates a bug, so that its stack trace is shown
+ * Runs a command line, without the interpreter and script, and returns its exit code. Failures go to standard
+ * error, with `--json` as `{"error": …}` beside any `warnings`. An unexpected error is a bug and is rethrown.
  */
 export async function runCli(context: CliContext, argv: readonly string[]): Promise<number> {
   const confirmations = new Confirmations();

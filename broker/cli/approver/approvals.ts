@@ -223,10 +223,7 @@ Example:
   withConnection(command, context);
 }
 
-/**
- * Checks that the approver has the attached content, and returns a proof of that for the broker. A request contains
- * only the digest of content above 16 KiB, so the approver could otherwise sign it unseen.
- */
+/** Proves that the approver has the content. Above 16 KiB a request holds only a digest, and could be signed unseen. */
 async function requireAttachment(
   context: CliContext,
   id: string,
@@ -391,10 +388,7 @@ async function get(context: CliContext, flags: ConnectionFlags, id: string): Pro
   return verifiedApproval(id, approval);
 }
 
-/**
- * Verifies that the document hashes to `id`, so that a broker cannot substitute another one for signing.
- * @throws CliError
- */
+/** Verifies that the document hashes to `id`, so that a broker cannot substitute another. @throws CliError */
 function verifiedApproval(id: string, approval: Approval__Output | null): Approval__Output {
   if (approval === null) throw new CliError(EXIT.failed, 'the broker sent no approval');
   if (approvalId(approval.act) !== id)

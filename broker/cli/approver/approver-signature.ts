@@ -9,7 +9,6 @@ import { readTextFile } from '../input/files.ts';
 import type { CliContext } from '../shared/context.ts';
 import { printableLines } from '../shared/output.ts';
 
-/** The signature fields of `ApproveRequest`. */
 type ApproverSignature = { readonly sshsig: string } | { readonly jws: string };
 
 export interface SignatureFlags {
@@ -21,10 +20,7 @@ export interface SignatureFlags {
 const MAX_KEY_BYTES = 16 * 1024;
 const MAX_SIGNATURE_BYTES = 48 * 1024;
 
-/**
- * Signs `document`, or reads the `--signature` file.
- * @throws CliError
- */
+/** Signs `document`, or reads the `--signature` file. @throws CliError */
 export async function approverSignature(
   context: CliContext,
   flags: SignatureFlags,
@@ -95,10 +91,7 @@ async function privateKey(context: CliContext, file: string): Promise<KeyObject>
   }
 }
 
-/**
- * Returns a compact JWS with a detached, unencoded payload (RFC 7797), so the signature covers the document's own
- * bytes.
- */
+/** The payload is detached and unencoded (RFC 7797), so the signature covers the document's own bytes. */
 function jwsSign(key: KeyObject, document: string): string {
   const algorithm = algorithmOf(key);
   const header = Buffer.from(

@@ -1,7 +1,4 @@
-/**
- * Runs the demo's client as a separate process, with only the access that an ordinary client has. It checks results
- * with an independent tool where one exists, and exits with code 1 if any check fails.
- */
+/** Runs the demo as an ordinary client process. Checks results with independent tools, and exits with 1 on failure. */
 
 import { spawnSync } from 'node:child_process';
 import { mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
@@ -39,10 +36,7 @@ function profile(name: string): { target: string; control: string; options: Omit
   };
 }
 
-/**
- * Pins the audit log's verifier key for offline verification. The first run writes the file and later runs compare
- * against it. Overwriting it would let a substituted log pass verification.
- */
+/** Pins the verifier key on the first run. Overwriting it later would let a substituted log pass verification. */
 function keepVerifierKey(vkey: string, verifierKey: string): void {
   try {
     writeFileSync(vkey, `${verifierKey}\n`, { flag: 'wx' });

@@ -18,16 +18,10 @@ import { assignFreePorts } from './free-ports.ts';
 interface DemoOptions {
   /** An absolute path. */
   readonly directory: string;
-  /** If true, exit after the demo instead of continuing to serve. */
   readonly once: boolean;
 }
 
-/**
- * Creates a development instance if none exists, starts the broker and runs the demo client. Keeps serving afterwards
- * unless `options.once` is set.
- *
- * @throws CliError if a demo step fails
- */
+/** Keeps serving after the demo unless `options.once` is set. @throws CliError if a step fails */
 export async function runDemo(
   options: DemoOptions,
   stdout: NodeJS.WritableStream,
@@ -99,10 +93,7 @@ async function runDemoClient(
   return code === 0;
 }
 
-/**
- * Starts the broker on free ports. Retries on EADDRINUSE, because two instances that start together can pick the same
- * port.
- */
+/** Retries on EADDRINUSE, because two instances that start together can pick the same port. */
 async function startOnFreePorts(
   configPath: string,
   log: Log,

@@ -11,16 +11,13 @@ import { openState } from '../../state/open-state.ts';
 
 const LAST_PORT = 65_535;
 
-/** A listener's old and new address, after a port conflict. */
 interface Move {
   readonly from: string;
   readonly to: string;
 }
 
 /**
- * Writes free ports to lastmile.yaml. Clients store the broker's address, so the ports must survive a restart. Also
- * replaces port 0 (ephemeral), which older versions of `npm start` wrote.
- *
+ * Saves the ports in lastmile.yaml, because clients store the address. Also replaces port 0 from older versions.
  * @throws StateError if a running broker of this instance is using the ports
  */
 export async function assignFreePorts(configPath: string): Promise<readonly Move[]> {

@@ -15,10 +15,7 @@ import { examineAndCleanUp, runDoctorPhase } from './phases.ts';
 import { FILE_ACCESS_HINT, findingsOf, INITIALISE_HINT, recommendedConfig } from './recommendations.ts';
 import { type DoctorTarget, describeModuleUser, likelyProfile, resolveDoctorTarget } from './target.ts';
 
-/**
- * Tests a module without loading it into this process. Each phase runs in a child process with the isolation of a token
- * worker. The child is killed when it finishes or exceeds the hang limit.
- */
+/** Never loads the module here. Each phase runs in a child, isolated like a token worker and killed if it hangs. */
 export async function diagnose(options: DoctorOptions): Promise<DoctorReport> {
   const target = await resolveDoctorTarget(options);
   const given = target.profile;

@@ -1,7 +1,4 @@
-/**
- * Runs each phase of `lastmile doctor` in a child process, so that a module that crashes or hangs cannot stop the
- * command.
- */
+/** Runs each `lastmile doctor` phase in a child process, so that a module's crash or hang cannot stop the command. */
 
 import {
   type ChildExit,
@@ -17,7 +14,6 @@ import {
 } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination, DoctorOptions } from '../shared/doctor-report.ts';
 
-/** The module's path, and the directory, environment and user that it runs with. */
 export interface ModuleLaunchOptions {
   readonly module: string;
   readonly directory: string;
@@ -102,8 +98,8 @@ export function runDoctorPhase(
 }
 
 /**
- * Tests the token, then uses a second process to remove any test keys that had to be created as token objects. `left`
- * lists the CKA_IDs of keys that may remain. The child reports each key before creating it, so a crash cannot hide one.
+ * A second process removes test keys that had to be token objects; `left` lists the CKA_IDs that may remain.
+ * The child reports each key before creating it, so a crash cannot hide one.
  */
 export async function examineAndCleanUp(
   place: ModuleLaunchOptions,

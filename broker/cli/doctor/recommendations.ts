@@ -6,7 +6,6 @@ import { productionRejectionReason } from '../../../hsm-adapters/profiles/profil
 import type { Inventory, InventoryToken, LoadFinding } from '../../../hsm-adapters/protocol/doctor-frames.ts';
 import type { DoctorExamination } from '../shared/doctor-report.ts';
 
-/** The settings that the module was tested with. They are copied into the recommended configuration. */
 export interface TokenSettings {
   readonly module: string;
   readonly pin: PinReference | undefined;
@@ -20,9 +19,7 @@ const RESERVED_SESSIONS = 2;
 /** Fraction of peak throughput that is good enough. Sessions beyond that point only add latency. */
 const PEAK_FRACTION = 0.9;
 
-/**
- * Returns the fewest sessions that reach near-peak throughput for every algorithm, or undefined if none was measured.
- */
+/** Returns the fewest sessions that reach near-peak throughput for every algorithm. */
 function bestSessions(loads: readonly LoadFinding[]): number | undefined {
   const good = loads.filter(({ wrong, failed }) => wrong === 0 && failed === 0);
   const needed = [...new Set(good.map(({ algorithm }) => algorithm))].map((algorithm) => {
@@ -35,7 +32,6 @@ function bestSessions(loads: readonly LoadFinding[]): number | undefined {
 
 const DEFAULT_SESSIONS = 8;
 
-/** Returns the token's section for lastmile.yaml, with the best measured session count that the token allows. */
 export function recommendedConfig(
   settings: TokenSettings,
   profile: Profile,
@@ -90,7 +86,6 @@ export const FILE_ACCESS_HINT =
 export const INITIALISE_HINT =
   'initialise one with --initialise LABEL, --so-pin-file and --pin-file; on an HSM, create the token with the vendor’s tools';
 
-/** Returns the report's findings, most serious first. */
 export function findingsOf(
   profile: Profile,
   { tokens, silentSlots }: Inventory,

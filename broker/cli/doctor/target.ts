@@ -88,11 +88,7 @@ async function targetFromConfig(
   return { module, profile, label, serial, require, pin, directory, environment, groups, user };
 }
 
-/**
- * Applies the broker's own checks before `pin` is sent to this device.
- *
- * @throws CliError if logins are on hold, the PIN was replaced, or the state cannot be read
- */
+/** Runs before `pin` is sent. @throws CliError if logins are on hold, the PIN was replaced or the state is unreadable */
 async function requireCurrentPin(state: string, { name, pin }: TokenConfig, serial: string): Promise<void> {
   const refusal = (why: string) =>
     new CliError(EXIT.failed, `not trying the PIN of token ${name}: ${why}`, {
@@ -107,10 +103,7 @@ async function requireCurrentPin(state: string, { name, pin }: TokenConfig, seri
     throw refusal(`it was replaced by the PIN in ${row.next}`);
 }
 
-/**
- * Returns the serial number that the broker recorded for this label. Matching on it stops an attacker from obtaining
- * the PIN by substituting a token with the same label.
- */
+/** Matching the recorded serial number stops a substituted token with the same label from obtaining the PIN. */
 function knownSerial(
   state: string,
   { name, label }: Pick<TokenConfig, 'name' | 'label'>,
@@ -132,10 +125,7 @@ function knownSerial(
   }
 }
 
-/**
- * Returns the first worker user that has no running process, which `serve` would assign to a new token. An untrusted
- * module must not run as the user of a token that is in service.
- */
+/** Returns the first idle worker user. An untrusted module must not run as the user of a token in service. */
 function nextWorker(roles: RoleUsers): ChildUser | undefined {
   const first = roles.worker(0);
   if (first === undefined || process.platform !== 'linux') return first;
@@ -148,7 +138,6 @@ function nextWorker(roles: RoleUsers): ChildUser | undefined {
   return users.find((user) => user !== undefined && !taken.has(user.uid)) ?? first;
 }
 
-/** Describes the user that the module runs as, to help diagnose file permissions. */
 export function describeModuleUser(user: ChildUser | undefined): string {
   if (user !== undefined) return `user id ${user.uid}, the worker's user when the broker is started as root`;
   return `user id ${process.getuid?.() ?? 0}, the current user; a broker that is started as root gives each worker a separate user`;

@@ -12,7 +12,6 @@ interface ContainerOptions {
   readonly published: readonly string[];
 }
 
-/** @throws InitError (`PLACE_UNUSABLE`) */
 export function containerPlatform(
   directory: string,
   texts: ProductionSettings,

@@ -15,7 +15,6 @@ import { writeProductionFiles } from './write-files.ts';
 
 /** Paths are absolute. Undefined paths default to files beside lastmile.yaml. */
 export interface ProductionOptions {
-  /** The platform to write deployment files for, if any. */
   readonly platform:
     | { readonly name: 'systemd'; readonly metricsPort: number }
     | { readonly name: 'container'; readonly metricsPort: number; readonly image: string }
@@ -31,7 +30,6 @@ export interface ProductionOptions {
   readonly host: string;
   readonly workloadsPort: number;
   readonly controlPort: number;
-  /** The directory for the state and the audit log. */
   readonly data: string;
   readonly module: string;
   readonly profile: string;
@@ -50,12 +48,7 @@ const CONTAINER_ADDRESSES = {
   metrics: '0.0.0.0:9464',
 } as const;
 
-/**
- * Writes the configuration files and returns the remaining setup steps as text.
- *
- * @throws InitError if an option is invalid or a file already exists
- * @throws ConfigError if the generated lastmile.yaml is invalid
- */
+/** Returns the remaining setup steps. @throws InitError for a bad option or an existing file, or ConfigError */
 export async function createProductionConfiguration(options: ProductionOptions): Promise<string> {
   const { directory, administrator, pinFile, label, serial } = options;
   const [, trustDomain] = /^spiffe:\/\/([^/]+)\/./.exec(administrator) ?? [];
@@ -106,7 +99,6 @@ export async function createProductionConfiguration(options: ProductionOptions):
   return await writeProductionFiles(directory, yaml, texts, platform);
 }
 
-/** Adapts the configuration values to the chosen platform, and returns that platform's extra files and steps. */
 function adaptToPlatform(
   { platform: wanted, directory, pinFile: givenPinFile }: ProductionOptions,
   plain: ProductionSettings,

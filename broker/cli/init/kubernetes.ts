@@ -23,7 +23,6 @@ interface Overlay {
   readonly hsms: readonly { readonly host: string; readonly port: number }[];
 }
 
-/** @throws InitError (`PLACE_UNUSABLE`) */
 export function kubernetesPlatform(directory: string, { base, image, hsms }: Overlay): Platform {
   requireSafePaths([directory]);
   const kubectl = `kubectl --namespace ${POD.namespace}`;

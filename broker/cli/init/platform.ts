@@ -12,16 +12,10 @@ export interface Platform {
   readonly start: readonly [string, ...string[]];
   /** Shell commands that deploy an edited file, on platforms where saving it is not enough. */
   readonly afterEdit?: readonly string[];
-  /** The path of the platform's installation guide. */
   readonly guide: string;
 }
 
-/**
- * Rejects paths that would need escaping. Unit files and shells escape differently, and `--volume` has no escape
- * syntax.
- *
- * @throws InitError (`PLACE_UNUSABLE`)
- */
+/** Rejects paths that need escaping: unit files and shells escape differently, and `--volume` cannot escape at all. */
 export function requireSafePaths(paths: readonly string[]): void {
   const odd = paths.find((path) => !/^[\w/.+@-]+$/.test(path));
   if (odd !== undefined)
@@ -37,5 +31,4 @@ export const encryptPin = (file: string): readonly string[] => [
   `systemd-creds encrypt PIN-FILE ${file}`,
 ];
 
-/** Returns the command that stores the PIN in a plain file. */
 export const installPin = (file: string): readonly string[] => [`install -D -m 0600 PIN-FILE ${file}`];

@@ -8,10 +8,7 @@ import type { ProductionSettings } from './templates.ts';
 /** Paths that `ProtectHome=` and `PrivateTmp=` hide from the service. */
 const HIDDEN = /^\/(home|root|run\/user|tmp|var\/tmp)(\/|$)/;
 
-/**
- * @param unit the path of lastmile.service in this build
- * @throws InitError (`PLACE_UNUSABLE`)
- */
+/** @param unit the path of lastmile.service in this build */
 export function systemdPlatform(directory: string, texts: ProductionSettings, unit: string): Platform {
   const { data, certificate, key, trustBundle, token } = texts;
   const { pin } = token;

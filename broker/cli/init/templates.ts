@@ -1,7 +1,6 @@
 /** Holds the templates for an initial production lastmile.yaml and policy.yaml, which the user then maintains. */
 
 export interface ProductionSettings {
-  /** The SPIFFE ID of the first administrator. */
   readonly administrator: string;
   readonly trustDomain: string;
   readonly brokerId: string;

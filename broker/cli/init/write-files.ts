@@ -12,14 +12,7 @@ import { type ProductionSettings, productionPolicyYaml } from './templates.ts';
 /** The name of the administrator's client profile. Operator commands use it when `--as` is omitted. */
 const OPERATOR = 'operator';
 
-/**
- * Writes lastmile.yaml, policy.yaml, the administrator's client profile and the platform's files. Never overwrites a
- * file. On failure, removes the files that it created.
- *
- * @param yaml the validated content of lastmile.yaml
- * @returns the remaining setup steps; their commands run unchanged once the upper-case placeholders are filled in
- * @throws InitError (`NAME_TAKEN`)
- */
+/** Returns the remaining setup steps. Never overwrites a file (`NAME_TAKEN`), and removes its own files on failure. */
 export async function writeProductionFiles(
   directory: string,
   yaml: string,

@@ -10,7 +10,6 @@ export function positiveInteger(text: string): number {
   return value;
 }
 
-/** Parses a non-negative integer. */
 export function count(text: string): number {
   if (!/^\d{1,15}$/.test(text)) throw new InvalidArgumentError('Give a whole number, 0 or greater.');
   return Number(text);
@@ -22,7 +21,6 @@ export function port(text: string): number {
   return value;
 }
 
-/** Accumulates the values of a repeatable option. */
 export function collect(value: string, previous: readonly string[]): string[] {
   return [...previous, value];
 }

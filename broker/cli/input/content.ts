@@ -15,11 +15,7 @@ function hashOf(algorithm: string): string | undefined {
   return size === undefined ? undefined : `sha${size}`;
 }
 
-/**
- * Returns the message itself up to 1 MiB, and otherwise its locally computed digest.
- *
- * @param isDigest true if the input is already a digest
- */
+/** Returns the message itself up to 1 MiB, and otherwise its locally computed digest. */
 export async function signedContent(
   source: ByteSource,
   algorithm: string,
@@ -54,7 +50,6 @@ export async function signedContent(
   }
 }
 
-/** Returns `given`, or else the key's only algorithm. Throws `CliError` if the key has several. */
 export async function soleAlgorithm(
   client: LastmileClient,
   key: string,

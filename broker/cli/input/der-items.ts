@@ -11,10 +11,7 @@ interface DerItem {
 
 export const SEQUENCE = 0x30;
 
-/**
- * @returns no items if the file is neither PEM nor a series of DER structures
- * @throws InputFileError for a PEM block without its END line
- */
+/** Returns no items if the file is neither PEM nor DER. @throws InputFileError for a PEM block without its END line */
 export function derItems(bytes: Buffer, file: string): DerItem[] {
   const items: DerItem[] = [];
   let at = 0;
@@ -32,10 +29,7 @@ export function derItems(bytes: Buffer, file: string): DerItem[] {
   });
 }
 
-/**
- * Decodes a file as text. Returns undefined if it is binary.
- * @throws InputFileError for UTF-16 without a byte-order mark
- */
+/** Returns undefined for a binary file. @throws InputFileError for UTF-16 without a byte-order mark */
 export function textIn(bytes: Buffer, file: string): string | undefined {
   try {
     return decodeText(bytes, file);

@@ -45,10 +45,7 @@ interface Header {
   readonly bytes: Buffer;
 }
 
-/**
- * Returns the associated data for GenerateDataKey and Decrypt. The prefix separates envelopes from other uses of the
- * key.
- */
+/** The prefix separates envelopes from other uses of the wrapping key. */
 export function wrappingAssociatedData(callers: Uint8Array, magic: Buffer = MAGIC): Uint8Array {
   return Buffer.concat([magic.subarray(0, -1), Buffer.of(0), callers]);
 }
@@ -59,11 +56,7 @@ function headerBytes(wrapped: Uint8Array): Buffer {
   return Buffer.concat([MAGIC, length, wrapped]);
 }
 
-/**
- * Reads the header. Returns undefined, and consumes nothing, if the input is not an envelope.
- *
- * @throws EnvelopeError
- */
+/** Returns undefined, and consumes nothing, if the input is not an envelope. @throws EnvelopeError */
 export async function readHeader(source: ByteSource): Promise<Header | undefined> {
   const magic = await source.peek(MAGIC.length);
   if (!magic.equals(MAGIC) && !magic.equals(MAGIC_V1)) return undefined;
@@ -75,10 +68,7 @@ export async function readHeader(source: ByteSource): Promise<Header | undefined
   return { magic, wrapped, bytes: Buffer.concat([start, wrapped]) };
 }
 
-/**
- * Returns a new header with the data key rewrapped. The frames remain valid.
- * @throws EnvelopeError
- */
+/** The frames remain valid under the new header. @throws EnvelopeError */
 export async function rewrappedHeader(
   { magic, wrapped }: Header,
   rewrap: (wrapped: Uint8Array) => Promise<Uint8Array>,
@@ -107,12 +97,8 @@ export async function* sealEnvelope(
 }
 
 /**
- * Yields the authenticated plaintext of each frame. The file is known to be complete only when the generator finishes,
- * so a caller that uses frames earlier may act on a truncated prefix.
- *
- * @param header the result of `readHeader` on `source`
- * @param unwrap calls Decrypt on the header's wrapped key
- * @throws EnvelopeError
+ * Yields each frame's authenticated plaintext. Truncation shows only when the generator finishes, so a caller
+ * that uses frames earlier may act on a prefix. Call `readHeader` on `source` first. @throws EnvelopeError
  */
 export async function* openEnvelope(
   { magic, wrapped, bytes }: Header,

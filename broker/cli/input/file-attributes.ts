@@ -17,10 +17,7 @@ export function canCopyAttributes(): Promise<boolean> {
   return isAvailable;
 }
 
-/**
- * Copies the owner and sets `mode`. Also copies the ACL and extended attributes if `canCopyAttributes` is true.
- * @throws CliError or a system error if an attribute cannot be copied
- */
+/** Copies the owner and sets `mode`. Copies the ACL and extended attributes only if `canCopyAttributes` is true. */
 export async function copyAttributes(from: FileHandle, to: FileHandle, mode: number): Promise<void> {
   const { uid, gid } = await from.stat();
   await to.chown(uid, gid);

@@ -21,10 +21,6 @@ export function openInput(context: CliContext, file: string | undefined): ByteSo
   return new ByteSource(readChunks(context, file));
 }
 
-/**
- * Streams a file of any size.
- * @throws CliError with exit code 2
- */
 export async function* readChunks(context: CliContext, file: string): AsyncGenerator<Uint8Array> {
   try {
     for await (const chunk of createReadStream(resolve(context.cwd, file))) yield chunk as Buffer;
@@ -33,10 +29,6 @@ export async function* readChunks(context: CliContext, file: string): AsyncGener
   }
 }
 
-/**
- * Reads the exact bytes of a file, such as a signature.
- * @throws CliError with exit code 2
- */
 export async function readFileBytes(context: CliContext, file: string, maxBytes: number): Promise<Buffer> {
   try {
     return await readBytes(resolve(context.cwd, file), maxBytes);
@@ -47,34 +39,25 @@ export async function readFileBytes(context: CliContext, file: string, maxBytes:
   }
 }
 
-/**
- * Reads a text file in any encoding that `decodeText` accepts.
- * @throws CliError or InputFileError, both with exit code 2
- */
+/** Accepts any encoding that `decodeText` does. */
 export async function readTextFile(context: CliContext, file: string, maxBytes: number): Promise<string> {
   return decodeText(await readFileBytes(context, file, maxBytes), `\`${file}\``);
 }
 
-/**
- * Reads the exact bytes of a file, or of standard input for `-` or undefined.
- * @throws CliError with exit code 2
- */
+/** Reads standard input if `file` is `-` or undefined. */
 export function readInput(context: CliContext, file: string | undefined, maxBytes: number): Promise<Buffer> {
   if (file !== undefined && file !== '-') return readFileBytes(context, file, maxBytes);
   return readAtMost(openInput(context, file), maxBytes, `standard input is larger than ${maxBytes} bytes`);
 }
 
-/** The name of an input in messages. */
 export function inputName(file: string | undefined): string {
   return file === undefined || file === '-' ? 'standard input' : file;
 }
 
-/** Like `readInput`, decoded by `decodeText`. @throws CliError or InputFileError, both with exit code 2 */
 export async function readTextInput(context: CliContext, file: string, maxBytes: number): Promise<string> {
   return decodeText(await readInput(context, file, maxBytes), inputName(file));
 }
 
-/** Reads all of `source`. Throws `CliError` with the message `tooLarge` if it exceeds `maxBytes`. */
 export async function readAtMost(source: ByteSource, maxBytes: number, tooLarge: string): Promise<Buffer> {
   const content = await source.read(maxBytes + 1);
   if (content.length > maxBytes) throw new CliError(EXIT.usage, tooLarge);
@@ -88,13 +71,8 @@ function cannotRead(file: string, cause: unknown): CliError {
 }
 
 /**
- * Writes `content` to a file or to standard output. An existing file is untouched until the new content is complete.
- * Standard output is streamed, so a failure can leave partial output there.
- *
- * @param file a path, or `-` or undefined for standard output
- * @param mode for a new file. 0600 marks a secret, which stays private to the current user even if it replaces a
- * readable file
- * @returns the number of bytes written
+ * Returns the number of bytes written. An existing file is untouched until the content is complete, but standard
+ * output (`-` or undefined) is streamed. Mode 0600 marks a secret, which stays private even if the old file was not.
  */
 export async function writeOutput(
   context: CliContext,
@@ -183,23 +161,14 @@ async function overwrite(path: string, old: Stats, source: FileHandle, size: num
 /** Describes a replacement for the first `length` bytes of a file. */
 interface HeaderReplacement {
   readonly length: number;
-  /**
-   * Produces the new bytes. This is irreversible, so it runs only after the copy has shown that the directory is
-   * writable and has space.
-   */
+  /** Irreversible, so it runs only after the copy has shown that the directory is writable and has space. */
   readonly make: () => Promise<Uint8Array>;
 }
 
 /**
- * Atomically replaces the first bytes of a file, keeping its owner, mode, ACL and extended attributes. The modification
- * time changes, so that backup tools notice the new content.
- *
- * @param path an absolute path that is not a symbolic link
- * @param look returns the replacement, or undefined to leave the file unchanged
- * @returns true if the file was replaced
- * @throws CliError if the file has hard links, which a replacement would split, or if another process modified or moved
- * it; that process's change is kept
- * @throws any error from `look` or `make`
+ * Atomically replaces the first bytes of `path`, which must be absolute and not a symbolic link. Keeps the owner,
+ * mode, ACL and extended attributes, but not the mtime, so backups see the change. Returns false if `look` declines.
+ * @throws CliError if the file has hard links, or if another process changed or moved it (that change is kept)
  */
 export async function replaceFileHeader(
   path: string,
@@ -249,10 +218,7 @@ export async function replaceFileHeader(
 
 type Content = AsyncIterable<Uint8Array> | Iterable<Uint8Array>;
 
-/**
- * Matches the temporary files created beside an output file. They omit its name, which may already be at the length
- * limit.
- */
+/** Temporary names omit the output file's name, which may already be at the length limit. */
 export const TEMPORARY_FILE_NAME: RegExp = /^\.lastmile-[0-9a-f]{12}$/;
 
 /** Creates a file beside `path`, and removes it afterwards unless `use` has renamed it. */

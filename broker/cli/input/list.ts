@@ -16,7 +16,6 @@ interface ListItem {
   readonly label?: string | undefined;
 }
 
-/** Describes how to recognise the values in a list. */
 export interface ListKind {
   /** Matches the columns and JSON members that are used without `--column`, as `columnKey` spells them. */
   readonly isColumn: (key: string) => boolean;
@@ -44,11 +43,7 @@ export function columnKey(name: string): string {
   return name.toLowerCase().replaceAll(/[\s_-]/g, '');
 }
 
-/**
- * @param text as `decodeText` returns it
- * @param flags undefined for a command without the options of `withListOptions`
- * @throws CliError with exit code 2 for a malformed or ambiguous list
- */
+/** Expects the output of `decodeText`. @throws CliError with exit code 2 for a malformed or ambiguous list */
 export function parseList(text: string, file: string, kind: ListKind, flags?: ListFlags): ListItem[] {
   const list = new ListParser(file, kind, flags);
   if (flags?.listFormat === 'lines') return list.lines(text);

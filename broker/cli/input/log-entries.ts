@@ -22,9 +22,7 @@ import { InputFileError } from '../../common/text/decode.ts';
 import type { CliContext } from '../shared/context.ts';
 import { isLogKeyFailure } from './verifier-key.ts';
 
-/** An audit log that can be read sequentially, through a broker or from a directory. */
 interface ReadableEntries extends PublishedLog {
-  /** Returns the number of published entries. */
   treeSize(): Promise<number>;
   /** The hint to print if a file is missing. The remaining files cannot show why it is missing. */
   readonly missingFileHint: string;
@@ -32,10 +30,7 @@ interface ReadableEntries extends PublishedLog {
 
 const ABSENT: ReadonlySet<string> = new Set(['REQUEST_INVALID', 'AUDIT_INCONSISTENT']);
 
-/**
- * Reads the log through a broker. A file counts as absent if the broker never had it (`REQUEST_INVALID`) or has lost it
- * (`AUDIT_INCONSISTENT`).
- */
+/** A file counts as absent if the broker never had it (`REQUEST_INVALID`) or has lost it (`AUDIT_INCONSISTENT`). */
 export function logFromBroker(client: ControlClient): ReadableEntries {
   return {
     read: async (path) => {
@@ -109,15 +104,11 @@ function sizeOf(checkpoint: string): number {
   return parseTreeHead(parseNote(checkpoint).text).treeSize;
 }
 
-/** Number of entry bundles to prefetch. */
 const PREFETCH_BUNDLES = 4;
 
 /**
- * Yields the parsed, published entries from `since` onwards, oldest first. Only a few bundles of 256 entries are in
- * memory at once.
- *
- * @param since RFC 3339 in UTC. A binary search finds the first bundle, so entries may be missed if the clock stepped
- * back around that time. No older entry is ever yielded.
+ * Yields published entries from `since` (RFC 3339, UTC), oldest first, holding only a few bundles in memory.
+ * A binary search finds the start, so a clock that stepped back can hide entries. No older entry is yielded.
  */
 export async function* entriesSince(log: ReadableEntries, since: string): AsyncGenerator<unknown> {
   try {
@@ -164,9 +155,7 @@ async function* readSince(log: ReadableEntries, since: string): AsyncGenerator<u
   }
 }
 
-/**
- * Reads the tree size and then the partial last bundle immediately, because a broker may serve that bundle from memory.
- */
+/** Reads the partial last bundle right after the tree size, because a broker may serve it from memory. */
 async function newest(
   log: ReadableEntries,
 ): Promise<{ readonly treeSize: number; readonly last: readonly unknown[] }> {

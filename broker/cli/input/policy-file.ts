@@ -14,19 +14,13 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from '../shared/context.ts';
 import { readFileBytes } from './files.ts';
 
-/**
- * Reads and compiles a policy file.
- * @throws CliError listing every error in the policy
- */
+/** @throws CliError listing every error in the policy */
 export async function policyOf(context: CliContext, file: string): Promise<PolicySet> {
   const { loaded, hash } = loadedPolicy(await readFileBytes(context, file, MAX_POLICY_BYTES), { file });
   return compileLoadedPolicy(loaded, hash);
 }
 
-/**
- * Parses and validates a policy without compiling it.
- * @throws CliError listing every error in the policy
- */
+/** Validates a policy without compiling it. @throws CliError listing every error */
 export function loadedPolicy(
   bytes: Uint8Array,
   options: PolicyOptions,

@@ -39,14 +39,9 @@ export function withKeyUseRequestOptions(command: Command): Command {
 }
 
 /**
- * Runs `call`. If it needs approval and `waitForApproval` is set, prints the approval's ID and waits. A broker caps
- * each wait at its maximum deadline, so this repeats the call until the time is up, as long as the approval stays open.
- * A rejected or expired approval is not requested again.
- *
- * All calls share one idempotency key. If the key may have been used but no result arrived, the error's `request_id`
- * metadata holds that ID, so that the user can retry.
- *
- * @throws LastmileError from `call`
+ * With `waitForApproval`, repeats `call` while the approval stays open, because a broker caps each wait. A rejected
+ * or expired approval is not requested again. All calls share one idempotency key. If the outcome is unknown, the
+ * error's `request_id` metadata holds it for a retry.
  */
 export async function callWithApproval<T>(
   context: Pick<CliContext, 'stderr'>,

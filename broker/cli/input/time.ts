@@ -20,8 +20,8 @@ const FORMS = [
 ].map((form) => new RegExp(`^${form}$`, 'i'));
 
 /**
- * Parses the time of any option, to milliseconds since 1970. As in ECMAScript, a date alone is midnight UTC, and a time without an
- * offset is local time. Unlike `Date.parse`, it refuses days that do not exist and forms whose meaning is a guess, such as `01/02/2026`.
+ * Returns epoch milliseconds. A date alone is midnight UTC, and a time without an offset is local. Unlike
+ * `Date.parse`, this rejects days that do not exist and ambiguous forms such as `01/02/2026`.
  */
 export function parseTime(text: string): number | undefined {
   const spaced = text.trim().replaceAll(/\s+/g, ' ');

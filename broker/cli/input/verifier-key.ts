@@ -36,11 +36,7 @@ export function earlierKeyOption(): Option {
     .default([], 'none');
 }
 
-/**
- * Returns a fresh checkpoint over all entries. Falls back to the last signed one if the log's key cannot sign.
- *
- * @throws LastmileError if a call fails, or if no checkpoint was ever signed
- */
+/** Falls back to the last signed checkpoint if the log's key cannot sign. @throws LastmileError if there is none */
 export async function newestCheckpoint(client: ControlClient): Promise<GetCheckpointResponse__Output> {
   try {
     return await client.audit('GetCheckpoint', { fresh: true });
@@ -50,12 +46,10 @@ export async function newestCheckpoint(client: ControlClient): Promise<GetCheckp
   }
 }
 
-/** True if a call failed only because the log's key could not sign. */
 export function isLogKeyFailure(error: unknown): boolean {
   return error instanceof LastmileError && error.metadata.key_of === 'log';
 }
 
-/** Returns the verifier keys that the broker reports. */
 export function reportedVerifierKeys({
   verifierKey,
   verifierKeys,
@@ -64,12 +58,7 @@ export function reportedVerifierKeys({
   return verifierKeys.length > 0 ? verifierKeys : [verifierKey];
 }
 
-/**
- * Parses verifier keys (C2SP signed-note vkeys), each given literally or as an `@FILE` that lists keys.
- *
- * @returns undefined if none was given
- * @throws CliError with exit code 2 for an invalid key
- */
+/** Parses C2SP signed-note vkeys, each given literally or in an `@FILE`. Returns undefined if none was given. */
 export async function readVerifierKeys(
   context: CliContext,
   given: readonly string[],

@@ -30,10 +30,6 @@ export function witnessPolicyOption(): Option {
   );
 }
 
-/**
- * Reads `--verifier-key` and `--witness-policy`.
- * @throws CliError with exit code 2
- */
 export async function readTrustOptions(context: CliContext, flags: TrustFlags): Promise<GivenTrust> {
   const verifierKeys = await readVerifierKeys(context, flags.verifierKey);
   if (flags.witnessPolicy === undefined) return { verifierKeys, witnessPolicy: undefined };

@@ -138,7 +138,6 @@ function addRevoke(certificates: Command, context: CliContext): void {
   withConnection(revoke, context);
 }
 
-/** Sends each request, follows its pagination and merges the responses. */
 async function revokeAll(
   client: ControlClient,
   requests: readonly RevokeCertificatesRequest[],
@@ -158,11 +157,7 @@ async function revokeAll(
   return all;
 }
 
-/**
- * Prints the outcome of a revocation.
- *
- * @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet
- */
+/** @throws CliError if a certificate is unknown or expired, or an affected CRL is not published yet */
 async function report(context: CliContext, flags: RevokeFlags, outcome: Outcome): Promise<void> {
   const { certificates, revoked, unknown } = outcome;
   const isDone = flags.dryRun !== true;

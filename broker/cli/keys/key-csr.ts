@@ -1,6 +1,4 @@
-/**
- * Defines `lastmile keys csr`, which writes the CSR that a parent CA needs to certify an issuing key's next version.
- */
+/** Defines `lastmile keys csr`, which writes a CSR for the next version of an issuing key. */
 
 import type { Command } from 'commander';
 import { writeOutput } from '../input/files.ts';

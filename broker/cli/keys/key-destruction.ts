@@ -1,6 +1,4 @@
-/**
- * Defines `lastmile keys outstanding`, which counts the ciphertexts that depend on a key version, and `keys destroy`.
- */
+/** Defines `lastmile keys outstanding`, which counts a key version's ciphertexts, and `keys destroy`. */
 
 import type { Command } from 'commander';
 import { lastmile } from '../../common/command-hint.ts';

@@ -21,7 +21,6 @@ interface StateCommand {
   >;
   readonly description: string;
   readonly example: string;
-  /** Returns the message to print on success. */
   readonly outcome: (id: string, stillDecrypts: boolean, state: string) => string;
   /** Help text for `--still-decrypt`. Undefined if the command does not have that option. */
   readonly stillDecrypt?: string;

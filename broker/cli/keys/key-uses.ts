@@ -22,12 +22,7 @@ interface Uses {
   readonly gaps: readonly Gap[];
 }
 
-/**
- * Sums all pages of `Audit.CountUses`.
- *
- * @param typedSince the raw value of `--since`. It is parsed this late so that a typo cannot stop `keys compromise`
- * from disabling the key.
- */
+/** Parses `--since` (`typedSince`) only here, so that a typo cannot stop `keys compromise` from disabling the key. */
 export async function fetchKeyUses(
   client: ControlClient,
   of: Pick<Uses, 'key' | 'version'>,

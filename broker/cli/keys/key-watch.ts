@@ -54,10 +54,7 @@ export function addKeyWatch(keys: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/**
- * Returns one line per changed version. In JSON, returns one line per changed key with all its versions, or with none
- * if the workload has lost access.
- */
+/** Returns a line per changed version. JSON has a line per changed key, with no versions if access was lost. */
 function changes(
   known: ReadonlyMap<string, WatchedKey>,
   now: readonly WatchedKey[],

@@ -1,7 +1,4 @@
-/**
- * Defines `lastmile keys min-decrypt-version`, which stops old key versions from decrypting and lists the affected
- * data.
- */
+/** Defines `lastmile keys min-decrypt-version`, which stops old key versions from decrypting. */
 
 import type { Command } from 'commander';
 import type { ControlClient } from '../../client/control-client.ts';

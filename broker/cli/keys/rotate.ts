@@ -178,11 +178,7 @@ function settingsOf(selectors: string[], flags: Flags) {
   };
 }
 
-/**
- * Finds plans by ID or by their selectors. Returns all plans if `which` is empty.
- *
- * @throws CliError if `which` is neither a list of plan IDs nor a plan's selectors
- */
+/** `which` holds plan IDs or one plan's selectors. Returns all plans if it is empty. */
 function findPlans(
   plans: readonly RotationPlan__Output[],
   which: readonly string[],
@@ -200,10 +196,7 @@ function findPlans(
   });
 }
 
-/**
- * Converts a `made-before=` time to RFC 3339, the only format that the broker accepts. A value that is already RFC 3339
- * stays unchanged, because selectors identify a plan.
- */
+/** The broker accepts only RFC 3339. A time in that form stays unchanged, because selectors identify a plan. */
 function withRfc3339(selector: string): string {
   const text = /^made-before=(.+)$/.exec(selector)?.[1] ?? '';
   const at = parseInstant(text) === undefined ? parseTime(text) : undefined;

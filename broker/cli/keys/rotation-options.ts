@@ -29,7 +29,6 @@ export function withRotationOptions(command: Command): void {
   withNextAlgorithm(command);
 }
 
-/** Converts the flags to request fields. */
 export function rotationSettings({
   overlap,
   keep,

@@ -1,6 +1,4 @@
-/**
- * Defines `lastmile config`, which validates lastmile.yaml, compares it with the active configuration and reloads it.
- */
+/** Defines `lastmile config`, which validates, compares and reloads lastmile.yaml. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

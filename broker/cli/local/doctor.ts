@@ -120,11 +120,6 @@ Examples:
     });
 }
 
-/**
- * Parses the values of `--env`.
- *
- * @throws CliError with exit code 2 if a value is not `NAME=value`
- */
 export function parseEnvOptions(pairs: readonly string[]): Record<string, string> {
   const environment: Record<string, string> = {};
   for (const pair of pairs) {

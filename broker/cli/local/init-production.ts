@@ -1,6 +1,4 @@
-/**
- * Defines and validates the options of `lastmile init --production`, which describe an existing HSM and SPIFFE issuer.
- */
+/** Defines and validates the options of `lastmile init --production`. */
 
 import { resolve } from 'node:path';
 import { type Command, Option } from 'commander';
@@ -82,10 +80,7 @@ const OPTIONS = [
 ] as const;
 
 const DEFAULT_DIRECTORY = '/etc/lastmile';
-/**
- * Matches `[registry[:port]/]name[:tag][@digest]`. Excludes shell metacharacters and anything that looks like an
- * option.
- */
+/** Matches `[registry[:port]/]name[:tag][@digest]`, without shell metacharacters or a leading dash. */
 const IMAGE = /^[a-z0-9][\w.-]*(:\d+(?=\/))?(\/[a-z0-9][a-z0-9._-]*)*(:\w[\w.-]*)?(@sha256:[0-9a-f]{64})?$/;
 
 export function withProduction(command: Command): Command {
@@ -128,7 +123,6 @@ function platformOf(flags: ProductionFlags, asGiven: Command): ProductionOptions
   return { name, image, hsms: flags.hsm };
 }
 
-/** @param given the directory from the command line, if any */
 export async function initProduction(
   context: CliContext,
   asGiven: Command,

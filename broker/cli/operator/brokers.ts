@@ -23,7 +23,6 @@ function viewAge(broker: BrokerStatus__Output): string {
   return Object.hasOwn(broker, 'viewAgeMs') ? seconds(Number(broker.viewAgeMs)) : 'unknown';
 }
 
-/** Returns the cluster summary, or no lines for a standalone broker. */
 export function clusterText({ brokers, durability }: Status): readonly string[] {
   const [own] = brokers;
   if (own === undefined) return [];
@@ -34,11 +33,7 @@ export function clusterText({ brokers, durability }: Status): readonly string[] 
   ];
 }
 
-/**
- * Prints the status of every broker.
- *
- * @throws CliError unless every broker is known to be serving
- */
+/** @throws CliError unless every broker is known to be serving */
 export async function showAllBrokers({ stdout }: CliContext, status: Status, isJson: boolean): Promise<void> {
   const { brokers, durability } = status;
   const warnings = status.warnings.filter((warning) => warning.startsWith('cluster: '));

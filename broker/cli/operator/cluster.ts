@@ -1,6 +1,4 @@
-/**
- * Defines `lastmile cluster`, which creates member keys and runs the recovery steps that need an operator's decision.
- */
+/** Defines `lastmile cluster`, which creates member keys and runs manual recovery steps. */
 
 import { resolve } from 'node:path';
 import type { Command } from 'commander';

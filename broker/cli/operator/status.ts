@@ -115,7 +115,6 @@ function sinkTable(sinks: GetStatusResponse__Output['sinks']): string {
   );
 }
 
-/** Formats the key sets and CRLs that are published for external verifiers, with response counts. */
 function publicationText(publication: GetStatusResponse__Output['publication']): string {
   if (!publication) return '';
   const answers = Object.entries(publication.answers ?? {});

@@ -48,11 +48,7 @@ export function withRollout(command: Command): Command {
     );
 }
 
-/**
- * Converts the rollout flags to request fields.
- *
- * @throws CliError if a rollout option is given without `--stage`
- */
+/** @throws CliError if a rollout option is given without `--stage` */
 export function rolloutOf(flags: RolloutFlags): Pick<ActivatePolicyRequest, 'stages' | 'atOnce'> {
   const { stage, hold, minRequests, expectDenials, detach, atOnce } = flags;
   if (stage === undefined) {
@@ -111,11 +107,7 @@ export function addPolicyStages(policy: Command, context: CliContext): void {
   withConnection(abort, context);
 }
 
-/**
- * Prints a rollout's status. If `isWatching` is true, first waits for it to end and reports progress on standard error.
- *
- * @throws CliError if a watched rollout does not complete
- */
+/** With `isWatching`, waits for the rollout to end, and throws `CliError` if it does not complete. */
 export async function followStage(
   context: CliContext,
   flags: ConnectionFlags,

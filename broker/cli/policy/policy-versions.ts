@@ -15,9 +15,7 @@ import { addPolicyStages, followStage, type RolloutFlags, rolloutOf, withRollout
 /** Stays below the RPC message size limit. To propose a larger policy, use the broker's own policy file. */
 const MAX_PROPOSAL_BYTES = 1_000_000;
 
-/**
- * Decodes a policy. UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash.
- */
+/** UTF-8 keeps its byte-order mark and line endings, so that `content` in `--json` matches the hash. */
 function textOf(content: Buffer): string {
   return isUtf8(content) ? content.toString('utf8') : decodeText(content, 'the policy');
 }

@@ -6,10 +6,7 @@ import type { CliContext } from './context.ts';
 import { failureReportOf, formatReport, reportJson } from './failure.ts';
 import { json, printable, write } from './output.ts';
 
-/**
- * A query to run for each changed subject. Queries start after the last change, and a failed one does not fail the
- * command.
- */
+/** A query for each changed subject. Queries start after the last change, and cannot fail the command. */
 interface FollowUp<T, Found> {
   /** Names the result in messages, and is its field name in `--json`. */
   readonly name: string;
@@ -20,10 +17,7 @@ interface FollowUp<T, Found> {
 }
 
 /**
- * Applies `change` to each subject. One failure does not stop the rest, which are just as urgent during an incident.
- *
- * @param isJson if true, prints one JSON array at the end instead of a line per subject
- * @param change a call to the control listener
+ * A failure does not stop the other subjects, which are just as urgent. With `isJson`, prints one array at the end.
  * @throws the original error if there is only one subject, or else CliError if any subject failed
  */
 export async function applyToEach<T, Found>(
@@ -65,7 +59,6 @@ export async function applyToEach<T, Found>(
   if (failed > 0) throw new CliError(EXIT.failed, `${failed} of ${subjects.length} failed`);
 }
 
-/** Runs one follow-up query. Returns its result, or its error report, for `--json`. */
 async function runFollowUp<T, Found>(
   printTo: Pick<CliContext, 'stdout' | 'stderr'> | undefined,
   { name, ask, textOf, later }: FollowUp<T, Found>,

@@ -6,7 +6,6 @@ import type { CliContext } from './context.ts';
 import { printableLines } from './output.ts';
 
 interface Prompt {
-  /** True to skip the prompt, for example because `--yes` was given. */
   readonly isAgreed: boolean;
   readonly question: string;
   /** The error message if the user declines. */

@@ -22,7 +22,6 @@ export class Confirmations {
     this.#last = { ...confirmation, takesAway: confirmation.takesAway || this.#last?.takesAway === true };
   };
 
-  /** Returns the report as text, or an empty string if the command changed nothing in a cluster. */
   text(): string {
     if (this.#last === undefined) return '';
     const { confirmed, unconfirmed, takesAway } = this.#last;
@@ -33,7 +32,6 @@ export class Confirmations {
     return [`applied on ${confirmed.join(', ')}`, ...lines].map((line) => `${printable(line)}\n`).join('');
   }
 
-  /** Returns the report for `--json`, or undefined if the command changed nothing in a cluster. */
   json(): object | undefined {
     if (this.#last === undefined) return undefined;
     const { confirmed, unconfirmed, unsent } = this.#last;

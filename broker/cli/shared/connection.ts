@@ -15,7 +15,6 @@ import type { CliContext } from './context.ts';
 import { isDenial, noteDenial } from './denied-request.ts';
 import { identityOf, type Profile, requireProfileField, validateClientProfile } from './profile.ts';
 
-/** The options shared by all commands that call a broker. */
 export interface ConnectionFlags {
   readonly instance: string;
   readonly as?: string;
@@ -46,7 +45,6 @@ export function jsonOption(): Option {
   return new Option('--json', 'print JSON');
 }
 
-/** Adds the `ConnectionFlags` options to a command. */
 export function withConnection(command: Command, context: CliContext, timeoutSeconds = 5): Command {
   return command
     .addOption(instanceOption(context))
@@ -72,7 +70,6 @@ function seconds(text: string): number {
   return Math.round(value * 1000);
 }
 
-/** Runs `use` with a workload client, then closes the client. `more` can add to or override the connection options. */
 export async function withWorkloadClient<T>(
   context: CliContext,
   flags: ConnectionFlags,
@@ -97,10 +94,7 @@ export async function withWorkloadClient<T>(
   );
 }
 
-/**
- * The type of caller whose request failed, which selects the hint. Operators, auditors and approvers use no keys, so
- * hints about key use would mislead them.
- */
+/** Selects the hint for a failure. Hints about key use would mislead operators, auditors and approvers. */
 export type CliCallerType = 'workload' | 'operator' | 'operator-as-workload';
 
 const callerTypes = new WeakMap<LastmileError, CliCallerType>();
@@ -130,7 +124,6 @@ export function asOperator<T>(run: () => Promise<T>): Promise<T> {
   return withCallerType('operator', run);
 }
 
-/** Runs `use` with a client for the control listener, then closes the client. */
 export async function withControlClient<T>(
   context: CliContext,
   flags: ConnectionFlags,
@@ -228,9 +221,7 @@ function parseProfile(file: string, instance: string): unknown {
 
 const NO_INSTANCE = `create an instance with ${lastmile`init`}, select one with --instance, or give all connection options`;
 
-/**
- * Picks a profile if none was given. To avoid acting as the wrong workload, it picks one only if there is exactly one.
- */
+/** Picks a profile only if there is exactly one, to avoid acting as the wrong workload. */
 function defaultProfile(instance: string, listener: 'target' | 'control'): string {
   if (listener === 'control') return OPERATOR;
   const workloads = profileNames(instance).filter((name) => name !== OPERATOR && name !== AUDITOR);

@@ -3,7 +3,6 @@
 import type { Readable, Writable } from 'node:stream';
 import type { Confirmation__Output } from '../../proto/gen/lastmile/v1/Confirmation.ts';
 
-/** Supplied by main.ts, or by a test. */
 export interface CliContext {
   readonly stdout: Writable & { readonly isTTY?: boolean };
   readonly stderr: Writable & { readonly isTTY?: boolean };

@@ -1,7 +1,6 @@
 /** Defines the options and the report of `lastmile doctor`. */
 export interface DoctorReport {
   readonly module: string;
-  /** A description of the user that the module ran as. */
   readonly user: string;
   /** Paths that this user cannot read. If there are any, the token list may be incomplete. */
   readonly closed: readonly string[];
@@ -14,13 +13,12 @@ export interface DoctorReport {
   readonly examined: DoctorExamination | undefined;
   /** The recommended section of lastmile.yaml. Undefined if no token was selected. */
   readonly recommended: string | undefined;
-  /** Problems to review, most serious first. */
+  /** Most serious first. */
   readonly findings: readonly string[];
 }
 
 interface DoctorProfile {
   readonly name: string;
-  /** Whether the HSM profile was given explicitly or detected from the library's information. */
   readonly chosen: 'given' | 'recognised' | 'nothing recognised';
   readonly module: string;
   readonly tested: string;

@@ -8,7 +8,6 @@ import { type CliCallerType, callerTypeOf } from './connection.ts';
 import { explainCommand } from './denied-request.ts';
 import { printable } from './output.ts';
 
-/** A failed command's report, which is printed as text or JSON. */
 interface FailureReport {
   readonly exitCode: ExitCode;
   readonly message: string;
@@ -16,12 +15,10 @@ interface FailureReport {
   readonly performed?: LastmileError['performed'];
   /** True if `performed` refers to an administrative command instead of a key use. */
   readonly isOperators?: true;
-  /** The ID of the pending approval request. */
   readonly approval?: string;
   /** The idempotency key to retry with. Set if the key may have been used. */
   readonly requestId?: string;
   readonly advice?: string;
-  /** The `policy explain` command for a denied key operation. */
   readonly explain?: string | undefined;
 }
 
@@ -89,10 +86,7 @@ export const REASON_HINTS: Readonly<Record<LastmileReason, string>> = {
 /** The operator's hint for an inconsistent audit log. It is also shown when that prevents the broker from starting. */
 export const INCONSISTENT_LOG_HINT = `leave the directory untouched and investigate the cause; ${commandName('audit verify --directory')} lists every problem. Restore a complete copy of the audit log, or accept its current state, which is audited: ${lastmile`audit accept --reason '…'`}`;
 
-/**
- * Hints that replace `REASON_HINTS` for operators, auditors and approvers. They use no keys, and their errors already state
- * the cause.
- */
+/** Replaces `REASON_HINTS` for operators, auditors and approvers, who use no keys and whose errors state the cause. */
 const OPERATORS_ADVICE: { readonly [reason in LastmileReason]?: string } = {
   POLICY_DENIED:
     'select your identity with --as: operators and auditors need a role in the policy, approvers must be enrolled in it, and a workload cannot be any of these',
@@ -194,12 +188,10 @@ const PERFORMED_TEXT: Readonly<
   },
 };
 
-/** Returns the fields of the report that `--json` prints. */
 export function reportJson({ exitCode: _, isOperators: __, ...error }: FailureReport): object {
   return { error };
 }
 
-/** Formats the report as an `error: REASON: message` line, followed by lines for the outcome and the hint. */
 export function formatReport(report: FailureReport): string {
   const lines = [`error: ${report.reason === undefined ? '' : `${report.reason}: `}${report.message}`];
   const done = report.performed === undefined ? undefined : PERFORMED_TEXT[report.performed];

@@ -3,13 +3,9 @@
 import type { Writable } from 'node:stream';
 import { escapeHidden, HIDDEN } from '../../../policy/names/display-text.ts';
 
-/**
- * Escapes control and invisible characters, apart from those in `except`. Names, reasons and labels are untrusted, and
- * could otherwise inject terminal escape sequences.
- */
+/** Escapes control and invisible characters not in `except`, so untrusted text cannot inject terminal sequences. */
 export const printable: (text: string, except?: string) => string = escapeHidden;
 
-/** Formats aligned columns with two spaces between them. The last column is not padded. */
 export function table(head: readonly string[], rows: readonly (readonly (string | number)[])[]): string {
   const lines = [head, ...rows.map((row) => row.map((cell) => printable(String(cell))))];
   const widths = head.map((_, column) =>
@@ -26,9 +22,7 @@ export function table(head: readonly string[], rows: readonly (readonly (string 
     .join('');
 }
 
-/**
- * Formats one RFC 4180 record. Prefixes an apostrophe to text that looks like a formula, which a spreadsheet would run.
- */
+/** Formats an RFC 4180 record. Prefixes an apostrophe to text that a spreadsheet would run as a formula. */
 export function csvRecord(cells: readonly (string | number)[]): string {
   const quoted = cells.map((cell) => {
     if (typeof cell === 'number') return cell;
@@ -39,10 +33,7 @@ export function csvRecord(cells: readonly (string | number)[]): string {
   return `${quoted.join(',')}\r\n`;
 }
 
-/**
- * An array is printed one item per line, indented. Line breaks in a string are escaped, so a value cannot forge a
- * field.
- */
+/** An array is printed one item per line. Line breaks in a string are escaped, so a value cannot forge a field. */
 type FieldValue = string | number | readonly string[] | undefined;
 
 /** Formats aligned `name: value` lines, omitting empty values. */
@@ -59,10 +50,7 @@ export function fields(pairs: readonly (readonly [string, FieldValue])[]): strin
     .join('');
 }
 
-/**
- * Serialises to JSON with bytes as base64. Also escapes C1 controls and bidirectional overrides, which `JSON.stringify`
- * does not.
- */
+/** Writes bytes as base64. Unlike `JSON.stringify`, escapes C1 controls and bidirectional overrides. */
 export function json(value: unknown, indent = 2): string {
   const text = `${JSON.stringify(value, (_key, item: unknown) => (isBytes(item) ? Buffer.from(item).toString('base64') : fromBuffer(item)), indent)}\n`;
   return text.replace(HIDDEN, (hidden) =>
@@ -95,18 +83,12 @@ export function printableLines(text: string): string {
     .join('\r\n');
 }
 
-/**
- * Like `printableLines`, for a text file. Drops the byte-order mark and converts CR line endings, because escaping them
- * would change the file's meaning.
- */
+/** Drops the byte-order mark and converts CR line endings first, since escaping them would change the file's meaning. */
 export function printableFile(text: string): string {
   return printableLines(text.replace(/^\ufeff/, '').replace(/\r(?!\n)/g, '\n'));
 }
 
-/**
- * Writes to a stream and resolves when the write completes. Strings are always escaped, so pass bytes for data that
- * must stay exact. Line breaks are kept, so also apply `printable` to a value that must stay on one line.
- */
+/** Escapes strings except for line breaks. Pass bytes for exact data, and use `printable` to keep a value on one line. */
 export function write(stream: Writable, content: string | Uint8Array): Promise<void> {
   return new Promise((resolve, reject) => {
     stream.write(typeof content === 'string' ? printableLines(content) : content, (error) =>

@@ -1,7 +1,4 @@
-/**
- * Validates a client profile, `client/NAME.json`, which holds the broker's address and the caller's identity
- * (docs/guides/client-profiles.md).
- */
+/** Validates a client profile, `client/NAME.json` (docs/guides/client-profiles.md). */
 
 import { resolve } from 'node:path';
 import { z } from 'zod';
@@ -59,8 +56,7 @@ export type Profile = { readonly [name in Text]?: string | undefined } & {
 /** @param instance the base directory for relative paths */
 export function validateClientProfile(json: unknown, file: string, instance: string): Profile {
   const schema = schemaIn(instance);
-  // Unknown fields are allowed, but misspellings are not. Ignoring `on_behalf_of` would silently run the command as the
-  // workload itself.
+  // Allow unknown fields but not misspellings: ignoring `on_behalf_of` would run the command as the workload itself.
   for (const name of Object.keys(json ?? {})) {
     const meant = Object.keys(schema.shape).find(
       (known) => known.toLowerCase() === name.replace(/[-_]/g, '').toLowerCase(),
@@ -84,11 +80,7 @@ export function requireProfileField(profile: Profile, name: Text, advice?: strin
   );
 }
 
-/**
- * Converts a profile to the SDK's identity options.
- *
- * @throws CliError if fields are missing or conflict
- */
+/** @throws CliError if fields are missing or conflict */
 export function identityOf(profile: Profile): IdentityOptions {
   const { workloadApi, spiffeId, certificate, key, trustBundle, evidence, onBehalfOf } = profile;
   const shown = { evidence, onBehalfOf, proof: profile.proof };

@@ -5,12 +5,7 @@ import { CliError, EXIT } from '../../common/errors/cli-error.ts';
 import type { CliContext } from './context.ts';
 import { write } from './output.ts';
 
-/**
- * Runs `use` in a span, prints the trace ID on standard error, and exports the spans as the `OTEL_*` variables specify.
- * An export failure is reported but does not fail the command, because the key has already been used.
- *
- * @param use receives the client options that enable tracing
- */
+/** Exports spans as `OTEL_*` specifies. A failed export does not fail the command, as the key has already been used. */
 export async function inTrace<T>(
   context: CliContext,
   name: string,

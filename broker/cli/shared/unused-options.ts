@@ -15,10 +15,7 @@ const CONNECTION_OPTIONS = [
   'timeout',
 ];
 
-/**
- * Options that earlier releases silently ignored, by command. Existing scripts may pass them, so they only cause a
- * warning.
- */
+/** Earlier releases silently ignored these options, so existing scripts may pass them. */
 const WARN_ONLY: Readonly<Record<string, readonly string[]>> = {
   sign: ['encoding'],
   random: ['encoding'],
@@ -37,13 +34,7 @@ const WARN_ONLY: Readonly<Record<string, readonly string[]>> = {
   serve: ['instance'],
 };
 
-/**
- * Rejects these options if they are on the command line, or warns about those in `WARN_ONLY`.
- *
- * @param names the options' attribute names, such as `publicKey`
- * @param because the reason that they have no effect
- * @throws CliError with exit code 2
- */
+/** `names` are attribute names, such as `publicKey`. Options in `WARN_ONLY` cause only a warning. */
 export function rejectUnusedOptions(command: Command, names: readonly string[], because: string): void {
   const given = command.options.filter(
     (option) =>
@@ -61,14 +52,12 @@ export function rejectUnusedOptions(command: Command, names: readonly string[], 
   listeners.get(rootOf(command))?.(`ignoring ${listed(given)}: ${because}`);
 }
 
-/** Applies `rejectUnusedOptions` to the connection options, for a command that will not call a broker. */
 export function rejectConnectionOptions(command: Command, because: string): void {
   rejectUnusedOptions(command, CONNECTION_OPTIONS, because);
 }
 
 const listeners = new WeakMap<Command, (warning: string) => void>();
 
-/** Sets the warning handler for all commands of `program`. */
 export function onIgnoredOptions(program: Command, warn: (warning: string) => void): void {
   listeners.set(program, warn);
 }

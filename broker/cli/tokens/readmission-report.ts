@@ -15,7 +15,6 @@ export interface Outcome extends GetReadmissionResponse__Output {
   /** Keys for which a new version was requested. */
   readonly replaced: readonly string[];
   readonly failed: readonly { readonly key: string; readonly why: string }[];
-  /** All rotations in progress. */
   readonly rotations: readonly Rotation__Output[];
 }
 
@@ -89,16 +88,13 @@ export function outcomeLines(outcome: Outcome): readonly string[] {
   ];
 }
 
-/**
- * True if the version still needs a token. A deactivated signing key does not, because it verifies with its public key.
- */
+/** A deactivated signing key needs no token, because it verifies with its public key. */
 function isStillNeeded({ state, purpose }: Missing): boolean {
   return state === 'deactivated'
     ? purpose !== 'sign'
     : state !== 'compromised' && state !== 'destroy-scheduled';
 }
 
-/** Returns one labelled line, or no line if `names` is empty. */
 function line(label: string, names: readonly string[], advice?: string): readonly string[] {
   if (names.length === 0) return [];
   const rest =

@@ -1,7 +1,4 @@
-/**
- * Defines `lastmile tokens change-pin`, `hold`, `release` and `swap-module`. Each starts a change and polls until it
- * ends.
- */
+/** Defines `lastmile tokens change-pin`, `hold`, `release` and `swap-module`. */
 
 import { setTimeout as pause } from 'node:timers/promises';
 import { type Command, Option } from 'commander';

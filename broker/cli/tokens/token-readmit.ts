@@ -102,17 +102,12 @@ async function readmit(run: Run): Promise<Outcome> {
       else failed.push({ key, why: error.message });
     }
   }
-  // List rotations first. In the other order, one that ends between the two calls would leave its key reported as
-  // missing.
+  // List rotations first. Otherwise one that ends between the two calls would leave its key reported as missing.
   const { rotations } = await client.admin('ListRotations', {});
   return { token, ...(await waitUntilSettled(run)), bound, refused, replaced, failed, rotations };
 }
 
-/**
- * Makes the broker re-read the device's identity, and asks the user to accept it if it changed.
- *
- * @throws CliError if the broker does not log in to the token
- */
+/** Makes the broker reread the device's identity, and asks the user to accept a change. @throws CliError */
 async function logIn(run: Run): Promise<Readmission> {
   const { context, client, token, flags } = run;
   const ask = async (accept: string): Promise<Readmission> => {
@@ -120,8 +115,7 @@ async function logIn(run: Run): Promise<Readmission> {
       .admin('ReadmitToken', { token, reason: flags.reason, accept })
       .catch(async (error: unknown) => {
         if (!(error instanceof LastmileError) || error.reason !== 'DEADLINE_EXCEEDED') throw error;
-        // Self-tests of many keys can outlast the deadline. If none is running, the broker may never have started the
-        // request.
+        // Self-tests can outlast the deadline. If none is running, the broker may never have started the request.
         const { state, proving } = await client.admin('GetReadmission', { token });
         if (state !== 'starting' && !proving) throw error;
       });
@@ -145,11 +139,7 @@ async function logIn(run: Run): Promise<Readmission> {
   return now;
 }
 
-/**
- * Waits until the token has finished its self-tests or, if `mayDiffer` is true, until it needs acceptance.
- *
- * @throws CliError if the token is blocked for another reason, or stays down
- */
+/** Waits for the self-tests or, with `mayDiffer`, until acceptance is needed. Throws if the token is blocked or down. */
 async function waitUntilSettled({ client, token }: Run, mayDiffer = false): Promise<Readmission> {
   for (const since = performance.now(); ; await pause(POLL_MS)) {
     const now = await client.admin('GetReadmission', { token });
@@ -168,9 +158,7 @@ function unavailableError(token: string, { state, advice }: Readmission): CliErr
 }
 
 /**
- * Runs one step for one key, and returns the broker's error, or undefined on success. Retries after a timeout, because
- * a token operation can outlast the request deadline.
- *
+ * Returns the broker's error for one key. Retries timeouts, because a token operation can outlast the deadline.
  * @throws if the broker or the token is unavailable, which would fail every other key too
  */
 async function tryStep(run: Run, step: () => Promise<unknown>): Promise<LastmileError | undefined> {

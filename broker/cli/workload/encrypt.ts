@@ -24,7 +24,6 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
   readonly out?: string;
 }
 
-/** The largest plaintext that the broker encrypts directly. */
 const MAX_DIRECT_BYTES = 65_536;
 
 interface Sealed {

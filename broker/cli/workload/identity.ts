@@ -1,6 +1,4 @@
-/**
- * Defines the commands that show how the broker identifies the caller, such as `lastmile attest` and `identity show`.
- */
+/** Defines `lastmile attest` and `identity show`, which show how the broker identifies the caller. */
 
 import type { Command } from 'commander';
 import type { AppraisedEvidence, ConnectOptions, Identity, ShownEvidence } from '../../client/client.ts';
@@ -8,9 +6,7 @@ import { type ConnectionFlags, withConnection, withWorkloadClient } from '../sha
 import type { CliContext } from '../shared/context.ts';
 import { fields, json, table, write } from '../shared/output.ts';
 
-/**
- * Sends a proof unless the profile forbids it. Other commands add one on demand, so it must not be reported as missing.
- */
+/** Other commands add a proof on demand, so send one unless the profile forbids it, or it would show as missing. */
 function withProof({ proof }: ConnectOptions): Partial<ConnectOptions> {
   return { proof: proof === 'never' ? proof : 'always' };
 }

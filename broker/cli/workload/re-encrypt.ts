@@ -31,7 +31,6 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
 
 interface Counts {
   reEncrypted: number;
-  /** Files that already use the active version. */
   upToDate: number;
   /** Files that are not ciphertexts, or that use a key other than `--key`. */
   others: number;

@@ -78,11 +78,7 @@ export function addReceipt(program: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/**
- * Checks the cosignatures on a receipt that `checkReceipt` accepted. Returns undefined if there is no witness policy.
- *
- * @throws CliError with exit code 4 if the quorum is not met
- */
+/** Call `checkReceipt` first. @throws CliError with exit code 4 if the witness quorum is not met */
 export function checkReceiptWitnesses(
   receipt: string,
   policy: WitnessPolicy | undefined,
@@ -101,11 +97,7 @@ export function checkReceiptWitnesses(
   }
 }
 
-/**
- * Verifies a receipt's inclusion proof and signature, and returns its tree size.
- *
- * @throws CliError with exit code 4 if the receipt is invalid
- */
+/** Returns the receipt's tree size. @throws CliError with exit code 4 if its proof or signature is invalid */
 export function checkReceipt(
   receipt: string,
   leaf: Uint8Array,

@@ -25,9 +25,7 @@ interface Flags extends ConnectionFlags, KeyUseRequestFlags {
 
 const MAX_CLAIMS_BYTES = 16 * 1024;
 
-/**
- * Reads the claims as UTF-8. Converting them is safe, because the broker parses and reserialises them before signing.
- */
+/** Converting the claims to UTF-8 is safe, because the broker reserialises them before signing. */
 async function readClaims(context: CliContext, file: string | undefined): Promise<Buffer> {
   const tooLarge = 'claims are over 16 KiB';
   // UTF-16 with CRLF takes up to four times the bytes of the same text in UTF-8.

@@ -19,19 +19,14 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { printable } from '../../shared/output.ts';
 
-/** Supplies the entries and the policy that `verifyEntryApproval` needs. */
 export interface ApprovalSources {
   readonly origin: string;
   /** Returns an entry whose inclusion in the log has been verified. */
   entry(leafIndex: number): Promise<ProvenEntry>;
-  /** Returns the policy with this hash, or undefined if it is unavailable. */
   policy(hash: string): Promise<Uint8Array | undefined>;
 }
 
-/**
- * Verifies the approval that the entry cites. Returns undefined if it cites none.
- * @throws CliError
- */
+/** Returns undefined if the entry cites no approval. @throws CliError */
 export async function verifyEntryApproval(
   use: ProvenEntry,
   sources: ApprovalSources,

@@ -10,10 +10,8 @@ const HEAD_BYTES = 64;
 const TAIL_BYTES = 256;
 
 /**
- * Yields the bytes as they were exported. A bundle is UTF-8 and never contains CR, so a byte-order mark, UTF-16 and other line
- * ends can be undone without ambiguity. The verifier checks the result.
- *
- * @throws CliError with exit code 2 if the file is not a bundle at all
+ * Undoes a byte-order mark, UTF-16 and CR line endings. This is unambiguous, because a bundle is UTF-8 without CR.
+ * @throws CliError with exit code 2 if the file is not a bundle
  */
 export async function* bundleBytes(
   chunks: AsyncIterable<Uint8Array>,

@@ -14,7 +14,6 @@ import { lastmile } from '../../../common/command-hint.ts';
 import { verifyEntryApproval } from '../approvals/audit-approvals.ts';
 import { outcomeOf } from '../query/entry-table.ts';
 
-/** @throws any error from reading `chunks` */
 export function checkBundle(
   chunks: Chunks,
   trust: BundleTrust,
@@ -23,17 +22,12 @@ export function checkBundle(
   return verifyBundle(chunks, trust, { checkApproval, ...(onEntry && { onEntry }) });
 }
 
-/**
- * Matches the origin of a log that `restore` created. The origin is signed, so no broker is needed to detect a restore.
- */
+/** Matches the origin of a restored log. The origin is signed, so detecting a restore needs no broker. */
 const RESTORED_ORIGIN = /\/restored-[0-9a-f]{16}$/;
 
 /**
- * Returns the gaps that restores leave in a bundle. A restored log covers the period only if the bundle proves that the
- * log existed when the period began.
- *
- * @param predecessors each restored log's predecessor, by origin; brokers report these, but a bundle does not contain
- * them
+ * A restored log covers the period only if the bundle proves that the log existed when the period began.
+ * @param predecessors each restored log's predecessor, by origin; only brokers report these
  */
 export function gapsOfBundle(
   { subject, from, logs }: Pick<ProvenBundle, 'subject' | 'from' | 'logs'>,
@@ -71,9 +65,7 @@ interface ActivityRow {
   count: number;
 }
 
-/**
- * Limit per outcome. Callers choose the key names in denied requests, so denials must not displace allowed requests.
- */
+/** Applies per outcome: callers choose the key names in denials, which must not displace allowed requests. */
 const MAX_ROWS = 500;
 
 /** Counts a subject's requests by operation, key, rule and outcome. Rows beyond `MAX_ROWS` merge into one `*` row. */
@@ -94,7 +86,6 @@ export class Activity {
     rows.set(id, row);
   };
 
-  /** Sorted by count, highest first. */
   get rows(): readonly ActivityRow[] {
     return [...this.#byOutcome.values()]
       .flatMap((rows) => [...rows.values()])

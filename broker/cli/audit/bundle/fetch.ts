@@ -18,7 +18,6 @@ interface BundleRequest {
 }
 
 interface FetchedBundle {
-  /** Fetches further pages on demand. */
   readonly chunks: AsyncIterable<Uint8Array>;
   /** The verifier keys that the brokers report for their own logs. */
   readonly namedKeys: readonly string[];
@@ -35,13 +34,8 @@ export function bundlePath(text: string): string {
 }
 
 /**
- * Starts fetching a bundle. The period ends at `to` or at the earliest current time among the brokers, whichever is
- * first.
- *
- * @param brokers at least one
- * @param origins the signed list of origins
+ * The period ends at `to` or at the earliest current time among `brokers` (at least one), whichever is first.
  * @throws CliError with exit code 2 for an empty period or a duplicate log, or 5 if a broker shortens the period
- * @throws LastmileError if a call fails
  */
 export async function fetchBundle(
   brokers: readonly FetchTrailPage[],

@@ -20,7 +20,6 @@ export interface BundleFlags extends TrustFlags {
   readonly json?: boolean;
 }
 
-/** @throws CliError with exit code 2 */
 export async function readBundleTrust(context: CliContext, flags: BundleFlags): Promise<BundleTrust> {
   return {
     ...(await readTrustOptions(context, flags)),
@@ -51,10 +50,7 @@ export async function verifyBundleCommand(
 }
 
 /**
- * Verifies a bundle file and prints the report.
- *
- * @param namedKeys the keys that the brokers reported, used if `trust` has none
- * @param predecessors each restored log's predecessor, by origin
+ * Uses `namedKeys`, which the brokers reported, only if `trust` has no keys. `predecessors` is keyed by origin.
  * @throws CliError with exit code 4 if the bundle is invalid, or 5 if it is incomplete
  */
 export async function verifyAndReportBundle(
@@ -89,10 +85,7 @@ export async function verifyAndReportBundle(
     });
 }
 
-/**
- * Returns the report if the bundle verified. Otherwise prints the failure.
- * @throws CliError with exit code 4 after printing a failure
- */
+/** @throws CliError with exit code 4, after printing the failure */
 export async function requireValidBundle(
   context: CliContext,
   flags: { readonly json?: boolean },

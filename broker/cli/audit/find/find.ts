@@ -97,10 +97,7 @@ function summaryText(findings: readonly Finding[], coverage: Coverage): string {
   return `${counts.join(', ')}, in a log of ${coverage.logSize} entries\n${coverageText(coverage)}`;
 }
 
-/**
- * Requires that the broker produced every item. A missing item is conclusive only if the whole log was searched.
- * @throws CliError with exit code 4 if the failure is conclusive, otherwise 5
- */
+/** Exits with code 4 on a conclusive failure, otherwise 5. A missing item is conclusive only in a complete log. */
 function requireAllFound(
   findings: readonly Finding[],
   { scoped, gaps }: Coverage & { readonly gaps: readonly Gap[] },

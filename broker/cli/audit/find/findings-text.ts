@@ -36,7 +36,6 @@ const COLUMNS = [
   'failed',
 ];
 
-/** Formats one row per listed entry. A finding without entries still gets one row. */
 export function findingRows(findings: readonly Finding[], format: 'table' | 'csv'): string {
   const rows = findings.flatMap(({ verdict, name, count, entries }) =>
     (entries.length === 0 ? [undefined] : entries).map((entry) => {

@@ -13,12 +13,8 @@ export type Verdict = (typeof VERDICTS)[number];
 export interface Finding {
   readonly name: string;
   verdict: Verdict;
-  /** Number of matching entries. */
   count: number;
-  /**
-   * The first entry for each workload, key and outcome, so that an attacker's single use shows among many legitimate
-   * ones.
-   */
+  /** The first entry per workload, key and outcome, so that an attacker's single use stands out. */
   readonly entries: Entry[];
 }
 

@@ -13,9 +13,7 @@ import { signaturesIn } from './signature-file.ts';
 /** One item to find. `input`, `output` and `artifact` hold values of the query dimensions with those names. */
 export interface SearchItem {
   readonly name: string;
-  /**
-   * If true, only a match on `output` counts, and `input` identifies the content that the signature claims to cover.
-   */
+  /** If true, only a match on `output` counts, and `input` is the content that the signature claims to cover. */
   readonly isSignature: boolean;
   readonly input: readonly string[];
   readonly output: readonly string[];

@@ -7,10 +7,7 @@ import { derItems, SEQUENCE, textIn } from '../../input/der-items.ts';
 import { jsonDocuments } from '../../input/list.ts';
 
 interface FileSignature {
-  /**
-   * Candidates for the entry's `output.sha256`. There are several because a file states neither its encoding nor its
-   * curve.
-   */
+  /** Candidates for `output.sha256`. There are several because a file states neither its encoding nor its curve. */
   readonly digests: readonly string[];
   /** The bytes that the signature claims to cover, if the file contains them. */
   readonly content?: Uint8Array | undefined;
@@ -27,11 +24,8 @@ const envelopeSchema = z.object({
 });
 
 /**
- * Every signature in a file of bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, or certificates,
- * CRLs and certificate requests (DER or PEM). Returns none for any other file.
- *
- * @param onLeftOut called for each item of the file that has no signature
- * @throws CliError or InputFileError for a file that is cut off
+ * Reads bare signatures (raw or DER; binary, hex or base64), compact JWSs, DSSE envelopes, certificates, CRLs and
+ * CSRs. Returns none for other files, and throws for a truncated one. `onLeftOut` receives each unsigned item.
  */
 export function signaturesIn(
   file: Buffer,
@@ -74,10 +68,7 @@ function textSignatures(text: string): FileSignature[] {
   return digests.length === 0 ? [] : [{ digests }];
 }
 
-/**
- * Returns the candidate digests. For ECDSA, the log has the digest of r‖min(s, n−s), whichever form the caller
- * received.
- */
+/** For ECDSA, the log has the digest of r‖min(s, n−s), whichever form the caller received. */
 function digestsOf(signature: Buffer): string[] {
   const normalised = CURVES.flatMap((curve) => {
     const raw = signature.length === 2 * curve.bytes ? signature : ecdsaFromDer(signature, curve.bytes);

@@ -3,12 +3,7 @@
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { columnKey, type ListFlags, parseList } from '../../input/list.ts';
 
-/**
- * Accepts every format that `parseList` does. Uses a column or JSON member named after the claim unless `--column` is
- * given.
- *
- * @throws CliError for an invalid list, or an empty one, which usually comes from a failed export
- */
+/** The column defaults to the claim's name. Rejects an empty list, which usually comes from a failed export. */
 export function parseKnownGood(
   text: string,
   file: string,

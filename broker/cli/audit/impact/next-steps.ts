@@ -1,6 +1,4 @@
-/**
- * Lists the remediation steps after a compromise, most urgent first, omitting those that the audit log shows as done.
- */
+/** Lists the remediation steps that the audit log does not show as done, most urgent first. */
 
 import { commandName, lastmile } from '../../../common/command-hint.ts';
 import type { Activity, AffectedKey, ImpactReport, SuspectReport } from '../../../incident/impact/report.ts';
@@ -13,7 +11,6 @@ export function changesIn({ activity }: ImpactReport): Activity[] {
   );
 }
 
-/** @param reports one per log */
 export function nextSteps(reports: readonly ImpactReport[]): string[] {
   const suspects = reports.flatMap((report) => report.suspects);
   const keys = reports.flatMap((report) => report.keys);

@@ -15,7 +15,6 @@ import { fields, printable, table } from '../../shared/output.ts';
 import { changesIn, nextSteps } from './next-steps.ts';
 
 type Columns<T> = Readonly<Record<string, (row: T) => string | number | undefined>>;
-/** Truncates a list to the row limit. */
 type Truncate = <T>(rows: readonly T[]) => Listed<T>;
 
 const HARMS: Readonly<Record<AffectedKey['harm'], string>> = {
@@ -240,7 +239,6 @@ function keySections({ keys }: ImpactReport, cut: Truncate): string[] {
   ];
 }
 
-/** Formats a titled table without its empty columns. Returns an empty string if there are no rows. */
 function section<T>(title: string, { count, listed }: Listed<T>, columns: Columns<NoInfer<T>>): string {
   if (listed.length === 0) return '';
   const filled = Object.entries(columns).filter(([, cell]) => listed.some((row) => (cell(row) ?? '') !== ''));

@@ -35,10 +35,7 @@ const asGiven = (text: string) => text || undefined;
 const sha256 = (text: string) =>
   /^(?:sha256)?([0-9a-f]{64})$/.exec(text.replaceAll(':', '').toLowerCase())?.[1];
 
-/**
- * Per selector: the placeholder, the help text, and a parser that returns the form used in entries (undefined if
- * invalid).
- */
+/** Each parser returns the value as entries record it, or undefined if it is invalid. */
 const OPTIONS: Readonly<
   Record<SuspectKind, readonly [string, string, (text: string) => string | undefined]>
 > = {
@@ -104,7 +101,6 @@ export function withImpactSelectors(command: Command): Command {
     .option('--limit <n>', 'maximum rows per list; counts are not limited', positiveInteger, 50);
 }
 
-/** @throws CliError with exit code 2 */
 export async function parseImpactQuery(context: CliContext, flags: SelectorFlags): Promise<ImpactQuery> {
   requireRange(flags);
   const suspects: Suspect[] = [];

@@ -47,10 +47,7 @@ export function addAuditVerifierKey(audit: Command, context: CliContext): void {
   withConnection(command, context);
 }
 
-/**
- * Follows the signed key lists from `pinned` and returns the current keys.
- * @throws CliError with exit code 4 unless one of them signed the checkpoint
- */
+/** Returns the current keys. @throws CliError with exit code 4 unless one of them signed the checkpoint */
 function followKeyLists(
   pinned: readonly string[],
   lists: readonly string[],

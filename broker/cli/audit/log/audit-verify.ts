@@ -42,7 +42,6 @@ interface Flags extends ConnectionFlags, BundleFlags {
 interface Verification {
   readonly report: LogReport;
   readonly isKeyFromBroker: boolean;
-  /** The hint to print if the log is incomplete. */
   readonly missingFileHint: string;
 }
 
@@ -130,10 +129,6 @@ async function verifyDirectory(context: CliContext, flags: Flags, directory: str
   return { report, isKeyFromBroker: false, missingFileHint: log.missingFileHint };
 }
 
-/**
- * Reads the `--checkpoint` files and the `--earlier-key` keys.
- * @throws CliError with exit code 2 for an unreadable file or an invalid key
- */
 async function readStoredCheckpoints(
   context: CliContext,
   { checkpoint, earlierKey }: Flags,
@@ -148,11 +143,7 @@ async function readStoredCheckpoints(
   return { keptCheckpoints, earlierKeys };
 }
 
-/**
- * Restores the final newline, which shells and editors drop or repeat. The signed text ends before the signature lines.
- *
- * @throws CliError with exit code 2: a file that is not a checkpoint is no evidence against the log
- */
+/** Restores the final newline, which editors drop or repeat. A file that is no checkpoint is a usage error. */
 function keptCheckpoint(text: string, file: string): string {
   const note = `${text.trim()}\n`;
   try {

@@ -190,7 +190,7 @@ function givenPolicy(bytes: Uint8Array, wanted: string): Uint8Array {
   });
 }
 
-/** Returns the log's origin from a receipt that has already been verified. */
+/** The receipt must already be verified. */
 function originOf(receipt: string): string {
   return parseTreeHead(parseNote(parseTlogProof(receipt).checkpoint).text).origin;
 }

@@ -10,10 +10,7 @@ const DATABASE_IDENTITY = { applicationId: 0x4c4d6d6f, tables: ['monitored_logs'
 
 export class StoreError extends CliError {}
 
-/**
- * Throws `StoreError` for an unreadable file and never replaces it, because a monitor without its state would accept a
- * rollback.
- */
+/** Never replaces an unreadable file, because a monitor without state would accept a rollback. @throws StoreError */
 export class MonitorStore implements Disposable {
   readonly #path: string;
   readonly #db: DatabaseSync;

@@ -19,7 +19,6 @@ export interface LogFlags extends ConnectionFlags, TrustFlags, OriginsFlags {
   readonly directory: readonly string[];
 }
 
-/** Opens a log, runs `use`, and closes the log. */
 export type Source = (use: (log: PublishedLog) => Promise<void>) => Promise<void>;
 
 interface MonitoredLog extends Pick<MonitorOptions, 'origin' | 'keys' | 'witnessPolicy' | 'listed'> {

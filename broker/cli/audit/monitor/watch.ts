@@ -25,8 +25,7 @@ interface WatchOptions {
 
 /** Interval of the summary line, which serves as the monitor's heartbeat. */
 const SUMMARY_EVERY_MS = 60_000;
-// Each save rewrites the whole state, so saves are throttled: after every check for a few thousand subjects, but only
-// every ten seconds for 50,000.
+// Each save rewrites the whole state, so saves are throttled: 50,000 subjects give one every ten seconds.
 const SAVE_PAUSE_MS_PER_SUBJECT = 0.2;
 
 /** Runs until `signal` aborts or the state cannot be saved. With `once`, returns after one check. */

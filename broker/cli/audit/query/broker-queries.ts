@@ -64,7 +64,6 @@ function requestOf(filter: Filter, { from = 0, before }: LeafRange) {
   };
 }
 
-/** @throws TlogError */
 export function loggedEntry({ leafIndex, entry: bytes }: LoggedEntry__Output): LoggedEntry {
   return { leafIndex, bytes, entry: parseEntry(bytes) };
 }

@@ -12,7 +12,6 @@ import type { Coverage, LogQueries } from '../../../audit/query/queries.ts';
 import { CliError, EXIT } from '../../../common/errors/cli-error.ts';
 import { ARCHIVE_HINT } from './open-log.ts';
 
-/** Returns the gaps in a result from one log. */
 export async function gapsOfLog(
   log: LogQueries,
   answer: Coverage,
@@ -22,7 +21,6 @@ export async function gapsOfLog(
   return (await findGaps([{ origin: '', log }], [answer], period, include)).flat();
 }
 
-/** Returns the gaps in a result from several logs, each prefixed with its origin. */
 export async function gapsOfLogs(
   logs: readonly NamedLog[],
   answers: readonly Coverage[],
@@ -33,10 +31,7 @@ export async function gapsOfLogs(
   );
 }
 
-/**
- * Call this after printing the result.
- * @throws CliError with exit code 5 if there is a gap
- */
+/** Call this after printing the result. @throws CliError with exit code 5 if there is a gap */
 export function requireComplete(gaps: readonly Gap[]): void {
   if (gaps.length === 0) return;
   const messages = new Set(gaps.map(({ message }) => message));

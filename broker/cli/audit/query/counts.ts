@@ -44,7 +44,6 @@ export function rowsOf(groups: readonly CountedGroup[], by: readonly Dimension[]
     : rows.sort((a, b) => b.count - a.count || (a.firstLeaf ?? 0) - (b.firstLeaf ?? 0));
 }
 
-/** For JSON: each value under the name of its dimension. */
 export function namedRows(rows: readonly Row[], by: readonly Dimension[]): object[] {
   return rows.map(({ values, ...numbers }) => ({
     ...Object.fromEntries(by.map((name, i) => [name, values[i]])),

@@ -1,9 +1,6 @@
 /** Parses digests that users type or paste. */
 
-/**
- * Decodes hex (with optional colons), base64 or base64url, with an optional prefix such as `sha256:`. Returns undefined
- * unless the length is that of SHA-256, SHA-384 or SHA-512.
- */
+/** Decodes a SHA-256, SHA-384 or SHA-512 digest from hex, base64 or base64url. Allows colons and a `sha256:` prefix. */
 export function digestBytes(text: string): Buffer | undefined {
   const bare = text.replace(/^sha(256|384|512)[:-]/i, '');
   const hex = bare.replaceAll(':', '');

@@ -12,10 +12,7 @@ interface ListedEntry {
   readonly entry: object;
 }
 
-/**
- * Formats one row per entry. A change has a start entry and an end entry; the start is hidden if the end is also
- * listed.
- */
+/** Hides the start entry of a change if its end entry is also listed. */
 export function entryTable(listed: readonly ListedEntry[]): string {
   const entries = listed as readonly (ListedEntry & { readonly entry: Entry })[];
   const ended = new Set(entries.map(({ origin, entry }) => `${origin} ${detailOf(entry)['begun']}`));

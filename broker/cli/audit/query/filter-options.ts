@@ -76,10 +76,7 @@ function claim(text: string, earlier: ReadonlyMap<string, readonly string[]> = n
   return new Map(earlier).set(name, [...(earlier.get(name) ?? []), value!]);
 }
 
-/**
- * Builds the filter from the command's options.
- * @throws CliError for a value that no entry can have, or for `--claim` without `--issuer`
- */
+/** @throws CliError for a value that no entry can have, or for `--claim` without `--issuer` */
 export function filterFromOptions(command: Command): Filter {
   const filter = Object.fromEntries(
     Object.entries(OPTIONS).map(([dimension, [flags]]) => [

@@ -25,7 +25,6 @@ export interface LogFlags extends ConnectionFlags {
   readonly index?: string | undefined;
 }
 
-/** Adds the options that `withQueryableLog` reads, including the connection options. */
 export function withLogOptions(command: Command, context: CliContext): Command {
   command
     .option('--directory <dir>', 'query a copy of the log instead of the broker; the copy is not verified')
@@ -33,11 +32,7 @@ export function withLogOptions(command: Command, context: CliContext): Command {
   return withConnection(command, context, 30);
 }
 
-/**
- * Opens the log and runs `ask`, whose `client` is undefined for a copy. Rejects options of `command` that would have no
- * effect.
- * @throws CliError with exit code 5 if entries are missing, or 4 if one is damaged
- */
+/** `client` is undefined for a copy. Exits with code 5 if entries are missing, or 4 if one is damaged. */
 export async function withQueryableLog<T>(
   context: CliContext,
   flags: LogFlags,
@@ -91,10 +86,7 @@ export async function withLog<T>(
   }
 }
 
-/**
- * Returns the leaf index after the last entry in the write-ahead segments. It can exceed the tree size if the broker is
- * running or was killed.
- */
+/** Returns the leaf index after the write-ahead segments. It can exceed the tree size of a running or killed broker. */
 async function endOfSegments(
   log: PublishedLog,
   onWarning: (message: string, error: unknown) => void,
@@ -113,7 +105,6 @@ async function endOfSegments(
   return end;
 }
 
-/** Returns one line for each part of the log that a result does not cover, or an empty string. */
 export function coverageText({ scoped, prunedBefore, otherOrigins = [] }: Omit<Coverage, 'logSize'>): string {
   return (
     (scoped ? 'your role can read only part of the log, and this result covers only that part\n' : '') +

@@ -153,7 +153,6 @@ function pageJson(
   });
 }
 
-/** Returns the footer with the total and the option for the next page, which the table alone does not show. */
 function pageText(shown: number, { total, isTotalExact, rest, logSize }: Page, oldestFirst: boolean): string {
   if (rest === undefined) return `${entriesText(shown)} and no more, in a log of ${logSize}\n`;
   const next = oldestFirst

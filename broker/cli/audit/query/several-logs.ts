@@ -9,7 +9,6 @@ import { flagsForOtherBroker } from '../../shared/connection.ts';
 import type { CliContext } from '../../shared/context.ts';
 import { type LogFlags, withQueryableLog } from './open-log.ts';
 
-/** The file that marks the log directory of a backup. */
 const BACKUP_MARKER = 'backup';
 
 export interface MultiLogFlags extends LogFlags {
@@ -25,10 +24,7 @@ export function alsoOption(): Option {
     .default([], 'none');
 }
 
-/**
- * Opens all logs and runs `ask`.
- * @throws CliError if a log is named twice, or for the same reasons as `withQueryableLog`
- */
+/** @throws CliError if a log is named twice, or as `withQueryableLog` does */
 export function withQueryableLogs<T>(
   context: CliContext,
   flags: MultiLogFlags,
@@ -45,8 +41,7 @@ export function withQueryableLogs<T>(
   const open = (logs: readonly NamedLog[]): Promise<T> => {
     const next = all[logs.length];
     if (next === undefined) return ask(logs);
-    // Check for ineffective options only on the first log. An option that a later log ignores may be meant for the
-    // first.
+    // Check for unused options only on the first log: an option that a later log ignores may be meant for it.
     return withQueryableLog(context, next, logs.length === 0 ? command : undefined, async (log) => {
       const origin =
         next.directory === undefined

@@ -1,6 +1,4 @@
-/**
- * Implements `lastmile audit reconcile` and `audit acknowledge`, which detect unaudited key use and close the findings.
- */
+/** Implements `lastmile audit reconcile` and `audit acknowledge`, which detect and close unaudited key use. */
 
 import type { Command } from 'commander';
 import {

@@ -99,10 +99,7 @@ async function review(context: CliContext, flags: Flags, log: LogQueries, access
   };
 }
 
-/**
- * Infers key abilities for a copy of the log, which has no catalog. Includes every key that was self-tested or used. If
- * entries name a key's algorithms, the key is limited to those.
- */
+/** A copy of the log has no catalog, so keys and their algorithms are inferred from self-tests and uses. */
 async function inferredAbilities(log: LogQueries): Promise<KeyAbility[]> {
   const { groups } = await countAll(
     log,

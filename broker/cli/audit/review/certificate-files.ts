@@ -12,10 +12,7 @@ import { printable } from '../../shared/output.ts';
 
 const MAX_FILE_BYTES = 256 * 1024 * 1024;
 
-/**
- * Returns DER certificates by `input.sha256`. Skips other PEM blocks, such as private keys.
- * @throws CliError
- */
+/** Returns DER certificates by `input.sha256`. Skips other PEM blocks, such as private keys. */
 export async function certificatesIn(
   context: CliContext,
   paths: readonly string[],

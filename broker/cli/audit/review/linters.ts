@@ -17,10 +17,7 @@ export interface LinterFlags {
 }
 
 export interface Linter {
-  /**
-   * Identifies the linter in the audit entry. `sha256` is the executable's digest, because a source build reports its
-   * version as `dev-unknown`.
-   */
+  /** Recorded in the audit entry. `sha256` identifies the executable, since a source build reports `dev-unknown`. */
   readonly about: {
     readonly name: string;
     readonly version: string;
@@ -28,10 +25,7 @@ export interface Linter {
     readonly arguments: readonly string[];
     readonly configuration?: string;
   };
-  /**
-   * Returns errors and warnings as `severity name`.
-   * @throws CliError if the linter produces no usable result
-   */
+  /** Returns errors and warnings as `severity name`. @throws CliError if the linter gives no usable result */
   lint(der: Uint8Array): Promise<string[]>;
 }
 
@@ -59,10 +53,6 @@ const PKILINT = z
       .map(({ severity, code }) => `${severity.toLowerCase()} ${code}`),
   );
 
-/**
- * Returns the linters that are on the PATH.
- * @throws CliError
- */
 export async function installedLinters(
   context: CliContext,
   { zlintSources, zlintConfig }: LinterFlags,

@@ -5,10 +5,7 @@ import { type Coverage, firstEntries, type LogQueries } from '../../../audit/que
 import { gapsOfLog } from '../query/completeness.ts';
 
 interface Beginning extends Pick<Coverage, 'prunedBefore'> {
-  /**
-   * RFC 3339 time of the oldest entry visible to the caller, or empty. Ignores the few pruned-range entries that
-   * retention keeps.
-   */
+  /** RFC 3339 time of the oldest visible entry, or empty. Ignores entries that retention keeps in a pruned range. */
   readonly logBegins: string;
   readonly isPeriodPruned: boolean;
   readonly gaps: readonly Gap[];

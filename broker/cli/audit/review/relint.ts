@@ -1,7 +1,4 @@
-/**
- * Implements `lastmile audit relint`, which finds past JWTs, certificates and DSSE envelopes that would be denied
- * today.
- */
+/** Implements `lastmile audit relint`, which finds past typed signatures that would be denied today. */
 
 import { hash as digest } from 'node:crypto';
 import type { Command } from 'commander';

@@ -1,6 +1,4 @@
-/**
- * Checks a period's typed signatures against a policy, its certificate profiles and linters, and groups the findings.
- */
+/** Checks a period's typed signatures against a policy, its certificate profiles and linters. */
 
 import { availableParallelism } from 'node:os';
 import type { PolicySet } from '../../../../policy/decision.ts';
@@ -33,7 +31,6 @@ interface Relinted extends Coverage {
   readonly certificates: number;
   readonly linted: number;
   readonly findings: readonly Finding[];
-  /** Signatures that could not be checked, with the reason. */
   readonly unchecked: readonly Finding[];
 }
 
@@ -51,10 +48,7 @@ type Remark = Pick<Finding, 'by' | 'what'>;
 const UNRECORDED = 'the content was too large for its entry, or had personal claims';
 const NO_FILE = 'the certificate is not among the files';
 
-/**
- * Checks the period's typed signatures, including attempts with an unknown outcome, which the token may have signed.
- * @throws CliError if a linter produces no usable result
- */
+/** Includes attempts with an unknown outcome, which the token may have signed. @throws CliError if a linter fails */
 export async function relint(
   log: LogQueries,
   period: { readonly since: string; readonly until?: string | undefined },
@@ -114,8 +108,7 @@ function isUnchecked({ what }: Remark): boolean {
 }
 
 function againstPolicy(entry: Entry, policy: PolicySet): Remark[] {
-  // Clear `repeats` so that retries are checked too. A retry is not a new decision, but its entry may be the only one
-  // with the signature.
+  // Clear `repeats` so that retries are checked too: a retry's entry may be the only one with the signature.
   const recorded = readRecordedEntry({ ...entry, repeats: undefined });
   if (recorded.kind !== 'request') return [{ by: 'rules', what: UNRECORDED }];
   const { question, isAsked } = recorded.request;

@@ -10,10 +10,7 @@ import { table } from '../../shared/output.ts';
 
 export type Access = GetAccessResponse__Output;
 
-/**
- * Loads the `--policy` file if given, otherwise the active policy.
- * @throws CliError
- */
+/** Loads the `--policy` file if given, otherwise the active policy. */
 export async function reviewedPolicy(
   context: CliContext,
   file: string | undefined,
@@ -29,7 +26,6 @@ export async function reviewedPolicy(
 
 const MAX_ROWS = 50;
 
-/** Formats a titled table. Returns an empty string if there are no rows. */
 export function section<Row>(
   title: string,
   head: readonly string[],

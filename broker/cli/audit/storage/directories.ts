@@ -17,12 +17,7 @@ export interface DirectoryFlags {
   readonly json?: boolean;
 }
 
-/**
- * Runs `work` on the log's storage and its archive, if given.
- *
- * @param access `write` locks the directory, so that no broker can run on it meanwhile
- * @throws CliError
- */
+/** `write` access locks the directory, so that no broker can run on it meanwhile. */
 export async function withLogDirectory<T>(
   context: CliContext,
   flags: DirectoryFlags,

@@ -1,6 +1,4 @@
-/**
- * Builds a receipt for an entry stored outside the broker, using only hashes so that it also works for pruned entries.
- */
+/** Builds a receipt for an entry stored outside the broker. It needs only hashes, so pruned entries work too. */
 
 import { parseTreeHead } from '../../../audit/tlog/checkpoint.ts';
 import { parseNote } from '../../../audit/tlog/note.ts';
@@ -12,11 +10,7 @@ import { readTextFile } from '../../input/files.ts';
 import { newestCheckpoint } from '../../input/verifier-key.ts';
 import type { CliContext } from '../../shared/context.ts';
 
-/**
- * Returns the same shape as `Audit.GetEntry`. The caller must verify the receipt.
- *
- * @param file contains the entry, with or without a final newline
- */
+/** Returns the same shape as `Audit.GetEntry`. The caller must verify the receipt. */
 export async function withReceipt(
   context: CliContext,
   client: ControlClient,
