@@ -1,7 +1,4 @@
-/**
- * Adds the broker's algorithm details to hsm-adapters/algorithms.ts, and converts ECDSA signatures between raw and DER
- * form.
- */
+/** Extends hsm-adapters/algorithms.ts for the broker, and converts ECDSA signatures between raw and DER form. */
 
 import { constants, hash, publicEncrypt } from 'node:crypto';
 import {
@@ -16,7 +13,6 @@ import {
   SCHEMES,
 } from '../../hsm-adapters/algorithms.ts';
 
-/** An algorithm's key purpose and input parameters. */
 interface AlgorithmFacts {
   readonly purpose: KeyPurpose;
   /** The message hash, by its node:crypto name. Undefined if the token takes the unhashed message. */

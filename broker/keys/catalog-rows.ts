@@ -29,13 +29,9 @@ function objectOf({ takenOffAt: _, ...object }: TokenObjectRow): TokenObject {
   return object;
 }
 
-/** The arguments of a `KeyRows.restrict` call. */
 export type KeyRestriction = Readonly<Parameters<KeyRows['restrict']>>;
 
-/**
- * Returns the version with the pending restrictions applied. The broker that received them enforces them before they
- * are stored.
- */
+/** Overlays the pending restrictions, which the broker that received them enforces before they are stored. */
 export function withRestrictions(version: KeyVersion, pending: readonly KeyRestriction[]): KeyVersion {
   let now = version;
   for (const [name, number, wanted, at] of pending) {
@@ -47,7 +43,6 @@ export function withRestrictions(version: KeyVersion, pending: readonly KeyRestr
   return now;
 }
 
-/** Returns the names of the keys that these calls may have changed. */
 export function keysNamedIn(calls: readonly CallOf<KeyRows>[]): ReadonlySet<string> {
   return new Set(
     calls.flatMap(({ method, parameters }) => {

@@ -11,7 +11,6 @@ import type { Binding } from './token-keys.ts';
 export type Examined =
   | { readonly finding: undefined; readonly bound: Omit<Binding, 'token'> }
   | {
-      /** Describes the failure. */
       readonly finding: string;
       /** True for a transient token error, which reveals nothing about the object. */
       readonly isTrouble: boolean;

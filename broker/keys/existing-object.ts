@@ -1,6 +1,4 @@
-/**
- * Finds an existing token object for import, optionally restricts its attributes, and checks that no other key owns it.
- */
+/** Finds a token object for import, optionally restricts its attributes, and checks that no other key owns it. */
 
 import { createPublicKey } from 'node:crypto';
 import { AdapterError, type ObjectAttributes, type TokenAdapter } from '../../hsm-adapters/adapter.ts';
@@ -20,11 +18,7 @@ export interface ExistingOptions {
   readonly onFound?: ((detail: { readonly [name: string]: EntryValue }) => void) | undefined;
 }
 
-/**
- * Returns the attributes of an existing object, after narrowing it if requested.
- *
- * @throws Failure, AdapterError
- */
+/** Returns the object's attributes, after narrowing it if requested. @throws Failure, AdapterError */
 export async function findExisting(
   catalog: KeyCatalog,
   token: TokenAdapter,
@@ -71,10 +65,7 @@ export async function findExisting(
   return attributes;
 }
 
-/**
- * Throws if the object already belongs to a key. A second name would bypass the first key's rules, or expose the
- * reserved log key.
- */
+/** A second name for an object would bypass the first key's rules, or expose the reserved log key. */
 export function refuseOwned(
   catalog: KeyCatalog,
   token: TokenAdapter,
@@ -92,9 +83,7 @@ export function refuseOwned(
   }
 }
 
-/**
- * Converts a PEM public key to SubjectPublicKeyInfo DER. The later self-test checks that it matches the wrapped key.
- */
+/** Converts PEM to SubjectPublicKeyInfo DER. The self-test later checks that it matches the wrapped key. */
 export function publicKeyOf(pem: string): Uint8Array {
   try {
     // `createPublicKey` also accepts private keys, which must never appear in a request.
@@ -115,7 +104,6 @@ const PUBLIC_KEY_SOURCES: Readonly<Record<ObjectAttributes['publicKeyFrom'], str
 
 const CANNOT_NARROW_HINT = `use the vendor's tools to make a copy with fewer flags, or create a new key with ${commandName('keys create')}`;
 
-/** Rethrows, adding a hint if the object cannot be narrowed. */
 function rethrowWithHint(error: unknown): never {
   if (!(error instanceof AdapterError) || error.reason !== 'KEY_UNUSABLE') throw error;
   throw new Failure('KEY_UNUSABLE', `${error.message}: ${CANNOT_NARROW_HINT}`, {
@@ -124,7 +112,6 @@ function rethrowWithHint(error: unknown): never {
   });
 }
 
-/** Returns a hint for an object that has excess usages or is readable. */
 export function narrowingHint(provenance: string, attributes: ObjectAttributes, purpose: KeyPurpose): string {
   if (provenance !== 'bound' || !canBeNarrowed(attributes, purpose)) return '';
   return attributes.modifiable

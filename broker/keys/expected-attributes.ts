@@ -7,12 +7,10 @@ import { rsaProblem } from '../../policy/names/rsa-limits.ts';
 import { sameBytes } from '../common/crypto/same-bytes.ts';
 import type { KeyVersion, TokenObject } from './key-catalog.ts';
 
-/** Returns the object class to search for. */
 export function kindOf({ purpose, spec }: Pick<KeyVersion, 'purpose' | 'spec'>): 'private' | 'secret' {
   return purpose === 'sign' || spec.type === 'rsa' ? 'private' : 'secret';
 }
 
-/** Describes how the object differs from the catalog and the templates. Returns undefined if it matches. */
 export function catalogMismatch(
   version: KeyVersion,
   object: TokenObject,
@@ -90,7 +88,6 @@ function sorted(value: object): object {
   return Object.fromEntries(Object.entries(value).sort(([a], [b]) => (a < b ? -1 : 1)));
 }
 
-/** Describes a key spec for messages. */
 export function specText(spec: KeySpec): string {
   switch (spec.type) {
     case 'ec':

@@ -9,16 +9,10 @@ import { IV_BYTES } from './ciphertext.ts';
 export const MAX_ENCRYPTIONS = 2 ** 32;
 export const WARN_ENCRYPTIONS = 2 ** 31;
 const BLOCK = 65_536;
-/**
- * Block size for a key that this broker has not used yet. Each restart wastes a block, so it is small enough that a
- * crash loop does not exhaust keys.
- */
+/** Each restart wastes a block, so the first is small enough that a crash loop does not exhaust keys. */
 const FIRST_BLOCK = 4096;
 
-/**
- * Counts encryptions per AES-GCM key version, across all tokens. Counts are reserved durably in blocks before the token
- * is called, so a crash can waste the rest of a block but never undercounts. Failed attempts count too.
- */
+/** Counts attempts per version on all tokens. Blocks are reserved durably before use, so a crash never undercounts. */
 export class EncryptionCounter {
   readonly #store: EncryptionStore;
   readonly #onWarning: (keyId: string, reserved: number) => void;
@@ -37,10 +31,7 @@ export class EncryptionCounter {
     this.#onWarning = onWarning;
   }
 
-  /**
-   * Enables cluster mode, which reserves blocks ahead of use. Requests then do not need the database until the blocks
-   * run out.
-   */
+  /** Enables cluster mode, which reserves blocks early so that requests need no database until those run out. */
   share(cluster: Pick<Cluster, 'obstacle'>): void {
     this.#cluster = cluster;
     this.#taken.clear();
@@ -57,10 +48,8 @@ export class EncryptionCounter {
   }
 
   /**
-   * Counts one encryption, in memory unless the block is exhausted. A caller that waited for the store must recheck
-   * that the use is still allowed, as `GuardedToken` does.
-   *
-   * @throws Failure KEY_UNUSABLE if the key has reached its limit; errors from the store
+   * Counts one encryption. A caller that waited for the store must recheck that the use is still allowed, as
+   * `GuardedToken` does. @throws Failure KEY_UNUSABLE at the key's limit; errors from the store
    */
   async take(name: string, version: number): Promise<void> {
     const id = `${name}#${version}`;
@@ -74,8 +63,7 @@ export class EncryptionCounter {
       }
       await this.#nextBlock(id, name, version, BLOCK);
     }
-    // A single broker counts actual uses so that the audit log can recover an older state. A cluster relies on the
-    // journal instead.
+    // A standalone broker counts actual uses, for recovery from the audit log. A cluster relies on the journal.
     if (this.#cluster !== undefined) return;
     const taken = this.#taken.get(id);
     if (taken === undefined) this.#taken.set(id, { name, version, count: 1 });
@@ -111,10 +99,8 @@ export class EncryptionCounter {
   }
 
   /**
-   * Stores the number of encryptions so far. Their audit entries are either in the log already or still to come. Call
-   * it in the transaction that records the log's current size.
-   *
-   * @returns a function to call once the transaction is durable
+   * Stores the number of encryptions so far, whose audit entries may still be pending. Call it in the transaction that
+   * records the log's size, and call the result once that is durable.
    */
   mark(rows: Pick<EncryptionRows, 'addUsed'>): () => void {
     const taken = [...this.#taken.values()];
@@ -130,9 +116,8 @@ export class EncryptionCounter {
 }
 
 /**
- * Remembers recent IVs per key version. IVs are random, so a zero or repeated IV means that the generator is broken,
- * and the token is removed from service before it exposes a second message. The oldest IVs, across all keys, are
- * evicted first.
+ * A zero or repeated IV means that the generator is broken, so the token is removed from service before it exposes a
+ * second message. The oldest IVs, across all keys, are evicted first.
  */
 export class RecentIvs {
   readonly #seen = new Set<string>();

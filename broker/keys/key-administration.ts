@@ -37,10 +37,8 @@ import type { UnfinishedObjects } from './unfinished-objects.ts';
 const WRAP_MECHANISMS = ['rsa-oaep-sha1', 'rsa-oaep-sha256', 'aes-kw', 'aes-kwp'] as const;
 
 /**
- * Adds a key to the catalog only after its objects exist, have been read back and have passed a self-test. A crash can
- * leave orphaned objects, which `removeLeftovers` finds, but never a catalog entry without objects.
- *
- * Operations run one at a time, so two creations cannot both find the same name free.
+ * Catalogs a key only after its objects pass read-back and a self-test, so a crash can orphan objects (see
+ * `removeLeftovers`) but never a catalog entry. Operations are serialized, so two cannot claim the same name.
  */
 export class KeyAdministration {
   readonly #catalog: KeyCatalog;
@@ -53,10 +51,7 @@ export class KeyAdministration {
   #isSweeping = false;
   #work: Promise<unknown> = Promise.resolve();
 
-  /**
-   * @param logKey the name of the key that signs the audit log's checkpoints
-   * @param onLogKey called after that key is created or bound, and awaited before the operation returns
-   */
+  /** `logKey` names the checkpoint signing key. `onLogKey` is awaited after that key is created or bound. */
   constructor(
     catalog: KeyCatalog,
     keys: TokenKeys,
@@ -95,12 +90,10 @@ export class KeyAdministration {
     return this.#unfinished?.warnings() ?? [];
   }
 
-  /** @throws Failure */
   create(options: CreateKeyOptions): Promise<KeyVersion> {
     return this.#serialize(() => this.#finishCreation(this.#create(options)), options.key);
   }
 
-  /** @throws Failure */
   importKey(options: ImportKeyOptions): Promise<KeyVersion> {
     return this.#serialize(() => {
       const imported = this.#importKey(options);
@@ -108,13 +101,7 @@ export class KeyAdministration {
     }, options.key);
   }
 
-  /**
-   * Creates and self-tests a key's next version in the `pre-activation` state, with the settings of the newest version.
-   *
-   * @param tokens token names; empty for the tokens that hold the newest version
-   * @param algorithm empty to keep the current algorithm
-   * @throws Failure see `checkNext`; also if a token fails to generate the key
-   */
+  /** Creates a `pre-activation` version. Empty `tokens` or `algorithm` keep the current ones. See `checkNext`. */
   prepareNext(name: string, tokens: readonly string[], algorithm = ''): Promise<KeyVersion> {
     return this.#serialize(async () => {
       const { next, holders } = this.checkNext(name, tokens, algorithm);
@@ -123,11 +110,8 @@ export class KeyAdministration {
   }
 
   /**
-   * Returns the settings and tokens that the next version would get, without creating it.
-   *
-   * @throws Failure REQUEST_INVALID if the key does not exist; CONFLICT if a next version exists or one of its tokens
-   * is gone; TOKEN_UNREACHABLE if a token is not serving; OPERATION_UNSUPPORTED if a token no longer supports the
-   * algorithm
+   * Dry-runs `prepareNext`. @throws Failure REQUEST_INVALID for an unknown key; CONFLICT if a next version exists or a
+   * token is gone; TOKEN_UNREACHABLE; OPERATION_UNSUPPORTED if a token no longer supports the algorithm
    */
   checkNext(
     name: string,
@@ -141,7 +125,6 @@ export class KeyAdministration {
     return { next, holders };
   }
 
-  /** Like `checkNext`, for the log key, which must exist. */
   checkNextLogKey(token: string): readonly [NewKeyRequest, readonly TokenAdapter[]] {
     const next = nextKey(this.#catalog.versions(this.#place.logKey).at(-1)!, '');
     const tokens = tokensFor(next.name, this.#keys, [token]);
@@ -149,18 +132,12 @@ export class KeyAdministration {
     return [next, tokens];
   }
 
-  /**
-   * Like `prepareNext`, for the log key. Only log key rotation may call it, because that also signs a key list for the
-   * new version.
-   */
+  /** Only log key rotation may call this, because it also signs a key list for the new version. */
   prepareNextLogKey(token: string): Promise<KeyVersion> {
     return this.#serialize(() => this.#generate(...this.checkNextLogKey(token), 'pre-activation'));
   }
 
-  /**
-   * Before returning the new version, marks earlier in-service versions as destroyed and, for the log key, switches the
-   * log's signer.
-   */
+  /** Marks earlier in-service versions as destroyed and, for the log key, switches the log's signer. */
   async #finishCreation(making: Promise<KeyVersion>): Promise<KeyVersion> {
     const version = await making;
     await this.#catalog.destroyEarlier(version);
@@ -168,11 +145,7 @@ export class KeyAdministration {
     return version;
   }
 
-  /**
-   * Removes a decommissioned token from the replica lists of the named keys, or of all keys.
-   *
-   * @throws Failure REQUEST_INVALID if a configured token has that serial, or a key has no replica on it
-   */
+  /** Empty `names` means all keys. @throws Failure REQUEST_INVALID if the token is configured or lacks a named key */
   takeOff(tokenSerial: string, names: readonly string[]): Promise<ReplicaRemoval> {
     return this.#serialize(async () => {
       const holder = this.#keys.tokenOf(tokenSerial);
@@ -199,11 +172,7 @@ export class KeyAdministration {
     });
   }
 
-  /**
-   * Runs `work` after all earlier operations.
-   *
-   * @param newKey the name of the key being created or imported, if any
-   */
+  /** `newKey` names the key being created or imported, if any. */
   #serialize<T>(work: () => Promise<T>, newKey?: string): Promise<T> {
     const shared = this.#shared;
     const result = this.#work.then(async () => {
@@ -232,8 +201,7 @@ export class KeyAdministration {
     tokens: readonly TokenAdapter[],
     state: 'active' | 'pre-activation',
   ): Promise<KeyVersion> {
-    // Do not await between validation and this call. A version that another broker adds meanwhile must cause a
-    // conflict, not be skipped.
+    // Do not await after validation: a version that a peer adds meanwhile must cause a conflict, not be skipped.
     const number = await this.#catalog.nextNumber(request.name);
     const named: NewObject = {
       ckaId: randomBytes(16).toString('hex'),
@@ -340,8 +308,7 @@ export class KeyAdministration {
     // Sort in the order that the store returns, so that the order of published keys survives a restart.
     const made = madeInTurn.toSorted((a, b) => (a.token.info!.serial < b.token.info!.serial ? -1 : 1));
     const identity = { name: request.name, version: number };
-    // The log key must never have left its token, even if another tool created it. Otherwise its creator could forge
-    // the log.
+    // Even a bound log key must never have left its token, or its creator could forge the log.
     const asIfFrom = request.name === this.#place.logKey ? 'created' : provenance;
     // Check the attributes of every object before using any of them.
     for (const { token, attributes } of made) {
@@ -393,10 +360,7 @@ export class KeyAdministration {
     return version;
   }
 
-  /**
-   * Selects the log key's single token. Each token would generate a different Ed25519 key, and a log is identified by
-   * one.
-   */
+  /** The log key has one token, because each token would generate a different Ed25519 key. */
   #logKeyToken(names: readonly string[]): TokenAdapter {
     if (names.length > 1)
       throw new Failure(

@@ -52,10 +52,7 @@ export interface KeyVersion {
   readonly takenOff: readonly TokenObject[];
 }
 
-/**
- * Holds key names, versions and objects. Writes go to the store and reads come from memory, so key use never waits for
- * a lookup. `KeyAdministration` serializes its changes.
- */
+/** Reads come from memory, so key use never waits for the store. `KeyAdministration` serializes changes. */
 export class KeyCatalog {
   readonly #store: KeyStore;
   readonly #byName = new Map<string, readonly KeyVersion[]>();
@@ -69,7 +66,6 @@ export class KeyCatalog {
   #writes = new RestrictionWrites();
   #cluster: Cluster | undefined;
 
-  /** @param rows the stored rows */
   constructor(store: KeyStore, rows: readonly KeyVersionRow[]) {
     this.#store = store;
     for (const row of rows) this.#remember(fromRow(row));
@@ -79,15 +75,11 @@ export class KeyCatalog {
     return new KeyCatalog(store, await store.all());
   }
 
-  /** Sets the queue that retries a restriction which could not be stored. */
   retryWith(writes: RestrictionWrites): void {
     this.#writes = writes;
   }
 
-  /**
-   * Starts following other brokers' changes. Local changes are then reread from the store, because a peer's change may
-   * follow before the write returns.
-   */
+  /** Follows peers' changes. Local writes are then reread, because a peer's may follow before the write returns. */
   async share(cluster: Cluster | undefined): Promise<void> {
     this.#cluster = cluster;
     cluster?.follow(KeyRows, async (calls) => {
@@ -97,7 +89,6 @@ export class KeyCatalog {
     await this.reload();
   }
 
-  /** Rereads one key, or all keys, from the store. */
   async reload(name?: string): Promise<void> {
     let versions: readonly KeyVersion[];
     let before: number;
@@ -131,7 +122,6 @@ export class KeyCatalog {
     return this.#awaited.has(name);
   }
 
-  /** Adds or replaces a version in memory. */
   #remember(version: KeyVersion): void {
     const others = this.versions(version.name).filter((known) => known.version !== version.version);
     this.#byName.set(
@@ -157,10 +147,7 @@ export class KeyCatalog {
     return this.names().flatMap((name) => this.versions(name));
   }
 
-  /**
-   * Finds a version by number. Version 0 selects the newest active version, preferring one that supports `algorithm`,
-   * so a caller that names an algorithm is served while any active version has it.
-   */
+  /** Version 0 selects the newest active version, preferring one that supports `algorithm`. */
   find(name: string, version: number, algorithm = ''): KeyVersion | undefined {
     const versions = this.#byName.get(name);
     if (versions === undefined) return undefined;
@@ -176,12 +163,7 @@ export class KeyCatalog {
     return Math.max(this.versions(name).at(-1)?.version ?? 0, await this.#store.lostVersion(name)) + 1;
   }
 
-  /**
-   * Adds a version. Durable when it resolves.
-   *
-   * @throws errors from the store if the version exists or another key owns one of its objects, possibly through a
-   * concurrent change at another broker
-   */
+  /** Durable when it resolves. Throws if the version exists or another key owns one of its objects, at any broker. */
   async add(version: KeyVersion): Promise<void> {
     const objects = version.objects.map((object) => ({ ...object, takenOffAt: '' }));
     try {
@@ -194,10 +176,7 @@ export class KeyCatalog {
     this.#changed(version.name);
   }
 
-  /**
-   * True if the insert succeeded although its response was lost. An object has only one owner, so a matching object
-   * identifies this version.
-   */
+  /** Detects an insert whose response was lost. An object has one owner, so a match identifies this version. */
   async #isStored({ id, objects: [made] }: KeyVersion): Promise<boolean> {
     const rows = await this.#store.all().catch(() => []);
     return rows.some(
@@ -207,21 +186,15 @@ export class KeyCatalog {
     );
   }
 
-  /**
-   * Marks earlier versions that are still in service as destroyed, because they are lost. No token is expected to hold
-   * them, and their public keys still verify old signatures. Durable when it resolves.
-   */
+  /** Durably marks lost in-service versions as destroyed. Their public keys still verify old signatures. */
   async destroyEarlier({ name, version }: KeyVersion): Promise<void> {
     const earlier = this.versions(name).filter((one) => one.version < version && isInService(one.state));
     await this.changeStates(earlier, 'destroyed');
   }
 
   /**
-   * Atomically changes the state of several versions of one key. Durable when it resolves.
-   *
-   * @param unchanged other versions that must still be in their given states
-   * @returns the updated versions, or undefined if one changed concurrently, in which case the catalog has been
-   * reloaded
+   * Changes one key's versions atomically and durably, if those in `unchanged` are still in their given states. After a
+   * concurrent change, reloads the catalog and returns undefined.
    */
   async changeStates(
     versions: readonly KeyVersion[],
@@ -271,10 +244,8 @@ export class KeyCatalog {
   }
 
   /**
-   * Takes a version out of use at once, then stores that. In a cluster without its database the change goes to the outbox.
-   *
-   * @returns the version's new value; in a cluster another broker may have changed it first
-   * @throws Failure see `RestrictionWrites.restrict`
+   * Takes a version out of use at once, then stores that (in the outbox, if a cluster's database is down). Returns the
+   * new value, which a peer may have changed first. @throws Failure see `RestrictionWrites.restrict`
    */
   async restrict(current: KeyVersion, to: KeyState): Promise<KeyVersion> {
     const { name, version, id } = current;
@@ -299,10 +270,7 @@ export class KeyCatalog {
     return this.#cluster === undefined ? applied : this.find(name, version)!;
   }
 
-  /**
-   * Records that a token holds a copy of `original`. Durable when it resolves, unless the store refuses; see
-   * `KeyRows.addReplica`.
-   */
+  /** Durably records a copy of `original`, unless the store refuses; see `KeyRows.addReplica`. */
   async addReplica({ name, version }: KeyVersion, original: TokenObject, tokenSerial: string): Promise<void> {
     const isAdded = await this.#store.addReplica(name, version, original.tokenSerial, tokenSerial);
     if (!isAdded || this.#cluster !== undefined) return this.reload(this.#cluster && name);
@@ -313,10 +281,8 @@ export class KeyCatalog {
   }
 
   /**
-   * Removes a decommissioned token from each version that has another replica. A last replica is kept, because it is
-   * the only record of the key's identity. Idempotent, and durable when it resolves.
-   *
-   * @param names key names; empty for all keys with a replica on the token
+   * Removes a token from the named keys, or from all if `names` is empty. Keeps a last replica, because it is the only
+   * record of the key's identity. Idempotent, and durable when it resolves.
    */
   async takeOff(tokenSerial: string, names: readonly string[]): Promise<ReplicaRemoval> {
     const isThere = ({ objects }: KeyVersion): boolean =>
@@ -348,20 +314,14 @@ export function originalObjects(version: KeyVersion): readonly TokenObject[] {
   return everyObject(version).filter(({ isRestored }) => isRestored !== true);
 }
 
-/**
- * Returns the usage settings that the token object does not hold. Every audit entry for a key change includes them as
- * `settings`, so that recovery can update a state that is older than the log.
- */
+/** Key change entries include these as `settings`, so that recovery can update a state that is older than the log. */
 export function settingsOf({ version, state, verify, decryptOnly, rawSigning }: KeyVersion): {
   readonly [name: string]: EntryValue;
 } {
   return { version, state, verify, decryptOnly, rawSigning };
 }
 
-/**
- * Returns the canonical JSON that an approval to use this key is bound to. A different key or setting needs a new
- * approval.
- */
+/** Returns the canonical JSON that approvals are bound to. A different key or setting needs a new approval. */
 export function catalogEntryOf(version: KeyVersion): string {
   let entry = catalogEntries.get(version);
   if (entry === undefined) {
@@ -419,7 +379,6 @@ export interface PublishedKey {
   readonly kid: string;
 }
 
-/** Returns a public key's PEM, JWK (RFC 7517) and thumbprint. */
 export function publishKey(spki: Uint8Array, algorithms: readonly Algorithm[]): PublishedKey {
   const key = createPublicKey({ key: Buffer.from(spki), format: 'der', type: 'spki' });
   const jwk = key.export({ format: 'jwk' }) as Record<string, string>;
@@ -442,10 +401,7 @@ export function publishKey(spki: Uint8Array, algorithms: readonly Algorithm[]): 
 
 const KIDS = new WeakMap<Uint8Array, string>();
 
-/**
- * Returns the cached thumbprint. Every JWT needs it, and parsing a public key costs more than signing. `spki` must not
- * be mutated.
- */
+/** Cached, because every JWT needs it and parsing a key costs more than signing. Do not mutate `spki`. */
 export function kidOf(spki: Uint8Array): string {
   return KIDS.get(spki) ?? KIDS.set(spki, publishKey(spki, []).kid).get(spki)!;
 }

@@ -31,9 +31,8 @@ import type { KeyVersion, TokenObject } from './key-catalog.ts';
 import type { Binding } from './token-keys.ts';
 
 /**
- * Prefixes the broker's own inputs: self-test challenges, canary associated data and the MAC test input. Callers may
- * not send messages or associated data with this prefix. A digest hides its prefix, so there the test relies on a fresh
- * challenge.
+ * Prefixes self-test challenges, canary associated data and the MAC test input, so callers may not use it in messages
+ * or associated data. A digest hides its prefix, so there the test relies on a fresh challenge.
  */
 export const RESERVED_PREFIX = Buffer.from('lastmile-proof-v1\0');
 
@@ -53,9 +52,7 @@ export function isTransientTokenError(error: unknown): boolean {
 const SELF_TEST_TIMEOUT_MS = 10_000;
 const CANARY_BYTES = 32;
 
-/**
- * Creates the self-test reference value: a canary ciphertext, or a MAC over a reserved input. Empty for signing keys.
- */
+/** Returns a canary ciphertext, or a MAC over a reserved input. Empty for signing keys. */
 export async function createSelfTestValue(
   key: Pick<KeyVersion, 'name' | 'version' | 'purpose' | 'algorithms' | 'spec'>,
   token: TokenAdapter,
@@ -94,7 +91,6 @@ export async function createSelfTestValue(
 }
 
 export interface SelfTestOptions {
-  /** The log origin, included in the challenge. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
 }
@@ -167,11 +163,7 @@ export async function selfTestKey(
     : 'the canary does not decrypt to its original plaintext';
 }
 
-/**
- * Performs one operation with an encryption key.
- *
- * @throws AdapterError; Failure if the key has reached its encryption limit
- */
+/** @throws AdapterError; Failure if the key has reached its encryption limit */
 async function useOnce(
   token: TokenAdapter,
   ref: number,
@@ -196,7 +188,6 @@ async function useOnce(
 
 type Named = Pick<KeyVersion, 'name' | 'version'>;
 
-/** Returns the input for a MAC key's self-test. */
 function macChallenge(version: Named): Buffer {
   return Buffer.concat([RESERVED_PREFIX, Buffer.from(`mac\0${version.name}#${version.version}`)]);
 }

@@ -1,6 +1,4 @@
-/**
- * Defines the key version states of NIST SP 800-57 part 1 revision 5, section 7, and the operations that each allows.
- */
+/** Defines the key version states of NIST SP 800-57 part 1 revision 5, section 7, and what each state allows. */
 
 export type KeyState =
   | 'pre-activation'

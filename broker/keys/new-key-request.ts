@@ -16,7 +16,6 @@ import { FACTS } from './algorithms.ts';
 import type { ExistingOptions } from './existing-object.ts';
 import type { KeyCatalog, KeyVersion, Verification } from './key-catalog.ts';
 
-/** Options common to key creation and import. */
 export interface KeyOptions {
   readonly key: string;
   /** Empty to infer it from the algorithms. */
@@ -61,7 +60,6 @@ export interface ImportKeyOptions extends KeyOptions, ExistingOptions {
       };
 }
 
-/** Parsed and validated `KeyOptions`. */
 export interface NewKeyRequest {
   readonly name: string;
   readonly purpose: KeyPurpose;
@@ -73,7 +71,6 @@ export interface NewKeyRequest {
 
 const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
 
-/** The existing keys that a request is validated against. */
 export interface NewKeyContext {
   readonly catalog: Pick<KeyCatalog, 'versions'>;
   /** The name of the key that signs checkpoints. It is the only reserved name that an operator may create. */
@@ -82,11 +79,7 @@ export interface NewKeyContext {
   readonly isLogKeyLost?: (() => boolean) | undefined;
 }
 
-/**
- * Runs every check that needs no token. `modulusBits` applies to RSA keys.
- *
- * @throws Failure REQUEST_INVALID
- */
+/** Runs every check that needs no token. @throws Failure REQUEST_INVALID */
 export function checkNewKey(
   { catalog, logKey, isLogKeyLost }: NewKeyContext,
   options: KeyOptions,
@@ -113,11 +106,7 @@ export function checkNewKey(
   return { name: options.key, ...settings };
 }
 
-/**
- * Returns the version to copy settings from (see `templateVersion`), after checking that the key can have a next version.
- *
- * @throws Failure REQUEST_INVALID if the key does not exist or is reserved; CONFLICT if it already has a next version
- */
+/** Returns `templateVersion`. @throws Failure REQUEST_INVALID (unknown or reserved key); CONFLICT (next version exists) */
 export function requireRotatable(
   catalog: Pick<KeyCatalog, 'versions'>,
   name: string,
@@ -131,9 +120,8 @@ export function requireRotatable(
 }
 
 /**
- * Returns the version whose settings and tokens the next one inherits, normally the newest. After an algorithm switch
- * was rolled back or abandoned, it returns the active version instead, so the other algorithm is used again only if
- * `algorithm` names it. With no active version, it uses the last one that had `algorithm`.
+ * Returns the version that the next one inherits from, normally the newest. After an abandoned algorithm switch it is
+ * the active one, unless `algorithm` names the other. With no active version, it is the last that had `algorithm`.
  */
 export function templateVersion(versions: readonly KeyVersion[], algorithm = ''): KeyVersion | undefined {
   const newest = versions.at(-1);
@@ -146,11 +134,7 @@ export function templateVersion(versions: readonly KeyVersion[], algorithm = '')
     : inUse;
 }
 
-/**
- * Validates importing an existing object or a wrapped key as a key's next version.
- *
- * @throws Failure see `requireRotatable`; REQUEST_INVALID if its algorithms differ from the key's
- */
+/** @throws Failure see `requireRotatable`; REQUEST_INVALID if the algorithms differ from the key's */
 export function checkImportedNext(
   { catalog }: Pick<NewKeyContext, 'catalog'>,
   options: KeyOptions,
@@ -166,12 +150,7 @@ export function checkImportedNext(
   return { name, ...settings };
 }
 
-/**
- * Returns the next version's settings: those of `newest`, adjusted if the algorithm changes.
- *
- * @param algorithm empty to keep the current algorithm
- * @throws Failure REQUEST_INVALID
- */
+/** An empty `algorithm` keeps the current one. @throws Failure REQUEST_INVALID */
 export function nextKey(newest: KeyVersion, algorithm: string): NewKeyRequest {
   const { name, purpose, algorithms, spec, verify, rawSigning } = newest;
   const same = { name, purpose, algorithms, spec, verify, rawSigning };

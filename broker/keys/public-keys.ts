@@ -14,7 +14,6 @@ export function distinctPublicKeys(version: KeyVersion): readonly Uint8Array[] {
   return distinct(everyObject(version));
 }
 
-/** Returns the versions that have a different key pair on each token. */
 export function perTokenKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly PerTokenKeys[] {
   return catalog.all().flatMap((version) => {
     const publicKeys = distinctPublicKeys(version);
@@ -22,7 +21,6 @@ export function perTokenKeysIn(catalog: Pick<KeyCatalog, 'all'>): readonly PerTo
   });
 }
 
-/** Returns the objects' distinct public keys, skipping secret keys. */
 export function distinct(objects: readonly Pick<TokenObject, 'publicKey'>[]): readonly Uint8Array[] {
   const found = new Map<string, Uint8Array>();
   for (const { publicKey } of objects) {

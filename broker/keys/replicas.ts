@@ -22,10 +22,8 @@ export interface Replica {
   readonly serial: string;
   /** SubjectPublicKeyInfo DER, or empty for a secret key. */
   readonly publicKey: Uint8Array;
-  /** Undefined if no configured token has the serial. */
   readonly token: TokenAdapter | undefined;
   readonly state: ReplicaState;
-  /** Explains the state. Empty for a live replica. */
   readonly why: string;
 }
 
@@ -106,10 +104,7 @@ export function tokensOfVersion(version: KeyVersion, keys: Tokens): readonly Tok
   ];
 }
 
-/**
- * Returns the tokens from `tokensOfVersion` that are known to lack the version: the device was replaced, or the object is
- * missing or wrong.
- */
+/** Returns the tokens known to lack the version: the device was replaced, or the object is missing or wrong. */
 export function tokensMissingVersion(
   version: KeyVersion,
   keys: Tokens & Pick<TokenKeys, 'isRefuted'>,
@@ -121,11 +116,7 @@ export function tokensMissingVersion(
   );
 }
 
-/**
- * Returns the names of the tokens on which to create the next version.
- *
- * @throws Failure CONFLICT if one is no longer configured
- */
+/** Names the tokens for the next version. @throws Failure CONFLICT if one is no longer configured */
 export function holdersOf(version: KeyVersion, keys: Tokens): readonly string[] {
   const gone = version.objects.find(({ tokenSerial }) => tokenInPlaceOf(tokenSerial, keys) === undefined);
   if (gone === undefined) return tokensOfVersion(version, keys).map(({ name }) => name);

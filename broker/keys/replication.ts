@@ -14,16 +14,12 @@ import {
 import { needsKeyPerToken } from '../../hsm-adapters/algorithms.ts';
 import { kindOf } from './expected-attributes.ts';
 
-/** An object's attributes, as read back from its token. */
 export interface ObjectOnToken {
   readonly token: TokenAdapter;
   readonly attributes: ObjectAttributes;
 }
 
-/**
- * Creates the object on every token, in order. Appends each token to `touched` first, so that the caller can clean up
- * after a failure.
- */
+/** Appends each token to `touched` before calling it, so that the caller can clean up after a failure. */
 export async function createReplicas(
   object: NewObject,
   tokens: readonly TokenAdapter[],
@@ -66,7 +62,6 @@ export async function createReplicas(
   }
 }
 
-/** Removes the objects of a failed key creation. */
 export async function removeObjects(object: NewObject, tokens: readonly TokenAdapter[]): Promise<void> {
   for (const token of tokens) {
     await token.administration.destroy({ ckaId: object.ckaId, kind: kindOf(object) }).catch((error) => {

@@ -50,18 +50,15 @@ interface TokenKeysOptions {
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
   readonly log: Log;
-  /** Called whenever the set of usable keys may have changed. */
   readonly onChange: () => void;
 }
 
-/** How often to call `retrySelfTests`. */
 export const SELF_TEST_RETRY_MS = 5000;
 let nextRound = 1;
 
 /**
- * Tracks which key is verified on which token. After every login it finds each object, compares its attributes with the
- * catalog and self-tests it, because labels and handles do not identify key material. A key is unusable on a token
- * until it passes.
+ * Compares each object with the catalog and self-tests it after every login, because labels and handles do not identify
+ * key material. A key is unusable on a token until it passes.
  */
 export class TokenKeys {
   /** Replaced once a policy is loaded. In an upgrade, the new broker self-tests its keys before that. */
@@ -114,7 +111,6 @@ export class TokenKeys {
     return this.#options.tokens.find((token) => token.knownSerial === serial);
   }
 
-  /** Returns the `name#version` of the keys verified on this token, and of the unusable ones with the reason. */
   report(token: TokenAdapter): {
     readonly proven: readonly string[];
     readonly unusable: ReadonlyMap<string, string>;
@@ -129,10 +125,7 @@ export class TokenKeys {
     };
   }
 
-  /**
-   * Retries self-tests that hit a transient token error, which would otherwise leave those keys unusable until the next
-   * login. Another such error ends the token's run, and the next run starts with the remaining keys.
-   */
+  /** Retries self-tests that hit a transient error. Another ends the token's run; the next run resumes after that key. */
   retrySelfTests(): void {
     for (const [token, state] of this.#states) {
       if (state.unproven.size === 0 || !isServing(token)) continue;
@@ -165,11 +158,8 @@ export class TokenKeys {
   }
 
   /**
-   * Runs audited self-tests of the token's usable keys in one of its workers, binding each under its existing
-   * reference.
-   *
-   * @param has references to skip; each one that passes is added
-   * @returns the first failure, if any
+   * Binds and self-tests the usable keys in one worker, under their existing references, with audit entries. Skips
+   * those in `has` and adds each that passes. Returns the first failure.
    */
   async selfTestInWorker(
     token: TokenAdapter,
@@ -199,10 +189,7 @@ export class TokenKeys {
     return (this.#states.get(token)?.rounds ?? 0) > 0;
   }
 
-  /**
-   * Finds and self-tests one catalog object now, ignoring earlier results. Returns false if it fails or the token does
-   * not respond.
-   */
+  /** Ignores earlier results. Returns false if the object fails or the token does not respond. */
   async selfTestNow(version: KeyVersion, object: TokenObject): Promise<boolean> {
     const token = this.tokenOf(object.tokenSerial);
     if (token === undefined || !isLoggedIn(token)) return false;
@@ -224,10 +211,7 @@ export class TokenKeys {
     await Promise.all([...this.#states.values()].map((state) => state.work));
   }
 
-  /**
-   * True if the token's object is missing or does not match the catalog. False after a transient token error, which is
-   * retried.
-   */
+  /** True if the object is missing or does not match the catalog. False after a transient error, which is retried. */
   isRefuted(token: TokenAdapter, keyId: string): boolean {
     const state = this.#states.get(token);
     return state?.unusable.has(keyId) === true && !state.unproven.has(keyId);
@@ -266,10 +250,7 @@ export class TokenKeys {
     this.#rebuild();
   }
 
-  /**
-   * Rebinds a newly cataloged version on tokens that logged in during the catalog write. Such a login dropped the
-   * binding and could not find the version.
-   */
+  /** Rebinds a new version on tokens that logged in during the catalog write, and so dropped its binding. */
   async bindIfMissing(version: KeyVersion): Promise<void> {
     for (const object of version.objects) {
       const token = this.tokenOf(object.tokenSerial);

@@ -1,9 +1,7 @@
 /**
- * Tracks token objects from before they are created until the catalog has them, so that a crash in between leaves no unknown
- * private key on a token.
+ * Tracks token objects until the catalog has them, so that a crash leaves no unknown private key on a token.
  *
- * The list is a file beside `state.db` and not a table: a backup taken during a creation must not carry it, because restoring
- * that backup would destroy a key that went into use afterwards.
+ * The list is a file beside `state.db`, so backups omit it. Restoring it would destroy a key that went into use later.
  */
 
 import { readFile, rm } from 'node:fs/promises';
@@ -61,11 +59,7 @@ export class UnfinishedObjects {
     return this.#warnings;
   }
 
-  /**
-   * Records the objects before any token is called. Durable when it resolves.
-   *
-   * @throws Failure
-   */
+  /** Durably records the objects. Call it before any token. @throws Failure */
   async begin(
     key: string,
     version: number,
@@ -83,10 +77,7 @@ export class UnfinishedObjects {
     }
   }
 
-  /**
-   * Call once the catalog has the object. Never rejects: if the write fails, the next `sweep` finds the object in the
-   * catalog.
-   */
+  /** Call once the catalog has the object. Never rejects: after a failed write, `sweep` finds it in the catalog. */
   async end({ ckaId }: NewObject): Promise<void> {
     await this.#write((this.#objects ?? []).filter((one) => one.ckaId !== ckaId)).catch(() => undefined);
   }

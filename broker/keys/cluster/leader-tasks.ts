@@ -3,7 +3,6 @@
 import { z } from 'zod';
 import type { Cluster } from '../../state/cluster/cluster.ts';
 
-/** Limit per heartbeat. */
 const MAX_NOTES = 32;
 const MAX_TEXT_LENGTH = 400;
 
@@ -32,7 +31,6 @@ export async function waitForCluster(
   await promise;
 }
 
-/** Calls `run` each time this broker becomes the leader. */
 export function onBecomingLeader(cluster: Cluster, run: () => void): Disposable {
   let was = false;
   return cluster.watch(() => {

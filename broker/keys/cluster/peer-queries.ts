@@ -60,10 +60,7 @@ export class PeerQueries implements Disposable {
     });
   }
 
-  /**
-   * @returns the responses, keyed by the peer's origin
-   * @throws Failure CONFLICT if a response is missing; STATE_UNAVAILABLE; the abort reason of `signal`
-   */
+  /** Returns the responses by origin. @throws Failure CONFLICT if one is missing; STATE_UNAVAILABLE; the abort reason */
   async ask<Q, A>(topic: Topic<Q, A>, question: Q, asking: QueryOptions): Promise<ReadonlyMap<string, A>> {
     const cluster = this.#cluster;
     const ask = { id: randomUUID(), topic: topic.name, question };

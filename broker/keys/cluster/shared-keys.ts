@@ -1,6 +1,4 @@
-/**
- * Keeps this broker's token bindings consistent with the replicated key catalog, and queries peers about their tokens.
- */
+/** Keeps this broker's token bindings consistent with the replicated catalog, and queries peers about their tokens. */
 
 import { z } from 'zod';
 import { AdapterError } from '../../../hsm-adapters/adapter.ts';
@@ -24,7 +22,6 @@ interface SharedKeysOptions {
   readonly encryptions: EncryptionCounter;
   /** Called after another broker changed this key's versions and the local self-tests have finished. */
   readonly onProven: (key: string) => void;
-  /** True if a compromised version of this key is replaced automatically. */
   readonly isAutoReplaced: (key: string) => boolean;
 }
 
@@ -43,7 +40,6 @@ const HAS_TOKEN = {
 
 /** Longer than the time for which a crashed broker still counts as live. */
 const ANSWER_MS = 8000;
-/** Timeout for a best-effort query, whose response is not required. */
 const BEST_EFFORT_MS = 2000;
 /** Self-test retry delays. A new object reaches the members of a network HSM one at a time. */
 const RETEST_DELAYS_MS = [1000, 5000, 25_000];
@@ -79,11 +75,9 @@ export class SharedKeys implements OtherBrokers, Disposable {
   }
 
   /**
-   * Adds a new version to the catalog, then binds it. Another broker may be creating a different key with the same
-   * number, so these objects must stay unreachable until the journal has picked a winner.
-   *
-   * @throws before the version is in the catalog: AdapterError if the self-test fails; Failure CONFLICT if another
-   * broker won; STATE_UNAVAILABLE
+   * Adds a version to the catalog before binding it, because another broker may be creating a different key with the
+   * same number. @throws before adding it: AdapterError if the self-test fails; Failure CONFLICT if that broker won;
+   * STATE_UNAVAILABLE
    */
   async adopt(version: KeyVersion): Promise<KeyVersion> {
     const { catalog, keys } = this.#options;
@@ -117,11 +111,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     return version;
   }
 
-  /**
-   * Checks, before activation, that every broker that uses the key has verified `next`.
-   *
-   * @throws Failure CONFLICT if one has not; STATE_UNAVAILABLE
-   */
+  /** @throws Failure CONFLICT if a broker that uses the key has not verified `next`; STATE_UNAVAILABLE */
   async requireEverywhere(next: KeyVersion): Promise<void> {
     // With no active version, as after a compromise, a broker that lacks the successor must not block its activation.
     if (this.#options.catalog.find(next.name, 0) === undefined) return;
@@ -134,11 +124,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
       );
   }
 
-  /**
-   * Checks that a key that is lost here is lost at every live broker, before it is replaced.
-   *
-   * @throws Failure CONFLICT if a peer still has a token for it; STATE_UNAVAILABLE
-   */
+  /** @throws Failure CONFLICT if a live peer still has a token for the key; STATE_UNAVAILABLE */
   async requireLost(name: string): Promise<void> {
     for (const version of this.#options.catalog.versions(name).filter(({ state }) => isInService(state)))
       for (const [origin, answer] of await this.#ask(version, ANSWER_MS))
@@ -146,11 +132,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
           throw new Failure('CONFLICT', `${version.id} is not lost: broker ${origin} has a token for it`);
   }
 
-  /**
-   * Checks that no live peer has the token, before its replicas are removed.
-   *
-   * @throws Failure CONFLICT if a peer has it; STATE_UNAVAILABLE
-   */
+  /** @throws Failure CONFLICT if a live peer still has the token; STATE_UNAVAILABLE */
   async requireGone(serial: string): Promise<void> {
     for (const [origin, has] of await this.questions.ask(HAS_TOKEN, serial, {
       of: 'live',
@@ -210,10 +192,7 @@ export class SharedKeys implements OtherBrokers, Disposable {
     }
   }
 
-  /**
-   * Self-tests the version on logged-in tokens that have no result for it. An offline token tests all its keys when it
-   * returns.
-   */
+  /** Tests on logged-in tokens that have no result yet. An offline token tests all its keys when it returns. */
   #selfTest(version: KeyVersion): Promise<void> {
     const { keys } = this.#options;
     const objects = version.objects.filter(({ tokenSerial }) => {

@@ -1,7 +1,4 @@
-/**
- * Aggregates key usage across a cluster. Each broker has its own audit log and connections, so peers are queried on
- * demand.
- */
+/** Aggregates key usage across a cluster by querying peers, since each has its own audit log and connections. */
 
 import { z } from 'zod';
 import type { VersionUse, VersionUses } from '../../audit/entry/version-use.ts';
@@ -80,23 +77,13 @@ export class SharedUses {
     );
   }
 
-  /**
-   * Returns `KeyConsumers.unawareOf` from each live peer. A stopped broker has no connections, and its consumers are in
-   * the replicated state.
-   *
-   * @throws see `PeerQueries.ask`
-   */
+  /** Queries live peers only. A stopped broker has no connections, and its consumers are in the replicated state. */
   async unawareOf(key: string, version: number, since: number) {
     const asking = { of: 'live', limitMs: ANSWER_MS } as const;
     return [...(await this.#questions.ask(UNAWARE, { key, version, since }, asking)).values()];
   }
 
-  /**
-   * Returns the uses of these versions that the peers' audit logs record.
-   *
-   * @param of pass `live` only if an undercount is harmless
-   * @throws see `PeerQueries.ask`
-   */
+  /** Pass `live` only if an undercount is harmless. @throws see `PeerQueries.ask` */
   async usesAtPeers(versions: readonly KeyVersion[], of: 'listed' | 'live'): Promise<readonly VersionUse[]> {
     const key = versions[0]?.name;
     if (key === undefined) return [];
@@ -106,11 +93,7 @@ export class SharedUses {
     return [...answers.values()].flat().map((sum) => ({ ...sum, key, generation: -1, token: '' }));
   }
 
-  /**
-   * Counts outstanding ciphertexts in the audit logs of all brokers, including this one.
-   *
-   * @throws see `PeerQueries.ask` and `outstandingOf`
-   */
+  /** Counts in every broker's audit log, including this one's. @throws see `PeerQueries.ask` and `outstandingOf` */
   async outstanding({ name, version, purpose }: KeyVersion, signal: AbortSignal): Promise<Outstanding> {
     if (purpose !== 'encrypt') return combineOutstanding([]);
     const others = await this.#questions.ask(

@@ -4,7 +4,6 @@ import { parseAlgorithm } from '../../../hsm-adapters/algorithms.ts';
 
 /** A fetch is stale after this long: the connection may have closed or dropped its cache. */
 export const FETCH_STALE_MS = 3_600_000;
-/** Maximum distinct clients, and maximum distinct algorithm lists. */
 const MAX_DISTINCT = 4;
 
 /** Maps each value to when it was last seen, in Unix milliseconds. */
@@ -13,10 +12,7 @@ type Stored = Readonly<Record<'clients' | 'lists', readonly [string, number][]>>
   readonly silentAt: number;
 };
 
-/**
- * Replicas differ during a rollout, so every declaration from the last hour applies. If there are none, the latest one
- * applies.
- */
+/** Replicas differ during a rollout, so all declarations from the last hour apply, or else the latest one. */
 export class ClientDeclarations {
   readonly #clients: LastSeen = new Map();
   /** Each key is a sorted, space-separated list of algorithm names. */
@@ -31,11 +27,7 @@ export class ClientDeclarations {
     return isNew;
   }
 
-  /**
-   * Records a list of accepted algorithms. Returns true if it is new.
-   *
-   * @param names JOSE names, or empty for no declaration. Unknown names are dropped, because no key can use them.
-   */
+  /** Returns true if the list of JOSE names is new. Empty means no declaration. Unknown names are dropped. */
   accept(names: readonly string[], at: number): boolean {
     if (names.length > 0) {
       const known = new Set(names.flatMap((name) => parseAlgorithm(name) ?? []));
@@ -84,7 +76,6 @@ export class ClientDeclarations {
     } satisfies Stored);
   }
 
-  /** Merges an earlier value of `stored`. Ignores an empty string. */
   restore(stored: string): void {
     if (stored === '') return;
     const { clients, lists, silentAt } = JSON.parse(stored) as Stored;

@@ -10,7 +10,6 @@ export interface VersionActivity extends Omit<ConsumerRow, 'stated'> {
   readonly statements: ClientDeclarations;
   usedAt: number;
   lookedAt: number;
-  /** When the row was last queued for writing. */
   writtenAt: number;
 }
 
@@ -20,7 +19,6 @@ export interface Consumer {
   usedAt: number;
   lookedAt: number;
   readonly statements: ClientDeclarations;
-  /** The client software of the most recent request. */
   client?: string | undefined;
   readonly traces: Map<number, VersionActivity>;
   readonly looks: KeyFetches;
@@ -32,10 +30,7 @@ export function leastRecentFetcher(consumers: Iterable<Consumer>): Consumer | un
   return last;
 }
 
-/**
- * Returns the newest version that all recent connections know. Workload replicas share a SPIFFE ID but fetch keys
- * separately.
- */
+/** Returns the newest version that all recent connections know. Replicas share a SPIFFE ID but fetch separately. */
 export function knownVersion({ traces, looks }: Consumer, now: number): number {
   let known = 0;
   for (const { version, lookedAt: at } of traces.values()) if (at > 0) known = Math.max(known, version);

@@ -1,7 +1,4 @@
-/**
- * Tracks which workloads use each key version, which depend on its public keys, and which have fetched the next
- * version.
- */
+/** Tracks which workloads use each key version, depend on its public keys, or have fetched the next version. */
 
 import type { Log } from '../../common/telemetry/log.ts';
 import type { Cluster } from '../../state/cluster/cluster.ts';
@@ -22,7 +19,6 @@ const RETENTION_MS = 90 * 86_400_000;
 const WRITE_AGAIN_MS = 600_000;
 const WRITE_SOON_MS = 5_000;
 const RETRY_MS = 15_000;
-/** Rows per store write. */
 const BATCH = 200;
 
 export interface ConsumerLimits {
@@ -63,7 +59,6 @@ interface KeyConsumer {
   /** The newest version known to every connection that fetched in the last hour; 0 means none. */
   readonly knownVersion: number;
   readonly clients: readonly string[];
-  /** The algorithms it accepts. Undefined if it has declared none. */
   readonly accepts: readonly string[] | undefined;
 }
 
@@ -71,16 +66,12 @@ interface ConsumersOptions {
   readonly store: ConsumerStore;
   readonly cluster?: Cluster | undefined;
   readonly now: () => number;
-  /** Schedules `run` once. Returns a function that cancels it. */
   readonly after: (milliseconds: number, run: () => void) => () => void;
   readonly log: Log;
   readonly limits?: ConsumerLimits | undefined;
 }
 
-/**
- * Tracks consumers in memory and writes them in the background, so key use never waits for the store. A crash loses a
- * few seconds of new consumers and a few minutes of timestamp updates.
- */
+/** Writes in the background, so key use never waits. A crash loses seconds of new consumers and minutes of timestamps. */
 export class KeyConsumers {
   readonly #options: ConsumersOptions;
   readonly #limits: ConsumerLimits;
@@ -114,9 +105,7 @@ export class KeyConsumers {
     return consumers;
   }
 
-  /**
-   * Merges a row from another broker. Per-connection versions are not replicated; peers are queried for them on demand.
-   */
+  /** Merges another broker's row. Per-connection versions are not replicated; peers are queried for them. */
   #merge({ key, workload, version, usedAt, lookedAt, stated }: ConsumerRow): void {
     const consumer = this.#consumer(key, workload, lookedAt);
     if (consumer === undefined) return;
@@ -148,11 +137,7 @@ export class KeyConsumers {
     this.#listeners.push(follower);
   }
 
-  /**
-   * Records a use of a version.
-   *
-   * @param isNamed true if the caller pinned the version for new output, so it would not follow a rotation
-   */
+  /** `isNamed` means that the caller pinned the version for new output, so it would not follow a rotation. */
   used(workload: string, connection: Connection, key: string, version: number, isNamed: boolean): void {
     const now = this.#options.now();
     const consumer = this.#consumer(key, workload, isNamed ? now : 0);
@@ -165,12 +150,7 @@ export class KeyConsumers {
     if (isNamed) this.looked(workload, connection, key, version);
   }
 
-  /**
-   * Records that the caller fetched the key's versions and public keys, up to `version`.
-   *
-   * @param accepts the algorithms that the request declared, possibly none; undefined if this kind of request cannot
-   * declare any
-   */
+  /** Records a fetch of public keys up to `version`. `accepts` is undefined if the RPC cannot declare algorithms. */
   looked(
     workload: string,
     connection: Connection,
@@ -250,10 +230,7 @@ export class KeyConsumers {
     return { consumers, hasOthers: users.hasOthers };
   }
 
-  /**
-   * Returns the SPIFFE IDs of workloads that fetched the key after `since` but do not know `version`. `hasOthers` is
-   * true if untracked workloads also fetched it, so the list may be incomplete.
-   */
+  /** Lists workloads that fetched the key after `since` but lack `version`. `hasOthers` means some are untracked. */
   unawareOf(
     key: string,
     version: number,
@@ -269,10 +246,7 @@ export class KeyConsumers {
     return { workloads: unaware.map(({ workload }) => workload).sort(), hasOthers };
   }
 
-  /**
-   * Returns the workloads that fetched the key within `lookbackMs`, with their accepted algorithms. See `unawareOf` for
-   * `hasOthers`.
-   */
+  /** Lists the workloads that fetched the key within `lookbackMs`, with the algorithms that they accept. */
   verifiersOf(key: string, lookbackMs: number) {
     const now = this.#options.now();
     const since = now - lookbackMs;
@@ -287,7 +261,6 @@ export class KeyConsumers {
     return { verifiers, hasOthers: (users?.othersLookedAt ?? 0) >= since };
   }
 
-  /** Flushes pending writes. */
   async close(): Promise<void> {
     this.#cancelTimer?.();
     this.#startWrite();
@@ -306,12 +279,7 @@ export class KeyConsumers {
     return trace;
   }
 
-  /**
-   * Finds or adds a consumer. At capacity, a fetching workload evicts the one with the oldest fetch, if that is stale
-   * or never happened. Returns undefined if there is no capacity.
-   *
-   * @param at the time of the fetch; 0 if this is not a fetch
-   */
+  /** At capacity, a fetch (`at` > 0) evicts a consumer whose last fetch is stale or absent. Undefined if still full. */
   #consumer(key: string, workload: string, at: number): Consumer | undefined {
     let users = this.#keys.get(key);
     if (users === undefined) {

@@ -41,10 +41,7 @@ export function noteWatch(looks: KeyFetches, connection: object, hasCursor: bool
   replaceEarlier(looks, look);
 }
 
-/**
- * The broker cannot tell which replica reconnected. It drops the most up-to-date entry, so rotations still wait for the
- * others.
- */
+/** The broker cannot tell which replica reconnected. Dropping the newest entry keeps rotations waiting for the rest. */
 function replaceEarlier(looks: KeyFetches, look: Look): void {
   if (look.watch !== 'resumed') return;
   const [earlier] = [...looks]
@@ -55,10 +52,7 @@ function replaceEarlier(looks: KeyFetches, look: Look): void {
   look.watch = 'begun';
 }
 
-/**
- * Frees capacity by dropping stale entries, then merging connections by version. A merged entry keeps the latest fetch
- * time.
- */
+/** Drops stale entries, then merges connections by version, keeping the latest fetch time. */
 export function compactFetches(looks: KeyFetches, most: number, now: number): void {
   if (looks.size < most) return;
   for (const [connection, { at }] of looks) if (now - at >= FETCH_STALE_MS) looks.delete(connection);

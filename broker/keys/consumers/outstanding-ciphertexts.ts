@@ -23,7 +23,6 @@ export interface LoggedUses {
     signal: AbortSignal,
   ): Promise<{
     readonly entries: readonly { readonly entry: Entry }[];
-    /** Undefined on the last page. */
     readonly continueBefore: number | undefined;
   }>;
 }
@@ -33,16 +32,11 @@ export interface Outstanding {
   readonly total: number;
   /** Highest count first. */
   readonly byWorkload: readonly OutstandingOfWorkload[];
-  /**
-   * In a cluster, the number re-encrypted at a broker other than the one that created them. `total` still includes
-   * them.
-   */
+  /** The number re-encrypted at a broker other than the one that created them. `total` includes them. */
   readonly movedElsewhere?: number;
 }
 
-/**
- * One broker's share of a cluster-wide count. A set of digests is represented by its sum modulo 2^256, in hexadecimal.
- */
+/** One broker's share of a cluster-wide count. A set of digests is represented by its sum modulo 2^256, in hex. */
 interface OutstandingPart {
   readonly byWorkload: OutstandingOfWorkload[];
   readonly digests: string;
@@ -65,10 +59,8 @@ const MAX_WORKLOADS = 1000;
 const MAX_HELD = 262_144;
 
 /**
- * Counts outstanding ciphertexts in bounded memory. If too many were re-encrypted to hold their digests, it partitions
- * the digests and reads the log once per partition. A ciphertext of unknown status counts as outstanding.
- *
- * @throws errors from the log, because the count is unknown if part of the log is missing
+ * Bounds memory by partitioning the digests and reading the log once per partition. A ciphertext of unknown status
+ * counts as outstanding. Throws if part of the log cannot be read.
  */
 export async function outstandingOf(
   log: LoggedUses,
@@ -80,8 +72,7 @@ export async function outstandingOf(
   if (version.purpose !== 'encrypt') return { total: 0, byWorkload: [] };
   const count = await countAll(log, version, signal, maxHeld, () => new Count());
   const pruned = log.prunedCiphertexts?.(version.name, version.version);
-  // If this broker created all of the version's ciphertexts, one that was re-encrypted but has no creation entry must
-  // have been pruned.
+  // If this broker created every ciphertext, a re-encrypted one with no creation entry must have been pruned.
   const { spec, provenance } = version;
   const isAllSeen =
     spec !== undefined &&
@@ -92,12 +83,7 @@ export async function outstandingOf(
   return count.result();
 }
 
-/**
- * Returns this broker's input to `combineOutstanding`.
- *
- * @param named how many workloads to list; the rest are merged
- * @throws see `outstandingOf`
- */
+/** Returns this broker's input to `combineOutstanding`. Lists `named` workloads and merges the rest. */
 export async function partOfOutstanding(
   log: LoggedUses,
   version: Pick<KeyVersion, 'name' | 'version'>,
@@ -117,9 +103,8 @@ export async function partOfOutstanding(
 }
 
 /**
- * Combines the brokers' counts. One broker may have re-encrypted another's ciphertexts. If the two digest sets match
- * exactly, none are outstanding. Otherwise nothing is subtracted, because a ciphertext re-encrypted at two brokers
- * would hide an outstanding one.
+ * One broker may have re-encrypted another's ciphertexts. If the two digest sets match exactly, none are outstanding.
+ * Otherwise nothing is subtracted, because one re-encrypted at two brokers would hide an outstanding one.
  */
 export function combineOutstanding(parts: readonly OutstandingPart[]): Outstanding {
   const all = joined(parts.flatMap(({ byWorkload }) => byWorkload));

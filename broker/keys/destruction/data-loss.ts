@@ -10,7 +10,6 @@ import { outputOfVersion } from '../rotation/version-output.ts';
 
 export interface DataLossSources {
   readonly reader: LoggedUses & VersionUses;
-  /** Undefined outside a cluster. */
   readonly sharedUses?: Pick<SharedUses, 'usesAtPeers' | 'outstanding'> | undefined;
   readonly clock: { readonly now: () => number };
 }
@@ -24,11 +23,7 @@ export function outstandingIn(
   return sharedUses?.outstanding(version, signal) ?? outstandingOf(reader, version, signal);
 }
 
-/**
- * Checks that destroying the version loses exactly `abandoned` ciphertexts and no valid JWT or certificate.
- *
- * @throws Failure CONFLICT otherwise; see also `outstandingIn`
- */
+/** @throws Failure CONFLICT unless exactly `abandoned` ciphertexts, and no valid JWT or certificate, would be lost */
 export async function checkDataLoss(
   current: KeyVersion,
   abandoned: number,

@@ -13,12 +13,9 @@ export interface VersionObject {
 }
 
 interface DestroyOptions {
-  /** The log origin, included in the self-test challenge. */
   readonly origin: string;
   readonly encryptions: EncryptionCounter;
-  /**
-   * Other keys expected on the token. If none of them is found either, the token is not listing its objects reliably.
-   */
+  /** Other keys expected on the token. If they are all missing too, the token's object list is unreliable. */
   readonly others: readonly VersionObject[];
   /** Audits the destroy call. Not called if the object is absent or fails its self-test. */
   readonly recorded: (destroy: () => Promise<void>) => Promise<void>;
@@ -28,10 +25,8 @@ interface DestroyOptions {
 const REF = 0xffff_fffd;
 
 /**
- * Self-tests the object and destroys it through the same handle, because any token user can assign a CKA_ID or label.
- * Resolves only after a lookup confirms that the key is gone.
- *
- * @returns true if the object existed
+ * Self-tests and destroys the object through one handle, because any token user can assign a CKA_ID or label, then
+ * confirms that it is gone. Returns true if it existed.
  * @throws Failure CONFLICT if a different object has its CKA_ID or the token shows none of its keys; AdapterError
  */
 export async function destroyObject(

@@ -1,9 +1,8 @@
 /**
- * Runs scheduled key destruction: disables a version, waits out the cancellation period, then destroys it on its
- * tokens.
+ * Runs scheduled key destruction: disables a version, waits out the cancellation period, then destroys its objects.
  *
- * Each step starts with a conditional state change that only one broker can win, and checks whether its work is already
- * done. Destruction therefore resumes after a crash or a token outage.
+ * Each step is idempotent and starts with a conditional state change that only one broker can win, so destruction
+ * resumes after a crash or a token outage.
  */
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
@@ -37,7 +36,6 @@ export interface DestructionsOptions extends DataLossSources {
   readonly freezes: Pick<Freezes, 'isFrozen'>;
   readonly lifecycle: Pick<KeyLifecycle, 'check' | 'change'>;
   readonly encryptions: EncryptionCounter;
-  /** Returns the key's entry under `keys` in the active policy. */
   readonly terms: (key: string) => KeyPolicy | undefined;
   readonly audit: Pick<AuditLog, 'append' | 'origin'>;
   readonly cluster?: Cluster | undefined;
@@ -54,7 +52,6 @@ interface Destruction extends DestructionRow {
 }
 
 const WEEK_MS = 7 * 86_400_000;
-/** How often to check for due destructions and recovered tokens. */
 const POLL_MS = 15_000;
 /** Maximum backoff for attempts that read or write the audit log. */
 const MAX_BACKOFF_MS = 3_600_000;
@@ -63,7 +60,6 @@ export class Destructions {
   readonly #options: DestructionsOptions;
   #rows: readonly DestructionRow[] = [];
   readonly #problems = new Map<string, string>();
-  /** Backoff state of failed attempts that read or wrote the audit log. */
   readonly #failed = new Map<
     string,
     { readonly error: unknown; readonly restMs: number; readonly until: number }
@@ -78,7 +74,6 @@ export class Destructions {
     this.#options = options;
   }
 
-  /** Loads and resumes the pending destructions. */
   static async open(options: DestructionsOptions): Promise<Destructions> {
     const destructions = new Destructions(options);
     destructions.#rows = await options.store.all();
@@ -106,11 +101,7 @@ export class Destructions {
     return this.#rows.map((row) => ({ ...row, problem: problemOf(idOf(row)) }));
   }
 
-  /**
-   * Checks that destruction can be scheduled, and that `abandoned` equals the number of ciphertexts that would be lost.
-   *
-   * @throws Failure see `KeyLifecycle.check`; CONFLICT if the numbers differ; errors from the audit log
-   */
+  /** @throws Failure CONFLICT if `abandoned` is not the number of ciphertexts lost; see also `KeyLifecycle.check` */
   async check(
     { key, version, abandoned }: Pick<DestructionRequest, 'key' | 'version' | 'abandoned'>,
     signal: AbortSignal,
@@ -123,11 +114,7 @@ export class Destructions {
     );
   }
 
-  /**
-   * Disables the version and starts the period in which `resume` can cancel its destruction. Durable when it resolves.
-   *
-   * @throws Failure see `KeyLifecycle.check`
-   */
+  /** Durably disables the version and starts the cancellation period. @throws Failure see `KeyLifecycle.check` */
   async begin(request: DestructionRequest): Promise<KeyVersion> {
     const { lifecycle, store } = this.#options;
     // Change the state first. A row without the state has no effect, whereas a missing row is recreated.
@@ -257,12 +244,7 @@ export class Destructions {
     await store.end(key, version);
   }
 
-  /**
-   * True if the destruction is due and has not been cancelled or rescheduled. The caller must act on the result without
-   * awaiting first.
-   *
-   * @throws Failure CONFLICT if a freeze or clock uncertainty blocks it
-   */
+  /** Act on the result without awaiting first. @throws Failure CONFLICT if a freeze or clock uncertainty blocks it */
   #mayBegin({ name, version, state, stateSince }: KeyVersion, { dueAt }: DestructionRow): boolean {
     const { catalog, clock } = this.#options;
     const now = catalog.find(name, version);
@@ -329,16 +311,12 @@ export class Destructions {
     if (last !== undefined && this.#options.clock.now() < last.until) throw last.error;
   }
 
-  /** Doubles the retry delay after each failure. */
   #backOff(what: string, error: unknown): void {
     const backoffMs = Math.min(2 * (this.#failed.get(what)?.restMs ?? POLL_MS), MAX_BACKOFF_MS);
     this.#failed.set(what, { error, restMs: backoffMs, until: this.#options.clock.now() + backoffMs });
   }
 
-  /**
-   * Returns another key verified on the token since the last login or, failing that, all the other keys that the
-   * catalog lists there.
-   */
+  /** Returns another key verified on the token since its login, or else all others that the catalog lists there. */
   #othersOn(tokenSerial: string, { id }: KeyVersion): readonly VersionObject[] {
     const { keys, catalog } = this.#options;
     const { proven } = keys.report(keys.tokenOf(tokenSerial)!);
@@ -352,10 +330,7 @@ export class Destructions {
     return known === undefined ? others : [known];
   }
 
-  /**
-   * Makes an audited state change. If a cancellation or another broker changed the version first, returns its current
-   * value instead.
-   */
+  /** Audits the change. If a cancellation or another broker changed the version first, returns its current value. */
   #changeState(version: KeyVersion, state: KeyState, row: DestructionRow): Promise<KeyVersion | undefined> {
     return this.#audited(row, { version: version.version, state }, async (note) => {
       const { catalog } = this.#options;

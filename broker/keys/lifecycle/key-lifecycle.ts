@@ -26,9 +26,8 @@ const OTHER_SELF_TESTS_MS = 1000;
 type ActivationCheck = (next: KeyVersion, earlier: readonly KeyVersion[]) => string | undefined;
 
 /**
- * Follows NIST SP 800-57 part 1 revision 5, section 7, figure 5, with one exception. A suspended version cannot verify
- * or decrypt, and only `resume` restores that, because permission to stop a key does not imply permission to restart
- * it.
+ * Follows NIST SP 800-57 part 1 revision 5, section 7, figure 5, except that a suspended version cannot verify or
+ * decrypt. Only `resume` restores that: permission to stop a key does not imply permission to restart it.
  */
 export const TRANSITIONS: Readonly<
   Record<Transition, { readonly from: readonly KeyState[]; readonly to: KeyState }>
@@ -56,10 +55,7 @@ export const TRANSITIONS: Readonly<
   'resume --still-decrypt': { from: ['compromised'], to: 'compromised-decrypts' },
 };
 
-/**
- * Returns the state after a transition. Cancelling a destruction never reactivates a version: it becomes deactivated or
- * compromised.
- */
+/** Cancelling a destruction never reactivates a version: it becomes deactivated or compromised. */
 export function stateAfter(
   transition: Transition,
   { state, compromisedAt }: Pick<KeyVersion, 'state' | 'compromisedAt'>,
@@ -68,10 +64,7 @@ export function stateAfter(
   return compromisedAt === '' ? 'deactivated' : 'compromised';
 }
 
-/**
- * Changes one version at a time. Only activation waits for a token, to repeat the self-test. This class holds no state;
- * the store picks one winner among concurrent changes to a version.
- */
+/** Holds no state: the store picks the winner of concurrent changes. Only activation waits for a token's self-test. */
 export class KeyLifecycle {
   readonly #catalog: KeyCatalog;
   readonly #keys: TokenKeys;
@@ -92,11 +85,8 @@ export class KeyLifecycle {
   }
 
   /**
-   * Applies a transition. When it resolves, the change is durable and applies to new requests, queued requests and open
-   * streams.
-   *
-   * @param during the rotation step that requests the change; a cluster rejects it if that rotation is paused or
-   * finished
+   * When this resolves, the change is durable and applies to queued requests and open streams too. A cluster rejects it
+   * if the rotation `during` is paused or finished.
    * @throws Failure see `check`; with `performed: yes` for a restriction that is in effect but not stored yet
    */
   async change(
@@ -131,10 +121,8 @@ export class KeyLifecycle {
   }
 
   /**
-   * Repeats the self-test, because an object can be replaced without a new login. `check` sees the results. A hung
-   * token counts as offline, so that it cannot block the successor of a compromised version.
-   *
-   * @throws Failure TOKEN_UNREACHABLE if no token returns a result
+   * An object can be replaced without a new login, so activation repeats the self-test. A hung token counts as offline,
+   * so it cannot block a compromised version's successor. @throws Failure TOKEN_UNREACHABLE if no token responds
    */
   async #retest(version: KeyVersion): Promise<void> {
     const enough = Promise.withResolvers<void>();
@@ -160,11 +148,8 @@ export class KeyLifecycle {
   }
 
   /**
-   * Checks that the transition is allowed now, and returns the unchanged version.
-   *
-   * @param remaining another version that must be and stay active; 0 for none
-   * @throws Failure REQUEST_INVALID if the version does not exist; CONFLICT if its state forbids the transition, no
-   * token has verified a version being activated, or `remaining` is not active
+   * `remaining` is another version that must stay active, or 0. @throws Failure REQUEST_INVALID for an unknown version;
+   * CONFLICT if its state forbids this, no token verified a version being activated, or `remaining` is not active
    */
   check(transition: Transition, name: string, version: number, remaining: number = 0): KeyVersion {
     const current = version === 0 ? undefined : this.#catalog.find(name, version);

@@ -1,6 +1,4 @@
-/**
- * Enforces `min_decrypt_version`: lower versions cannot decrypt, in any state, until an operator lowers the minimum.
- */
+/** Enforces `min_decrypt_version`: lower versions cannot decrypt, in any state, until an operator lowers it. */
 
 import { lastmile } from '../../common/command-hint.ts';
 import { Failure } from '../../common/errors/failure.ts';
@@ -22,7 +20,6 @@ export class MinDecryptVersions {
   readonly #writes: RestrictionWrites;
   #isShared = false;
 
-  /** @param rows the stored rows */
   constructor(
     store: MinDecryptStore,
     catalog: Pick<KeyCatalog, 'versions'>,
@@ -60,10 +57,7 @@ export class MinDecryptVersions {
     return this.#byKey.get(key) ?? 1;
   }
 
-  /**
-   * Returns a failure for any use of a version below the minimum. That includes encryption, whose output could not be
-   * decrypted.
-   */
+  /** Also rejects encryption below the minimum, because its output could not be decrypted. */
   objection(used: KeyVersion | undefined): Failure | undefined {
     if (used?.purpose !== 'encrypt' || used.version >= this.of(used.name)) return undefined;
     const { name, version } = used;
@@ -74,12 +68,9 @@ export class MinDecryptVersions {
   }
 
   /**
-   * Checks that the minimum can move to `to`. The current value is valid in both directions, which makes the command
-   * idempotent.
-   *
-   * @returns the current minimum
-   * @throws Failure REQUEST_INVALID if `to` is not a version of an encryption key; CONFLICT if `to` is in the other
-   * direction, or a lower version is active
+   * Returns the current minimum, which is a valid `to` so that the command is idempotent. @throws Failure
+   * REQUEST_INVALID unless `to` is an encryption key's version; CONFLICT for the wrong direction or a lower active
+   * version
    */
   check(way: 'raise' | 'lower', key: string, to: number): number {
     const versions = this.#catalog.versions(key);
@@ -110,9 +101,8 @@ export class MinDecryptVersions {
   }
 
   /**
-   * A raise takes effect before it is stored, for queued requests too. The change is durable when this resolves.
-   *
-   * @throws Failure CONFLICT when the minimum is above `from` by now; see also `RestrictionWrites.restrict`
+   * A raise applies before it is stored, to queued requests too. Durable when it resolves. @throws Failure CONFLICT if
+   * the minimum is now above `from`; see also `RestrictionWrites.restrict`
    */
   async change(key: string, from: number, to: number): Promise<void> {
     const about = `min_decrypt_version of ${key}`;

@@ -26,7 +26,6 @@ export interface LogKeyOptions {
   readonly signers: LogSigners;
   readonly catalog: KeyCatalog;
   readonly keys: TokenKeys;
-  /** Undefined outside a cluster. */
   readonly sharedKeys?: Pick<SharedKeys, 'requireEverywhere'> | undefined;
   readonly administration: Pick<KeyAdministration, 'checkNextLogKey' | 'prepareNextLogKey'>;
   readonly audit: Pick<AuditLog, 'append'>;

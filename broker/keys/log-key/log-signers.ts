@@ -36,7 +36,6 @@ const RETIRED_PUBLISHED_MS = 2 * STATUS_MAX_AGE_SECONDS * 1000;
  */
 const JWS_SIGNING_INPUT = /^[\w-]+\.[\w-]+$/;
 
-/** Returns the signed-note verifier key for a log whose checkpoints this object signs. */
 export function verifierKeyOf(origin: string, { publicKey }: Pick<TokenObject, 'publicKey'>): string {
   // An Ed25519 SubjectPublicKeyInfo ends in the 32 bytes of the key (RFC 8410, section 4).
   return formatVerifierKey(makeVerifierKey(origin, publicKey.slice(-32)));
@@ -48,11 +47,9 @@ interface Signer extends CheckpointSigner {
 }
 
 export class LogSigners {
-  /** The log key's name in the catalog. */
   readonly key: string;
   /** True in a cluster, where another broker may have replaced the key. */
   isShared = false;
-  /** The result of the last `sync`. Undefined before the first. */
   outcome: 'done' | 'failed' | undefined;
   readonly #audit: Sequencer;
   readonly #catalog: KeyCatalog;
@@ -93,11 +90,7 @@ export class LogSigners {
     };
   }
 
-  /**
-   * Call at startup and after each change to the log key's versions.
-   *
-   * @throws AuditError if a required key list cannot be signed or written; the log's signers are still set
-   */
+  /** Call at startup and after each log key change. An AuditError over a key list still leaves the signers set. */
   sync(keys: TokenKeys): Promise<void> {
     this.outcome ??= 'done';
     return this.#work.inTurn('', async () => {
@@ -148,8 +141,7 @@ export class LogSigners {
     }
     const old = leaving.find(({ verifierKey }) => verifierKey === last?.key && key === last.next);
     if (old !== undefined && !isGone) {
-      // Both must sign until a checkpoint covers the list. Verifiers need the old key before they see the list, and the
-      // new key after.
+      // Both sign until a checkpoint covers the list: verifiers need the old key before it, and the new key after.
       this.#setSigners([old, active]);
       last = await this.#appendKeyList(old, { key, retired: [old.verifierKey] });
       await this.#audit.publish();
@@ -169,8 +161,7 @@ export class LogSigners {
     if (isDue)
       await this.#appendKeyList(active, { key, next, retired: announced === undefined ? [] : [announced] });
     this.#setSigners(wanted);
-    // Publish, so that a client that fetches the keys finds a checkpoint signed by them, and every new copy includes
-    // the list.
+    // Publish, so that clients find a checkpoint signed by the keys they fetch, and new copies include the list.
     const isSigned =
       checkpoint !== undefined &&
       parseNote(checkpoint.note).signatures.length === wanted.length &&
@@ -217,10 +208,8 @@ export class LogSigners {
     return (await this.#audit.reader.loadKeyLists()).map(parseKeyList);
   }
 
-  /** Appends a key list for the log's current tree. */
   async #appendKeyList(by: Signer, named: Pick<KeyList, 'key' | 'next' | 'retired'>): Promise<KeyList> {
-    // Wait for any checkpoint that the previous signers are still signing, so that the list's tree is at least as
-    // large.
+    // Wait for a checkpoint that is still being signed, so that the list's tree is at least as large.
     await this.#audit.publish();
     const { note } = (await this.#audit.reader.getCheckpoint())!;
     const text = formatKeyList({ ...parseTreeHead(parseNote(note).text), ...named });
@@ -233,10 +222,7 @@ export class LogSigners {
     return parseKeyList(list);
   }
 
-  /**
-   * If no key list links the last checkpoint's key to this one, that key was lost. Audits the break before this key
-   * signs.
-   */
+  /** If no key list links the last checkpoint's key to this one, that key was lost. Audit this before signing. */
   async #auditKeyBreak(active: Signer, checkpoint: string): Promise<void> {
     const { verifierKey } = active;
     const known = this.#catalog.versions(this.key).flatMap(everyObject);

@@ -1,7 +1,4 @@
-/**
- * Builds JWK Sets (RFC 7517) and OpenID Connect discovery documents from the catalog and the policy. All callers get
- * the same documents.
- */
+/** Builds the JWK Sets (RFC 7517) and OpenID Connect discovery documents, which are the same for all callers. */
 
 import type { Algorithm } from '../../../hsm-adapters/algorithms.ts';
 import type { PolicySet, Publication } from '../../../policy/decision.ts';
@@ -21,17 +18,10 @@ export interface PublishedKey {
   readonly since: string;
 }
 
-/**
- * True if verifiers should accept the key. They need the next key before it signs, and old keys while their signatures
- * may be valid.
- */
+/** Verifiers need the next key before it signs, and old keys while their signatures may be valid. */
 export const isVerifying = ({ state }: Pick<PublishedKey, 'state'>): boolean => !isWithdrawn(state);
 
-/**
- * Returns the signing keys that the policy publishes. Other keys are omitted even if they have a public key.
- *
- * @param versions the whole catalog, because a key compromised under one name is compromised under all of them
- */
+/** Returns signing keys only. Takes the whole catalog, because a key compromised under one name is so under all. */
 export function publishedKeys(
   versions: readonly KeyVersion[],
   policy: Pick<PolicySet, 'keyTerms'>,
@@ -85,12 +75,7 @@ export function keySet(path: string, maxAgeSeconds: number, keys: readonly objec
   return { path, type: 'application/jwk-set+json', maxAgeSeconds, body: JSON.stringify({ keys }) };
 }
 
-/**
- * Returns the JWK Set and discovery document for a published path. A path with no keys gets an empty set, which differs
- * from not found.
- *
- * @param verifying the path's keys that verifiers should accept
- */
+/** A published path with no keys gets an empty set, which differs from not found. */
 export function keySetDocuments(
   origin: string,
   { as, maxAgeMs }: Publication,
@@ -106,10 +91,7 @@ export function keySetDocuments(
   ];
 }
 
-/**
- * Returns the verification-related members of OpenID Connect Discovery 1.0, section 3, for verifiers that find keys by
- * issuer. The broker has no login endpoints to list.
- */
+/** Returns only the verification members of OpenID Connect Discovery 1.0, section 3: there are no login endpoints. */
 function discovery(
   issuer: string,
   path: string,

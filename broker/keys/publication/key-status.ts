@@ -38,9 +38,7 @@ interface KeyStatus {
 export interface StatementSigner {
   /** Ed25519 SubjectPublicKeyInfo DER. */
   readonly publicKey: Uint8Array;
-  /**
-   * Also published, in the same encoding: the next key, and the previous key while lists that it signed may be cached.
-   */
+  /** Also published: the next key, and the previous key while lists that it signed may be cached. */
   readonly otherKeys?: readonly Uint8Array[];
   /** @param input must be a JWS signing input */
   sign(input: string): Promise<Uint8Array>;
@@ -52,13 +50,10 @@ export interface KeyStatusListOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   /** Added to leaf indexes if this log succeeds another, so that numbers stay above those that verifiers have seen. */
   readonly numberFloor?: number;
-  /**
-   * Replaces leaf indexes in a cluster, where a verifier may reach any broker and the logs' indexes are not comparable.
-   */
+  /** Replaces leaf indexes in a cluster, where a verifier may reach any broker and indexes are not comparable. */
   readonly sharedNumber?: (() => number | undefined) | undefined;
   /** Unix milliseconds. */
   readonly now: () => number;
-  /** Schedules `body`. Returns a function that cancels it. */
   readonly after: (milliseconds: number, body: () => void) => () => void;
   readonly log: Log;
   /** Called when the list is replaced or withdrawn. */
@@ -84,10 +79,7 @@ export function keyStatuses(published: readonly PublishedKey[]): readonly KeySta
   });
 }
 
-/**
- * Returns the time of the latest state change, in Unix milliseconds. It is the same at all brokers and exceeds any leaf
- * index.
- */
+/** Returns Unix milliseconds. The value is the same at all brokers and exceeds any leaf index. */
 export function lastChangeOf(versions: readonly Pick<KeyVersion, 'stateSince'>[]): number {
   return versions.reduce((last, { stateSince }) => Math.max(last, Date.parse(stateSince) || 0), 0);
 }
@@ -97,7 +89,6 @@ export class KeyStatusList {
   #issuer = '';
   #statuses: readonly KeyStatus[] = [];
   #document: StaticDocument | undefined;
-  /** True if the served list matches the current statuses. */
   #isCurrent = false;
   /** The inputs of the last signing attempt, successful or not. */
   #lastInputs = '';
@@ -113,7 +104,6 @@ export class KeyStatusList {
     this.#options = options;
   }
 
-  /** Undefined if there is no valid list. */
   get document(): StaticDocument | undefined {
     return this.#document;
   }
@@ -149,9 +139,7 @@ export class KeyStatusList {
     });
   }
 
-  /**
-   * Returns the inputs that require a new list. They include the log key, because verifiers soon see only the new one.
-   */
+  /** Returns the inputs that require a new list. They include the log key: verifiers soon see only the new one. */
   #inputs(): string {
     const logKey = this.#options.signer()?.publicKey ?? new Uint8Array();
     // Include the shared number, so that a verifier that alternates between brokers never sees it decrease.
@@ -194,8 +182,7 @@ export class KeyStatusList {
     const number = shared ?? (this.#options.numberFloor ?? 0) + leafIndex;
     const iat = Math.floor(now() / 1000);
     const claims = { iss: this.#issuer, iat, exp: iat + LIST_LIFETIME_MS / 1000, number, keys: statuses };
-    // All libraries know the name `EdDSA`. The explicit `typ` prevents confusion with other JWTs (RFC 8725, section
-    // 3.11).
+    // All libraries know `EdDSA`. The explicit `typ` prevents confusion with other JWTs (RFC 8725, section 3.11).
     const { kid } = verifyingKey(publicKey, ['Ed25519']);
     const input = [{ alg: 'EdDSA', typ: 'key-status+jwt', kid }, claims]
       .map((part) => Buffer.from(JSON.stringify(part)).toString('base64url'))

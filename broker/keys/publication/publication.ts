@@ -32,7 +32,6 @@ interface PublicationOptions extends Omit<KeyStatusListOptions, 'onChange'> {
   readonly isStale?: () => boolean;
 }
 
-/** The server for the documents. */
 interface DocumentServer {
   /** Replaces all documents. Resolves when the old ones are no longer served. Throws if they are too large. */
   publish(documents: readonly StaticDocument[]): Promise<void>;
@@ -40,7 +39,6 @@ interface DocumentServer {
   vouch(): void;
 }
 
-/** Summarizes a JWK Set for operators. */
 interface ShownKeySet {
   readonly url: string;
   readonly keys: number;
@@ -69,11 +67,7 @@ export class Publication {
     options.catalog.follow(() => this.changed());
   }
 
-  /**
-   * Starts publishing to `outlet`. Resolves when it serves the current documents.
-   *
-   * @param origin the public origin, such as `https://keys.example.org`
-   */
+  /** Resolves when `outlet` serves the current documents. `origin` is public, such as `https://keys.example.org`. */
   async open(origin: string, outlet: DocumentServer): Promise<void> {
     this.#origin = origin;
     this.#outlet = outlet;

@@ -6,7 +6,6 @@ import { Failure } from '../../common/errors/failure.ts';
 export class Regions {
   /** The broker's region. If undefined, no token has a region either. */
   readonly own: string | undefined;
-  /** Returns the key's `residency` in the active policy. */
   readonly residencyOf: (key: string) => string | undefined;
 
   constructor(own?: string, residencyOf: Regions['residencyOf'] = () => undefined) {
@@ -14,10 +13,7 @@ export class Regions {
     this.residencyOf = residencyOf;
   }
 
-  /**
-   * True if the token may hold the key. A token with no region could be anywhere, so it may hold no key with a
-   * residency.
-   */
+  /** A token with no region could be anywhere, so it may hold no key that has a residency. */
   admits(key: string, { region }: TokenAdapter): boolean {
     const residency = this.residencyOf(key);
     return residency === undefined || residency === region;
@@ -30,13 +26,7 @@ export class Regions {
     return near.length === 0 ? all : near;
   }
 
-  /**
-   * Returns the tokens that satisfy the key's residency.
-   *
-   * @param areNamed true if an operator named the tokens, in which case one in another region is an error instead of
-   * being skipped
-   * @throws Failure CONFLICT
-   */
+  /** Filters by residency. If an operator named the tokens (`areNamed`), a violation throws Failure CONFLICT. */
   homes(key: string, tokens: readonly TokenAdapter[], areNamed: boolean): readonly TokenAdapter[] {
     const homes = tokens.filter((token) => this.admits(key, token));
     if (homes.length === tokens.length || (homes.length > 0 && !areNamed)) return homes;

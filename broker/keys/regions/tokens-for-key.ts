@@ -5,10 +5,8 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { Regions } from './regions.ts';
 
 /**
- * @param names the token names that the operator gave
- * @param usual the default if `names` is empty; an empty default means all tokens
- * @throws Failure REQUEST_INVALID for an unknown name; CONFLICT for a residency violation; TOKEN_UNREACHABLE if a token
- * is not serving
+ * Selects `names`, or else `usual`, or else all tokens. @throws Failure REQUEST_INVALID for an unknown name; CONFLICT
+ * for a residency violation; TOKEN_UNREACHABLE if a token is not serving
  */
 export function tokensFor(
   key: string,

@@ -9,14 +9,12 @@ import { LOOKBACK_MS } from './consumer-wait.ts';
 
 type Algorithm = KeyVersion['algorithms'][number];
 
-/** Maximum workloads named in a message. The rest are counted. */
 const MAX_NAMED = 3;
 
 export function abbreviateNames(names: readonly string[]): string {
   return `${names.slice(0, MAX_NAMED).join(', ')}${names.length > MAX_NAMED ? ` and ${names.length - MAX_NAMED} more` : ''}`;
 }
 
-/** Returns a message if an audience under `verifiers` does not accept the algorithm. */
 export function audienceRejection(next: Algorithm, terms: KeyPolicy | undefined): string | undefined {
   const one = terms?.publication?.verifiers?.find(({ algorithms }) => !algorithms.includes(next));
   return (
@@ -43,11 +41,7 @@ export function switchesTo(next: KeyVersion, catalog: Pick<KeyCatalog, 'find'>):
   return next.algorithms.find((one) => catalog.find(next.name, 0)?.algorithms.includes(one) === false);
 }
 
-/**
- * @param consumers undefined if an operator has overridden the workload check
- * @throws Failure CONFLICT if activating `next` would switch to an algorithm that an audience or workload does not
- * accept
- */
+/** Omit `consumers` to override the workload check. @throws Failure CONFLICT if a verifier rejects the algorithm */
 export function requireAccepted(
   next: KeyVersion,
   catalog: Pick<KeyCatalog, 'find'>,

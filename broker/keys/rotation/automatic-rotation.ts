@@ -8,9 +8,8 @@ import type { RotationStepOptions } from './rotation-steps.ts';
 import { outputOfVersion } from './version-output.ts';
 
 /**
- * Holds off automatic rotation after a restore. A key that is due has probably rotated since the backup, and its
- * ciphertexts decrypt only under that version number. A new rotation would take the number before an operator could
- * rebind it.
+ * Holds off automatic rotation after a restore. A due key has probably rotated since the backup, and a new rotation
+ * would take the version number that its ciphertexts need before an operator could rebind it.
  */
 const AFTER_RESTORE_MS = 7 * 86_400_000;
 
@@ -35,11 +34,7 @@ export async function startDueRotations(
   }
 }
 
-/**
- * Returns the reason to audit, or undefined if the key is not due.
- *
- * @throws AuditError if its uses cannot be counted
- */
+/** Returns the reason to audit, or undefined if the key is not due. @throws AuditError if uses cannot be counted */
 async function rotationReason(
   key: string,
   {

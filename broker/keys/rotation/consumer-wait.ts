@@ -42,9 +42,7 @@ export async function waitForConsumers(row: RotationRow, options: AwarenessOptio
   if (awaited !== '') throw new Unaware(awaited, isPastWaitLimit(row, options.clock.now()));
 }
 
-/**
- * Returns the time after which a workload's fetch makes it count, or undefined if this rotation waits for no workloads.
- */
+/** Returns the time after which a fetch counts, or undefined if this rotation waits for no workloads. */
 function lookbackStart(
   { key, waitMs }: RotationRow,
   { catalog, terms, clock }: AwarenessOptions,
@@ -54,11 +52,7 @@ function lookbackStart(
   return clock.now() - (terms(key)?.rotation.lookbackMs ?? LOOKBACK_MS);
 }
 
-/**
- * Describes which workloads block the activation, until when, and how to continue without them. Empty if none does.
- *
- * @param elsewhere the responses of the cluster's other brokers
- */
+/** Describes the workloads that block activation, or returns ''. `elsewhere` holds the peers' responses. */
 export function awaitedConsumers(
   row: RotationRow,
   options: AwarenessOptions,
@@ -93,7 +87,6 @@ export function pausedOrResumed(row: RotationRow, isPaused: boolean, now: number
   return { ...row, isPaused, ...(isWaitOver ? { waitMs: undefined } : {}) };
 }
 
-/** True if the wait limit for workloads has passed. */
 function isPastWaitLimit(row: RotationRow, now: number): boolean {
   return row.step === 'activate' && row.waitMs !== undefined && now >= dueAt(row) + row.waitMs;
 }

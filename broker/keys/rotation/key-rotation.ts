@@ -64,7 +64,6 @@ export class Rotations {
     this.#options = options;
   }
 
-  /** Loads and resumes the stored rotations. */
   static async open(options: RotationsOptions): Promise<Rotations> {
     const rotations = new Rotations(options);
     await rotations.#reload();
@@ -93,7 +92,6 @@ export class Rotations {
     });
   }
 
-  /** Reloads and resumes the rotations of these keys, or of all keys. */
   async #reload(keys?: readonly string[]): Promise<void> {
     const rows = await this.#options.store.all(keys?.length === 1 ? keys[0] : undefined);
     const stored = new Map(rows.map((row) => [row.key, row]));
@@ -145,10 +143,7 @@ export class Rotations {
     return [...this.#rows.values()].map((row) => this.#describe(row));
   }
 
-  /**
-   * Describes the workloads that would block activation if it were due now; empty if there are none. This covers the
-   * overlap, when `problem` is still empty. In a cluster it names only this broker's callers.
-   */
+  /** Describes the workloads that would block activation now, even during the overlap. Omits peers' callers. */
   blockingConsumers({ key, version, step, isPaused }: Rotation): string {
     const { catalog, logKey } = this.#options;
     const row = this.#rows.get(key);
@@ -157,10 +152,8 @@ export class Rotations {
   }
 
   /**
-   * Starts a rotation. Resolves when it is durable and its first step is done or blocked.
-   *
-   * @throws Failure REQUEST_INVALID if the key does not exist or the overlap is too short; CONFLICT if it is already
-   * rotating
+   * Resolves when the rotation is durable and its first step is done or blocked. @throws Failure REQUEST_INVALID for an
+   * unknown key or too short an overlap; CONFLICT if the key is already rotating
    */
   async begin(request: RotationRequest): Promise<Rotation> {
     const { store, clock, logKey } = this.#options;
@@ -202,10 +195,8 @@ export class Rotations {
   }
 
   /**
-   * Replaces a compromised or lost version. If it was the last active one, activates the next version immediately,
-   * creating it if needed and overriding any plan. If it was the next version, creates another.
-   *
-   * Resolves when that is done or blocked. Never rejects, because the version is out of use regardless.
+   * Replaces a compromised or lost version. The last active one is succeeded immediately, overriding any plan; a next
+   * version is recreated. Resolves when done or blocked. Never rejects: the version is out of use regardless.
    */
   async replaceLost(request: LostVersion): Promise<void> {
     const { version, wasActive, hurryMs, ...lost } = request;
@@ -234,11 +225,7 @@ export class Rotations {
     }
   }
 
-  /**
-   * Pauses or resumes a rotation. Resuming resolves when the due steps are done or blocked.
-   *
-   * @throws Failure CONFLICT if the key is not rotating
-   */
+  /** Resuming resolves when the due steps are done or blocked. @throws Failure CONFLICT if the key is not rotating */
   async pause(key: string, isPaused: boolean): Promise<Rotation> {
     const changed = await this.#work.inTurn(key, async () => {
       const before = this.#rowOf(key);
@@ -269,12 +256,7 @@ export class Rotations {
     });
   }
 
-  /**
-   * Rolls back and ends a rotation. If the next version is already active, suspends it so that the previous one is used
-   * again.
-   *
-   * @throws Failure CONFLICT if the key is not rotating, or no earlier version is active
-   */
+  /** Suspends the next version if it is active. @throws Failure CONFLICT without a rotation or earlier active version */
   rollBack(key: string): Promise<Rotation> {
     return this.#work.inTurn(key, async () => {
       const row = this.#rowOf(key);
@@ -423,10 +405,7 @@ export class Rotations {
     await this.#afterWrite(row.key, undefined, isEnded);
   }
 
-  /**
-   * Updates memory after a write. A cluster rereads the row, because a peer's change may have followed before the write
-   * returned.
-   */
+  /** A cluster rereads the row, because a peer's change may have followed before the write returned. */
   async #afterWrite(key: string, row: RotationRow | undefined, isDone: boolean): Promise<void> {
     if (this.#shared !== undefined) await this.#reload([key]);
     else if (isDone) this.#remember(key, row);

@@ -1,6 +1,4 @@
-/**
- * Plans a key rotation: how long the next version is published before activation, and how long to wait for workloads.
- */
+/** Plans a key rotation: how long to publish the next version before activation, and to wait for workloads. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { formatDuration } from '../../../policy/names/duration.ts';
@@ -18,14 +16,10 @@ export const OVERLAP_OF_SIGNATURES_MS = 24 * 3_600_000;
 /** The `by` value of rotations that the policy starts. */
 export const AUTOMATIC = 'lastmile';
 
-/** A compromised or lost version, with the reporter and the reason. */
 export interface LostVersion extends Pick<RotationRow, 'key' | 'version' | 'by' | 'reason'> {
   /** True if it was active until now. Losing an inactive version must not put a key back in use. */
   readonly wasActive: boolean;
-  /**
-   * Set if no token has the active version. Caps the overlap, in milliseconds, and skips waiting for workloads or a
-   * bulk plan.
-   */
+  /** Set if no token has the active version. Caps the overlap, and skips waiting for workloads or a bulk plan. */
   readonly hurryMs?: number | undefined;
 }
 
@@ -49,9 +43,8 @@ interface PlanOptions {
 }
 
 /**
- * @param before the rotation that this one supersedes, whose `keepMs` is the fallback
- * @throws Failure REQUEST_INVALID if the key does not exist, or the overlap is shorter than verifiers may cache its
- * keys
+ * `before` is the superseded rotation, whose `keepMs` is the fallback. @throws Failure REQUEST_INVALID for an unknown
+ * key, or an overlap shorter than verifiers may cache its keys
  */
 export function planRotation(
   request: RotationRequest,
@@ -109,8 +102,7 @@ function overlapOf({ key, overlapMs }: RotationRequest, { catalog, terms }: Plan
   const { publication, rotation } = terms(key) ?? {};
   const shortest = publication?.maxAgeMs ?? 0;
   if (overlapMs === undefined) {
-    // No overlap is needed if there is no version to migrate from. A suspended version counts, because it may be
-    // resumed.
+    // With no version to migrate from, no overlap is needed. A suspended one counts, because it may be resumed.
     if (!versions.some(({ state }) => state === 'active' || state === 'suspended')) return 0;
     const usual = newest.purpose === 'sign' ? Math.max(OVERLAP_OF_SIGNATURES_MS, shortest) : 0;
     return rotation?.overlapMs ?? usual;

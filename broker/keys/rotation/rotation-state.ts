@@ -5,10 +5,7 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { RotationRow } from '../../state/tables/rotation-rows.ts';
 import type { KeyVersion } from '../key-catalog.ts';
 
-/**
- * The steps, in order. Each checks whether it is already done, so a crash before its completion is stored does not
- * repeat it. `queued` means that a bulk plan has not started the key yet.
- */
+/** The steps, in order; each is idempotent. `queued` means that a bulk plan has not started the key yet. */
 export type Step = 'queued' | 'prepare' | 'activate' | 'deactivate';
 
 export interface Rotation extends RotationRow {
@@ -34,10 +31,7 @@ export function dueAt({ step, since, overlapMs, keepMs = 0 }: RotationRow): numb
   return since + (step === 'activate' ? overlapMs : keepMs);
 }
 
-/**
- * Returns the active versions that `next` replaces. A version with an algorithm that `next` lacks stays active until an
- * operator deactivates it, so that callers of that algorithm keep working.
- */
+/** A version with an algorithm that `next` lacks is not replaced, so that callers of that algorithm keep working. */
 export function replacedBy(next: number, versions: readonly KeyVersion[]): readonly KeyVersion[] {
   const has = versions.find(({ version }) => version === next)?.algorithms ?? [];
   return versions.filter(

@@ -1,7 +1,4 @@
-/**
- * Implements the key rotation steps: prepare, activate and deactivate. `Rotations` schedules them and stores the
- * progress.
- */
+/** Implements the key rotation steps: prepare, activate and deactivate. `Rotations` schedules and stores them. */
 
 import type { KeyPolicy } from '../../../policy/decision.ts';
 import { auditedBrokerChange } from '../../audit/entry/audited-change.ts';
@@ -25,7 +22,6 @@ import { outputOfVersion } from './version-output.ts';
 
 export interface RotationStepOptions {
   readonly catalog: Pick<KeyCatalog, 'find' | 'versions' | 'names'>;
-  /** Returns the key's entry under `keys` in the active policy. */
   readonly terms: (key: string) => KeyPolicy | undefined;
   readonly consumers: Pick<KeyConsumers, 'unawareOf' | 'verifiersOf' | 'follow'>;
   readonly administration: Pick<KeyAdministration, 'checkNext' | 'prepareNext'>;
@@ -36,7 +32,6 @@ export interface RotationStepOptions {
   readonly keySetAges: KeySetAgeStore;
   readonly audit: Pick<AuditLog, 'append'>;
   readonly reader: VersionUses;
-  /** Undefined outside a cluster. */
   readonly sharedUses?: Pick<SharedUses, 'unawareOf' | 'usesAtPeers'> | undefined;
   /** When a backup was last restored as a new log, in Unix milliseconds. */
   readonly restoredAt?: number | undefined;
@@ -51,7 +46,6 @@ export interface Wait {
   readonly until?: number;
 }
 
-/** The row for the next step, a wait, or the end of the rotation. */
 type Outcome = RotationRow | Wait | 'over';
 
 /** Replaces `planRotation` and `ROTATION_STEPS` for the log key. */
@@ -121,8 +115,7 @@ export const ROTATION_STEPS: Record<
       const made = outputOfVersion(earlier, uses);
       // Its output has an unknown lifetime, so an operator must deactivate it.
       if (row.keepMs === undefined && !made.isAllExpiring) continue;
-      // A CA version ignores `keep`, because after deactivation renewalInfo tells all its certificate holders to renew
-      // at once.
+      // A CA version ignores `keep`: after deactivation, renewalInfo tells all certificate holders to renew at once.
       const signsCrls = uses.some((use) => use.version === earlier.version && use.operation === 'sign-crl');
       if ((row.keepMs !== undefined && !signsCrls) || made.expiresAt <= clock.now() - clock.doubtMs())
         // Require the new version to stay active. It could be revoked concurrently, leaving none.
@@ -160,11 +153,7 @@ async function prepareNext(row: RotationRequest, options: RotationStepOptions): 
   }
 }
 
-/**
- * Applies and audits a state transition.
- *
- * @param remaining a version that must stay active; 0 for none
- */
+/** Audits the transition. `remaining` is a version that must stay active, or 0. */
 export async function applyTransition(
   transition: Transition,
   { name, version }: KeyVersion,

@@ -5,11 +5,8 @@ import { deviceText } from '../../../hsm-adapters/firmware.ts';
 import { Failure } from '../../common/errors/failure.ts';
 
 /**
- * Accepts the unrecognised device in a token's place. Durable when it resolves; the login follows.
- *
- * @param serial the serial that the operator saw, because the device may have changed since
- * @param device the full description that the operator saw, in `deviceText` form; required if the serial is unchanged
- * @throws Failure REQUEST_INVALID; CONFLICT if `device` does not match
+ * Durable when it resolves; the login follows. `serial` and `device` (in `deviceText` form, required if the serial is
+ * unchanged) are what the operator saw. @throws Failure REQUEST_INVALID; CONFLICT if `device` does not match
  */
 export async function acceptToken(
   tokens: readonly TokenAdapter[],

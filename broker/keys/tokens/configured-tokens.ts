@@ -30,14 +30,9 @@ import type { Swapped, SwappingToken } from './workers/swapping-token.ts';
 import { TokenWorkers } from './workers/token-workers.ts';
 
 const SETTLE_MS = 10_000;
-/**
- * How many times a token may go down before startup stops waiting for it. One failure may be transient, but the other
- * tokens are needed.
- */
+/** Startup stops waiting for a token after this many. One may be transient, but the other tokens are needed. */
 const MAX_START_FAILURES = 2;
-/**
- * The queue key that serializes drains. Two concurrent drains could each rely on the other token staying in service.
- */
+/** Serializes drains. Two concurrent drains could each rely on the other token staying in service. */
 const DRAINS = 'drain';
 
 interface ConfiguredTokensOptions {
@@ -50,14 +45,10 @@ interface ConfiguredTokensOptions {
   readonly log: Log;
   /** Overrides the login ledger that a token's workers use. */
   readonly viaLedger?: (name: string, own: LoginLedger) => LoginLedger;
-  /** Defaults to `createTokenAdapter`. */
   readonly supervise?: typeof createTokenAdapter;
 }
 
-/**
- * Owns the token workers and audits their state. Call `flushAudit` before closing the audit log and `close` after,
- * because a token signs the last checkpoint.
- */
+/** Call `flushAudit` before closing the audit log and `close` after, because a token signs the last checkpoint. */
 export class ConfiguredTokens {
   readonly #all: SwappingToken[] = [];
   /** Mutated when a token is added or removed. Copy it before iterating across an `await`. */
@@ -130,10 +121,7 @@ export class ConfiguredTokens {
     this.share(options.cluster);
   }
 
-  /**
-   * Joins the cluster. In an upgrade, the new broker opens its tokens before its cluster, and uses the old broker's
-   * ledger until then.
-   */
+  /** In an upgrade, the new broker opens its tokens before its cluster, and uses the old broker's ledger until then. */
   share(cluster: Cluster | undefined): void {
     if (cluster === undefined) return;
     const { store, log } = this.#options;
@@ -174,21 +162,12 @@ export class ConfiguredTokens {
     this.#keys = keys;
   }
 
-  /**
-   * Returns the active settings, which are the earlier ones after a rolled-back swap.
-   *
-   * @throws Failure
-   */
+  /** Returns the active settings, which are the earlier ones after a rolled-back swap. @throws Failure */
   configOf(name: string): TokenConfig {
     return this.#named(name).current.config;
   }
 
-  /**
-   * Replaces a token's worker without downtime, and resolves at the swap; see `SwappingToken`. The old worker stands by
-   * for `trialMs` (default 30 s) and takes over if the new one fails.
-   *
-   * @throws Failure CONFLICT if the new worker fails before the swap, in which case nothing has changed
-   */
+  /** See `SwappingToken.replaceWorker`. The old worker stands by for `trialMs` (default 30 s). */
   async reconfigure(name: string, config: TokenConfig, trialMs?: number): Promise<Swapped> {
     return await this.workers.reconfigure(this.#named(name), config, trialMs);
   }
@@ -203,11 +182,7 @@ export class ConfiguredTokens {
     return this.all.map(({ name }) => this.#users.get(name));
   }
 
-  /**
-   * Runs the startup checks for workers with these settings.
-   *
-   * @throws Error if they cannot be started
-   */
+  /** Runs the startup checks. @throws Error if workers with these settings cannot be started */
   async prepareToStart(tokens: readonly TokenConfig[]): Promise<void> {
     // Fail now instead of at worker start, when other components have already switched configuration.
     for (const config of tokens)
@@ -221,10 +196,8 @@ export class ConfiguredTokens {
   }
 
   /**
-   * Prepares to add tokens. Each inherits the serial, drain and rejected logins recorded under its name.
-   *
-   * @returns a function that starts their workers
-   * @throws Error if one cannot be started
+   * Returns a function that starts the workers, or throws if one cannot start. Each token inherits the serial, drain
+   * and rejected logins recorded under its name.
    */
   async prepareToAdd(tokens: readonly TokenConfig[]): Promise<() => readonly TokenAdapter[]> {
     await this.prepareToStart(tokens);
@@ -302,31 +275,17 @@ export class ConfiguredTokens {
     });
   }
 
-  /**
-   * Allows another login attempt.
-   *
-   * @throws Failure
-   */
+  /** Allows another login attempt. @throws Failure */
   async unblock(name: string): Promise<void> {
     await this.workers.unblock(this.#named(name));
   }
 
-  /**
-   * Accepts a replacement device for a token.
-   *
-   * @throws Failure
-   */
+  /** Accepts a replacement device. @throws Failure */
   accept(name: string, serial: string): Promise<void> {
     return acceptToken(this.all, name, serial);
   }
 
-  /**
-   * Takes a token out of service. The drain survives a restart.
-   *
-   * @param check throws to refuse the drain; runs after earlier drains have been applied
-   * @returns the number of operations still in flight
-   * @throws Failure
-   */
+  /** Drains durably and returns the operations in flight. `check` runs after earlier drains and throws to refuse. */
   drain(name: string, check: () => void): Promise<number> {
     const token = this.#named(name);
     // Serialized with `undrain`, so that memory and the store end up with the same value.
@@ -345,12 +304,10 @@ export class ConfiguredTokens {
     });
   }
 
-  /** @throws Failure */
   undrain(name: string): Promise<void> {
     const token = this.#named(name);
     return this.#writes.inTurn(DRAINS, async () => {
-      // Firmware and mode are compared only while drained. Without the drain, the next broker would log in to the
-      // changed device.
+      // Firmware and mode are compared only while drained, so the next broker would log in to the changed device.
       if (token.stranger !== undefined && token.stranger === token.knownSerial)
         throw new Failure('CONFLICT', `token ${name} stays drained: ${token.advice}`);
       await this.#writes.allow(`drain ${name}`, async () => {
@@ -382,12 +339,7 @@ export class ConfiguredTokens {
 
 const PAGE = 1000;
 
-/**
- * Recovers known serials from the audit log, which records every login. The state may lack one because an earlier
- * broker did not store it, or because an older state was restored.
- *
- * @returns the names of the tokens whose history could not be read
- */
+/** Recovers serials that an older or restored state lacks. Returns the tokens whose history could not be read. */
 async function recoverSerialsFromLog({
   config,
   store,

@@ -14,7 +14,6 @@ interface LoggedGenerations {
     signal: AbortSignal,
   ): Promise<{
     readonly entries: readonly { readonly entry: Entry }[];
-    /** Undefined on the last page. */
     readonly continueBefore: number | undefined;
   }>;
 }
@@ -36,10 +35,7 @@ interface FirmwareRecord extends TokenFacts {
 
 const PAGE = 1000;
 
-/**
- * The firmware that each token reported over time. Every runtime manifest records it, and a new manifest is written
- * whenever a token comes back changed.
- */
+/** Every runtime manifest records the tokens' firmware, and a new one is written when a token comes back changed. */
 export class FirmwareHistory {
   /** Keyed by serial, newest first. */
   readonly #records: ReadonlyMap<string, readonly FirmwareRecord[]>;
@@ -48,7 +44,6 @@ export class FirmwareHistory {
     this.#records = sayings;
   }
 
-  /** @throws errors from the audit log */
   static async read(log: LoggedGenerations, signal: AbortSignal): Promise<FirmwareHistory> {
     const generations: Entry[] = [];
     let before: number | undefined;
@@ -73,10 +68,7 @@ export class FirmwareHistory {
     return this.#records;
   }
 
-  /**
-   * Returns each original token's facts at creation time, because any of them may have generated a replicated key. The
-   * facts are unknown for a bound or imported key.
-   */
+  /** Covers every original token, since any may have generated the key. Unknown for a bound or imported key. */
   bornOn(version: KeyVersion): readonly TokenFacts[] {
     if (version.provenance !== 'created' && version.provenance !== 'replicated') return [unknown('')];
     const at = Date.parse(version.createdAt);
@@ -91,10 +83,7 @@ export class FirmwareHistory {
     return [...new Set(this.bornOn(version).map(({ firmware }) => firmware))];
   }
 
-  /**
-   * Returns a token's facts for the runtime manifest that an entry cites. If the token was offline in that manifest,
-   * uses the next one that has it.
-   */
+  /** If the token was offline in the runtime manifest `generation`, uses the next manifest that has it. */
   usedOn(serial: string, generation: number): TokenFacts {
     return (
       this.#records.get(serial)?.findLast((saying) => saying.generation >= generation) ?? unknown(serial)

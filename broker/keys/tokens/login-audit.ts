@@ -13,11 +13,8 @@ interface Pending {
 }
 
 /**
- * Writes the login entries for one token and PIN in order. The last entry always gives the ledger's state, so a ledger
- * restored from an older backup can be recovered from the log.
- *
- * A crash-looping worker produces one entry per second, with a count. If an attempt has its own entry, its outcome is
- * written immediately.
+ * Writes one token and PIN's login entries in order. The last always gives the ledger's state, for recovery after a
+ * restore. A crash loop produces one entry per second; an attempt with its own entry gets its outcome immediately.
  */
 export class LoginAuditor {
   readonly #about: TokenEntryDetail;
@@ -57,7 +54,6 @@ export class LoginAuditor {
     this.#isAudited = false;
   }
 
-  /** Writes the pending entry, if any. */
   flush(): void {
     const pending = this.#pending;
     if (pending === undefined) return;

@@ -1,7 +1,4 @@
-/**
- * Protects a token's PIN retries by storing each login attempt, and each quarantine finding, durably before it takes
- * effect.
- */
+/** Protects a token's PIN retries by durably storing each login attempt and quarantine before it takes effect. */
 
 import type { Device } from '../../../hsm-adapters/adapter.ts';
 import type { LoginConflict, LoginLedger, PinFlags } from '../../../hsm-adapters/supervisor/login-ledger.ts';
@@ -40,10 +37,7 @@ export class PinRetryLedger implements LoginLedger {
     this.#options = options;
   }
 
-  /**
-   * Refuses new logins and waits for those in progress. The next broker would count an attempt with no outcome as a
-   * used PIN retry.
-   */
+  /** Refuses new logins and waits for open ones, which the next broker would count as used PIN retries. */
   async close(): Promise<void> {
     this.#isClosed = true;
     await Promise.all([...this.#open.values()].map(({ promise }) => promise));

@@ -1,6 +1,4 @@
-/**
- * Derives a queue name from the tokens that hold a key version, and builds the failure for when none of them is usable.
- */
+/** Derives a queue name from the tokens that hold a key version, and builds the failure for when none is usable. */
 
 import { isServing } from '../../../hsm-adapters/adapter.ts';
 import { Failure } from '../../common/errors/failure.ts';

@@ -8,10 +8,7 @@ export interface ProcessUsers {
   readonly roles: RoleUsers;
   /** The token workers' users, in the order of lastmile.yaml. */
   readonly workers: readonly (ChildUser | undefined)[];
-  /**
-   * Allocates users for tokens added at run time. `taken` lists every worker's user so far, including removed workers,
-   * whose files may remain.
-   */
+  /** Allocates users for tokens added at run time. `taken` includes removed workers, whose files may remain. */
   moreWorkers(
     tokens: readonly TokenConfig[],
     taken: ProcessUsers['workers'],

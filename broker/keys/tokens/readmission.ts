@@ -1,8 +1,6 @@
 /**
- * Returns a token to service after maintenance or replacement.
- *
- * No plan is stored. The remaining work is derived from the catalog, the self-tests and the rotations, so every step
- * can be repeated, even after a crash.
+ * Returns a token to service after maintenance or replacement. The remaining work is derived from the catalog, the
+ * self-tests and the rotations, so every step can be repeated, even after a crash.
  */
 
 import { isServing, type TokenAdapter } from '../../../hsm-adapters/adapter.ts';

@@ -14,10 +14,8 @@ interface Copy {
 }
 
 /**
- * Finds the object by the version's CKA_ID, and runs the same checks and self-test as after a login. Changes nothing.
- *
- * @throws Failure KEY_UNUSABLE if it is missing (`metadata.found` is `nothing`) or fails; CONFLICT if the version is
- * destroyed; TOKEN_UNREACHABLE if the token does not respond
+ * Runs the checks of a login and changes nothing. @throws Failure KEY_UNUSABLE if the object fails or is missing
+ * (`metadata.found` is `nothing`); CONFLICT if the version is destroyed; TOKEN_UNREACHABLE
  */
 export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: KeyVersion): Promise<Copy> {
   const { name, state, knownSerial: serial, advice = 'try again when it serves' } = token;
@@ -56,11 +54,7 @@ export async function findCopy(keys: TokenKeys, token: TokenAdapter, version: Ke
   );
 }
 
-/**
- * Durably adds the copy to the catalog and puts it into use. Idempotent.
- *
- * @throws Failure CONFLICT if the version is now being destroyed, or the object belongs to another key
- */
+/** Durable and idempotent. @throws Failure CONFLICT if the version is being destroyed or another key owns the object */
 export async function bindCopy(
   { catalog, keys }: { readonly catalog: KeyCatalog; readonly keys: TokenKeys },
   { version, original, serial }: Copy,

@@ -35,11 +35,8 @@ const MAX_WAITING = 2048;
 const SWEEP_MS = 25;
 
 /**
- * Admits at most `sessions` operations per tenant to the pool. The pool is fair among workloads, but a tenant can
- * create any number of them. Excess operations wait here, where they delay only that tenant.
- *
- * Only authorized requests count, so unauthorized callers cannot use up a tenant's quota. The broker's own signatures
- * (CRLs) do not count.
+ * The pool is fair among workloads, but a tenant can create any number, so operations beyond its `sessions` wait here.
+ * Unauthorized requests do not count, so they cannot exhaust a quota. The broker's own CRLs do not count either.
  */
 export class TenantPool extends TokenPool {
   readonly #tenantOf: (key: string) => TenantShare | undefined;
@@ -151,7 +148,6 @@ export class TenantPool extends TokenPool {
   }
 }
 
-/** Rejects the operation and returns true if it was cancelled or its deadline has passed. */
 function rejectIfExpired({ asked: [, , { signal, deadline }], reject }: Waiting): boolean {
   if (signal?.aborted === true) reject(new Failure('CANCELLED', 'the caller went away'));
   else if (deadline <= performance.now())

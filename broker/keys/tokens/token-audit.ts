@@ -9,7 +9,6 @@ import { LoginAuditor, type TokenEntryDetail } from './login-audit.ts';
 interface TokenJournalOptions {
   readonly audit: Pick<AuditLog, 'append'>;
   readonly clock: Clock;
-  /** Called when an entry cannot be written. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -18,14 +17,11 @@ const QUIET_MS = 1000;
 const MAX_TEXT = 256;
 /** Large enough not to truncate the PIN source's path, which recovery needs to rebuild the ledger. */
 const MAX_PIN_TEXT = 8192;
-/** Maximum failed entries kept for retry. */
 const MAX_UNWRITTEN = 1000;
 
 /**
- * Audits changes between ready, degraded, blocked and down, and login attempts.
- *
- * Nothing waits for these entries, and a crash loses at most the last second's counts. After a crash or a restore,
- * recovery rebuilds the ledger from the login and clearing entries, so those are retried in order if a write fails.
+ * Nothing waits for these entries, and a crash loses at most the last second's counts. Recovery rebuilds the ledger
+ * from the login and clearing entries, so those are retried in order if a write fails.
  */
 export class TokenAuditor {
   readonly #options: TokenJournalOptions;
@@ -61,10 +57,7 @@ export class TokenAuditor {
     look();
   }
 
-  /**
-   * Wraps a ledger to audit each attempt. The ledger is written first, because it prevents a PIN from being tried
-   * twice.
-   */
+  /** Audits each attempt. The ledger is written first, because it prevents a PIN from being tried twice. */
   ledger(inner: LoginLedger, name: string): LoginLedger {
     return {
       recordAttempt: async (tokenSerial, pinReference, isUncounted, flags) => {

@@ -16,7 +16,6 @@ type Verdict =
   /** The operation was not started or was cancelled, so it is no evidence. */
   | 'nothing';
 
-/** One operation in flight at a token. */
 export interface InFlightOperation {
   readonly givenAt: number;
   /** Its queue depth per session, counting itself. At least 1. */
@@ -27,11 +26,9 @@ export interface InFlightOperation {
 
 /** Differences below this are measurement noise. */
 const MIN_SERVICE_MS = 0.2;
-/** Consecutive failures that open the circuit. */
 const FAILURES_TO_OPEN = 5;
 /** How long the circuit stays open. Keys that exist only on this token are unavailable for that long. */
 export const OPEN_MS = 1000;
-/** Successful trials that close the circuit. */
 const TRIALS_TO_CLOSE = 3;
 /** How often a slow or degraded token that gets no work is given a trial operation. */
 export const TRIAL_MS = 1000;
@@ -43,12 +40,7 @@ const ANSWERS_TO_ESTIMATE = 16;
 /** Bounds memory, because modules can return arbitrary vendor codes. */
 const MAX_ERROR_NAMES = 64;
 
-/**
- * One token's latency estimate and circuit breaker, kept in memory only.
- *
- * This only selects among serving tokens. The state that operators see, `TokenAdapter.state`, comes from the
- * supervisor. Times are from `performance.now()`.
- */
+/** Only selects among serving tokens; the supervisor owns `TokenAdapter.state`. Times are from `performance.now()`. */
 export class TokenHealth {
   /** Set while the token's usage counters are read. Work goes to other tokens or waits. */
   isPaused = false;
@@ -91,7 +83,6 @@ export class TokenHealth {
     return this.#circuit;
   }
 
-  /** True if the token may take another operation. */
   admits(now: number): boolean {
     if (this.isPaused) return false;
     const circuit = this.circuit(now);
@@ -168,10 +159,7 @@ export class TokenHealth {
     else if (verdict !== 'nothing') this.#open(now);
   }
 
-  /**
-   * Returns the estimated time per operation on one session, or 0 if unknown. If `isBusy`, the time without a response
-   * counts too.
-   */
+  /** Estimates one operation on one session; 0 if unknown. If `isBusy`, the time without a response counts too. */
   serviceMs(now: number, isBusy: boolean): number {
     const silenceMs = isBusy ? now - this.#progressAt : 0;
     if (this.#answers === 0 && silenceMs < MIN_SERVICE_MS) return 0;
@@ -233,10 +221,7 @@ const POLL_MS = 250;
 const PROBE_DEADLINE_MS = 2000;
 const PROBE_BYTES = 8;
 
-/**
- * Probes idle and unhealthy tokens by requesting a few random bytes, so that a dead or hung worker is replaced before a
- * caller reaches it. Each token has at most one probe in flight.
- */
+/** Probes idle and unhealthy tokens, one probe each at a time, to replace a hung worker before a caller reaches it. */
 export class TokenProbe {
   readonly #timer: NodeJS.Timeout;
   readonly #probing = new Set<TokenAdapter>();

@@ -23,10 +23,7 @@ export interface LossSources {
   readonly tokenLoad: (token: TokenAdapter) => Pick<TokenLoad, 'serviceMs'>;
 }
 
-/**
- * Returns the impact for each token that is not drained. Offline tokens are included, because they may return at any
- * time.
- */
+/** Skips drained tokens. Includes offline ones, because they may return at any time. */
 export function tokenLossImpact({
   catalog,
   keys,
@@ -63,10 +60,7 @@ export function tokenLossImpact({
   );
 }
 
-/**
- * Returns the `name#version` of the keys that no token would serve if all of `leaving` were removed, grouped by the
- * token that holds them. Includes the log key.
- */
+/** Returns, per token, the `name#version` of each key that only `leaving` serve. Includes the log key. */
 export function strandedWithout<Token extends TokenAdapter>(
   leaving: readonly Token[],
   { catalog, keys, freezes }: Omit<LossSources, 'tokenLoad'>,

@@ -20,10 +20,7 @@ interface Waiting {
   isOver: boolean;
 }
 
-/**
- * Operations waiting for the same set of tokens. `given` counts those served, each divided by the number of waiting
- * workloads.
- */
+/** Operations waiting for one set of tokens. `given` counts those served, each divided by the waiting workloads. */
 interface Queue {
   readonly items: FairQueue<Waiting>;
   given: number;
@@ -37,7 +34,6 @@ interface Slot extends Binding {
   readonly stay: InFlightOperation;
 }
 
-/** A token's load statistics, for status and metrics. */
 export interface TokenLoad {
   /** Milliseconds per operation on one session; 0 before the first. */
   readonly serviceMs: number;
@@ -46,24 +42,16 @@ export interface TokenLoad {
   readonly errors: ReadonlyMap<string, number>;
 }
 
-/** Queue limits per workload and in total. */
 const MAX_WAITING_PER_WORKLOAD = 2048;
 const MAX_WAITING = 16_384;
-/**
- * Maximum operations in flight per session, enough to hide the round trip to the worker. The adapter allows a few more,
- * so that the broker's own self-tests and checkpoints never find its queue full.
- */
+/** Per session, enough to hide the worker round trip. The adapter allows more, for self-tests and checkpoints. */
 export const PIPELINING = 4;
 /** A generous estimate of the round trip to a worker. A slow token needs only enough extra work to hide this. */
 const ROUND_TRIP_MS = 1;
 /** Tokens whose latencies are within this factor count as equal, and load alone decides between them. */
 const EQUAL_LATENCY_FACTOR = 2;
-/** Latency multiplier for a degraded token. */
 const DEGRADED_FACTOR = 2;
-/**
- * Latency penalty for a token that is generating an RSA key. Another token is preferred unless it is unresponsive or
- * equally backlogged.
- */
+/** Penalty while a token generates an RSA key, so that another is preferred unless it is equally backlogged. */
 const OCCUPIED_MS = 500;
 const SWEEP_MS = 25;
 const RATE_WINDOW_MS = 1000;
@@ -123,13 +111,9 @@ export class TokenPool {
   }
 
   /**
-   * Reserves a slot and returns its binding, or a promise if the operation must wait. Free it with `release`. Prefers
-   * tokens in the broker's region.
-   *
-   * @param version undefined to use any token, in which case the binding's `object` is meaningless
-   * @param except a token to avoid if there is another
-   * @param only the allowed serials, if the key differs per token or has a residency
-   * @throws Failure if no token can serve the key, or none can before the deadline
+   * Reserves a slot until `release`, preferring this region. Without `version`, any token will do and `object` is
+   * meaningless. Avoids `except` if it can; `only` lists the allowed serials.
+   * @throws Failure if no token can serve the key before the deadline
    */
   choose(
     subject: string,
@@ -200,10 +184,7 @@ export class TokenPool {
     this.#tidy();
   }
 
-  /**
-   * Serves one operation from the queue with the least service per workload, so that keys on few tokens are not
-   * starved. Returns false if there was no capacity.
-   */
+  /** Serves the queue with the least service per workload, so that keys on few tokens are not starved. */
   #serveNext(): boolean {
     const queues =
       this.#queues.size === 1
@@ -330,10 +311,7 @@ export class TokenPool {
     return isServing(token) && !this.#freezes.isFrozen('token', token.name);
   }
 
-  /**
-   * Returns the token expected to finish soonest, or undefined if it is faster to wait for a full one. A slow token
-   * therefore gets only overflow and occasional trials.
-   */
+  /** Picks the token expected to finish first, or none if waiting is faster. A slow one gets only overflow and trials. */
   #bestAvailable(candidates: readonly Binding[], waiting: number, now: number): Binding | undefined {
     let fastest = Number.POSITIVE_INFINITY;
     for (const { token } of candidates) fastest = Math.min(fastest, this.#serviceMs(token, now));
@@ -367,10 +345,7 @@ export class TokenPool {
     return this.health(token, now).serviceMs(now, this.#inFlight(token) > 0) || UNKNOWN_SERVICE_MS;
   }
 
-  /**
-   * Returns the token's limit on operations in flight. Work beyond its sessions waits in FIFO order and bypasses fair
-   * queuing, so a slow token gets little extra.
-   */
+  /** Work beyond a token's sessions waits in FIFO order and bypasses fair queuing, so a slow token gets little extra. */
   #depth(token: TokenAdapter, { estimateMs }: TokenHealth): number {
     const more = estimateMs === undefined ? PIPELINING : ROUND_TRIP_MS / estimateMs;
     return Math.ceil(token.capacity * (1 + Math.min(PIPELINING - 1, more)));

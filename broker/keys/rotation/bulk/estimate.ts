@@ -6,9 +6,7 @@ import type { PlanSources } from './sources.ts';
 /** Audit entries read per operation. Each measurement needs two. */
 const ENTRIES = 400;
 
-/**
- * Returns the milliseconds to generate, replicate and self-test a similar version, or undefined if none was measured.
- */
+/** Returns the milliseconds to generate, replicate and self-test a similar version, if one was measured. */
 export type KeyGenerationTime = (like: KeyVersion) => number | undefined;
 
 /** Measures the mean time between the start and end entries of recent key generations, by key type and token count. */
@@ -53,10 +51,8 @@ function kindOf({ spec, madeWith }: KeyVersion): string {
 }
 
 /**
- * Returns when the last new version becomes active, in Unix milliseconds, assuming no wait for workloads or operators.
- *
- * @param underWay the activation times of versions that already exist
- * @param atMost maximum keys in their overlap at once; 0 for no limit
+ * Returns when the last version activates (Unix milliseconds), assuming no wait for workloads or operators. `underWay`
+ * has the activation times of existing versions. `atMost` limits concurrent overlaps; 0 means no limit.
  */
 export function estimateCompletion(
   queued: readonly { readonly makingMs: number; readonly overlapMs: number }[],

@@ -19,7 +19,6 @@ import { type PlanSources, rotationBlocker } from './sources.ts';
 const OUTLOOKS = ['by-itself', 'waits', 'needs-person', 'left-out'] as const;
 
 export interface KeyForecast {
-  /** The affected version. */
   readonly version: KeyVersion;
   readonly outlook: (typeof OUTLOOKS)[number];
   /** Identical for all keys with the same cause, so that the output can group them. */
@@ -34,10 +33,7 @@ export interface ForecastQuery {
   readonly withUnknown: boolean;
   /** Include keys that a plan with the same selectors has already rotated. */
   readonly isAgain: boolean;
-  /**
-   * Returns one key's rotation request and a description of the approval that it needs. Throws Failure if it is not
-   * allowed.
-   */
+  /** Returns a key's rotation request and the approval that it needs. Throws Failure if it is not allowed. */
   readonly requestFor: (key: string) => RotationRequest & { readonly agreement?: string | undefined };
 }
 

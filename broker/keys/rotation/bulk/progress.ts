@@ -1,7 +1,4 @@
-/**
- * Derives a bulk rotation's progress from the catalog and the rotations. It is not stored, so a crash cannot make it
- * wrong.
- */
+/** Derives a bulk rotation's progress from the catalog and the rotations, so a crash cannot make it wrong. */
 
 import { lastmile } from '../../../common/command-hint.ts';
 import type { PlanKey, PlanRow, PlanTerms } from '../../../state/tables/plan-rows.ts';
@@ -46,8 +43,7 @@ export function progressOf(
           state: 'not-replaced',
           why: inUse === undefined ? 'no version is in use' : 'rolled back or cancelled',
         };
-      // The successor of a compromised or lost version is created immediately on any available token, so it may be
-      // affected too.
+      // A compromised or lost version is replaced at once on any available token, so its successor may be affected too.
       const flaw = unsuitableReason(inUse, plan.algorithm, isAffected, history);
       if (flaw === undefined) return { ...one, state: 'replaced', why: '' };
       return {
@@ -77,12 +73,10 @@ export function progressOf(
   };
 }
 
-/** True if the plan can no longer meet its deadline. */
 export function isLate({ open, deadline, endsAt }: Progress): boolean {
   return open > 0 && deadline > 0 && endsAt > deadline;
 }
 
-/** Returns the plan's warnings for `lastmile status`. */
 export function warningsOf(plan: Progress): readonly string[] {
   const { id, keys, open, deadline } = plan;
   const waiting = keys.filter(({ state }) => state === 'waits');

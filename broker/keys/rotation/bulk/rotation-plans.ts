@@ -1,8 +1,6 @@
 /**
- * Runs bulk rotation plans.
- *
- * Every key's rotation is stored as `queued` when the plan starts. This class releases them, one key generation at a
- * time, and resumes with the queued ones after a crash.
+ * Runs bulk rotation plans. A plan stores every key's rotation as `queued`, then releases them one key generation at a
+ * time, so it resumes after a crash.
  */
 
 import { lastmile } from '../../../common/command-hint.ts';
@@ -46,7 +44,6 @@ export class RotationPlans {
   readonly #options: RotationPlansOptions;
   #plans: ReadonlyMap<string, PlanRow> = new Map();
   readonly #obstacles = new Map<string, string>();
-  /** Plans whose pause is in effect and not stored yet. */
   readonly #unstoredPauses = new Set<string>();
   readonly #late = new Set<string>();
   #history: { readonly generation: number; readonly value: FirmwareHistory } | undefined;
@@ -108,11 +105,7 @@ export class RotationPlans {
     return { makingTime: await this.#measure(signal), keys: await forecast(question, known, signal) };
   }
 
-  /**
-   * Stores a plan. Durable when it resolves.
-   *
-   * @returns the keys that joined the plan; the others started rotating in the meantime
-   */
+  /** Durably stores a plan. Returns the keys that joined it; the others started rotating in the meantime. */
   add(
     plan: PlanTerms,
     keys: readonly (PlanKey & { readonly rotation: RotationRow })[],
@@ -124,11 +117,7 @@ export class RotationPlans {
     return this.#changeRotations(keys, () => this.#options.store.add(plan, queued));
   }
 
-  /**
-   * Lets running steps finish and starts no more.
-   *
-   * @throws Failure REQUEST_INVALID
-   */
+  /** Lets running steps finish and starts no more. @throws Failure REQUEST_INVALID */
   async pause(id: string): Promise<void> {
     const { store, cluster, writes = new RestrictionWrites() } = this.#options;
     const plan = this.#planOf(id);
@@ -150,11 +139,7 @@ export class RotationPlans {
     });
   }
 
-  /**
-   * Keys that were paused individually stay paused.
-   *
-   * @throws Failure REQUEST_INVALID
-   */
+  /** Keys that were paused individually stay paused. @throws Failure REQUEST_INVALID */
   async resume(id: string): Promise<void> {
     await this.#changeRotations(this.#planOf(id).keys, async () => {
       await this.#options.store.pause(id, false);
@@ -162,16 +147,11 @@ export class RotationPlans {
     });
   }
 
-  /**
-   * Leaves every key as it is: no more versions are created, activated or deactivated.
-   *
-   * @throws Failure REQUEST_INVALID
-   */
+  /** Leaves every key as it is, with no rollback. @throws Failure REQUEST_INVALID */
   async cancel(id: string): Promise<void> {
     await this.#changeRotations(this.#planOf(id).keys, () => this.#options.store.cancel(id));
   }
 
-  /** Schedules a check for queued keys that can start. */
   wake(afterMs = 0): void {
     if (this.#closing.signal.aborted || this.#isScheduled) return;
     clearTimeout(this.#timer);
@@ -277,11 +257,7 @@ export class RotationPlans {
       : next;
   }
 
-  /**
-   * Refreshes the firmware history that `progress` uses.
-   *
-   * @throws see `forecast`
-   */
+  /** Refreshes the firmware history that `progress` uses. @throws see `forecast` */
   async readHistory(signal: AbortSignal): Promise<FirmwareHistory> {
     const generation = this.#options.generation();
     if (this.#history?.generation !== generation)

@@ -70,10 +70,7 @@ export class Selection {
   }
 }
 
-/**
- * Returns a test for tokens that match the `born-on:` and `used-on:` selectors, or undefined if there are no such
- * selectors.
- */
+/** Returns a test for the `born-on:` and `used-on:` selectors, or undefined if there are none. */
 export function affectedToken(texts: readonly string[]): ((facts: TokenFacts) => boolean) | undefined {
   const tests = texts.flatMap((text) => tokenTest(/^(?:born|used)-on:(.*)$/.exec(text)?.[1] ?? '') ?? []);
   return tests.length === 0 ? undefined : (facts) => tests.every((test) => test(facts) === true);

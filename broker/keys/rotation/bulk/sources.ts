@@ -1,6 +1,4 @@
-/**
- * Defines the inputs of bulk rotation plans and checks what blocks a key. Plans change keys only through `Rotations`.
- */
+/** Defines the inputs of bulk rotation plans and checks what blocks a key. Plans act only through `Rotations`. */
 
 import type { KeyPolicy } from '../../../../policy/decision.ts';
 import type { LogReader } from '../../../audit/reader/log-reader.ts';

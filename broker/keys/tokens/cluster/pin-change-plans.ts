@@ -45,11 +45,8 @@ export class PinPlans {
   }
 
   /**
-   * Starts a PIN change at this broker. When it resolves, the plan is durable and every other broker has suspended its
-   * logins.
-   *
-   * @param othersHold the operator's assurance that unresponsive brokers will not log in without the database
-   * @throws Failure CONFLICT, naming the brokers that have not joined; STATE_UNAVAILABLE
+   * Resolves when the plan is durable and all peers hold their logins. With `othersHold`, the operator vouches that
+   * unresponsive brokers will not log in. @throws Failure CONFLICT if a broker has not joined; STATE_UNAVAILABLE
    */
   change(token: SwappingToken, othersHold: boolean): Promise<void> {
     const { cluster, steps } = this.#view;
@@ -86,22 +83,14 @@ export class PinPlans {
     if (objections.length > 0) throw conflict(token, objections.join('; '));
   }
 
-  /**
-   * Checks, just before C_SetPIN, that the other brokers still hold their logins.
-   *
-   * @throws Failure STATE_UNAVAILABLE
-   */
+  /** Checks, just before C_SetPIN, that the peers still hold their logins. @throws Failure STATE_UNAVAILABLE */
   async mayChange(serial: string): Promise<boolean> {
     const { cluster, steps } = this.#view;
     const { changer, step, number } = this.#view.plan(serial);
     return changer === cluster.origin && step !== 'none' && (await steps.beginChange(serial, number));
   }
 
-  /**
-   * Holds logins here immediately, and at other brokers once the database is reachable.
-   *
-   * @throws Failure CONFLICT
-   */
+  /** Holds logins here immediately, and at peers once the database is reachable. @throws Failure CONFLICT */
   hold(token: SwappingToken): Promise<void> {
     return this.#command(token, async (serial) => {
       const { step, changer } = this.#view.plan(serial);
@@ -111,11 +100,7 @@ export class PinPlans {
     });
   }
 
-  /**
-   * Ends a hold or a plan at all brokers. If there is none, only selects this broker's PIN.
-   *
-   * @throws Failure
-   */
+  /** Ends a hold or a plan at all brokers. If there is none, only selects this broker's PIN. @throws Failure */
   release(token: SwappingToken, use: 'pin' | 'next_pin'): Promise<void> {
     const { cluster, steps } = this.#view;
     return this.#command(token, async (serial) => {
@@ -171,8 +156,7 @@ export class PinPlans {
     await this.#conclude(token, serial);
     const plan = this.#view.plan(serial);
     if (holdsLoginsOf(plan, cluster.origin)) {
-      // Cancel the plan of a dead broker that has not touched the token yet. Any broker may do so, because the leader
-      // may not have this token.
+      // Any broker may cancel a dead broker's plan before it touches the token, because the leader may lack this token.
       if (plan.step === 'joining' && cluster.obstacle === undefined && !this.#view.isLive(plan.changer))
         await steps.endPlan(serial, { number: plan.number, step: plan.step }, false, '');
       return await this.#join(token, serial, plan);
@@ -216,10 +200,7 @@ export class PinPlans {
     if (!isHeld) await this.#options.changes.hold(token);
   }
 
-  /**
-   * Selects the PIN to use after a change. If that is uncertain, logins stay held, because a wrong guess costs a PIN
-   * retry.
-   */
+  /** If the PIN after a change is uncertain, logins stay held, because a wrong guess costs a PIN retry. */
   async #chooseNext(token: SwappingToken, serial: string, plan: PinPlan): Promise<string | undefined> {
     const { changes, changer } = plan;
     const missed = changes - this.#view.followed(serial).changes;
@@ -274,7 +255,6 @@ export class PinPlans {
     return { lines, isAwaited: cluster.obstacle === undefined && (isUnderWay || isEnding) };
   }
 
-  /** Returns warnings for `lastmile status`. */
   warnings(serial: string): readonly string[] {
     const { step, changer } = this.#view.plan(serial);
     const problem = this.#problems.get(serial);

@@ -8,19 +8,14 @@ import { type SharedTokenState, unlessDatabaseDown } from './shared-token-state.
 const TURN_TIMEOUT_MS = 60_000;
 
 /**
- * Adds a cluster-wide login lock above the broker's own ledger, which identifies PINs by source.
- *
- * Sources are not comparable across machines: one path may hold two PINs, and two paths the same PIN. Brokers must not
- * share PIN digests either, because those allow guessing. So one rejection blocks every PIN.
+ * A cluster-wide login lock. One rejection blocks every PIN, because brokers cannot compare PINs: a source path may
+ * differ between machines, and shared digests would allow guessing.
  */
 export class PinRetryLock {
   readonly #view: SharedTokenState;
   /** The serials for which this broker has requested or holds the turn. */
   readonly #busy = new Map<string, NodeJS.Timeout>();
-  /**
-   * Turn outcomes that the local ledger cannot show, by serial: the turn was unused because its response was lost, or
-   * the PIN was accepted during it.
-   */
+  /** Outcomes that the ledger cannot show, by serial: a turn unused after a lost response, or an accepted PIN. */
   readonly #known = new Map<string, { readonly number: number; readonly outcome: 'harmless' | 'accepted' }>();
   /** Pending journal writes that end a turn, by serial. */
   readonly #ending = new Map<string, Promise<unknown>>();
@@ -29,11 +24,7 @@ export class PinRetryLock {
     this.#view = view;
   }
 
-  /**
-   * Takes the login turn. If it returns undefined, the login may start and the caller must call `end`.
-   *
-   * @throws Error if the decision depends on stale token flags; the next worker rereads them
-   */
+  /** If this returns undefined, log in and then call `end`. Throws on stale flags, which the next worker rereads. */
   async take(serial: string, pin: string, flags: PinFlags): Promise<LoginConflict | undefined> {
     const hindrance = this.#busy.has(serial)
       ? waitFor('another login of this broker')
@@ -56,8 +47,7 @@ export class PinRetryLock {
       return waitFor('the end of a change of its PIN');
     const wasAccepted = own.lastLogin(serial, pin)?.outcome === 'accepted';
     if (cluster.obstacle !== undefined) {
-      // Without the database, log in only if this PIN was accepted before and the token reports no failed attempt
-      // since.
+      // Without the database, log in only if this PIN was accepted before and the token reports no failure since.
       if (!wasAccepted || !flags.isUncounted || plan.step !== 'none')
         return waitFor(`the shared database (${cluster.obstacle})`);
       requireFresh(flags);
@@ -70,8 +60,8 @@ export class PinRetryLock {
     const unknown = turn.unknown + Number(turn.isOpen);
     if (unknown > 0) {
       requireFresh(flags);
-      // If the flags are inconclusive, allow one broker whose PIN was accepted before. Its login resets the retry
-      // counter or is the last attempt.
+      // With inconclusive flags, allow one broker whose PIN worked before. It resets the counter or is the last
+      // attempt.
       if (!flags.isUncounted && (flags.isCounted || !wasAccepted || unknown > 1))
         return {
           isPassing: false,
@@ -149,11 +139,7 @@ export class PinRetryLock {
     return `the token rejected the PIN of ${refusedPin} at ${refusedAt}, and no broker logs in: correct it wherever it is wrong`;
   }
 
-  /**
-   * Unblocks logins at all brokers.
-   *
-   * @throws Failure STATE_UNAVAILABLE
-   */
+  /** Unblocks logins at all brokers. @throws Failure STATE_UNAVAILABLE */
   async unblock(serial: string): Promise<void> {
     const { cluster, steps } = this.#view;
     await cluster.catchUp();
@@ -162,10 +148,7 @@ export class PinRetryLock {
     await steps.unblock(serial, origin === cluster.origin || this.#view.isLive(origin) ? 0 : number);
   }
 
-  /**
-   * Clears the local ledger after an operator unblocked the token at any broker. Waits out a login in progress, whose
-   * record would be erased too.
-   */
+  /** Clears the ledger after an unblock at any broker. Waits out a login in progress, whose record it would erase. */
   followUnblocks(serial: string): void {
     const { unblocks } = this.#view.turn(serial);
     if (unblocks === this.#view.followed(serial).unblocks || this.#busy.has(serial)) return;

@@ -11,7 +11,6 @@ import { PinRetryLock } from './pin-retry-lock.ts';
 import { SharedTokenState } from './shared-token-state.ts';
 import { SharedTokens } from './shared-tokens.ts';
 
-/** The cluster state that the local login ledger consults. */
 export interface SharedLogins {
   readonly view: SharedTokenState;
   readonly turns: PinRetryLock;

@@ -1,6 +1,4 @@
-/**
- * Reads a token's cluster-wide state: the local replica plus this broker's restrictions that are still in the outbox.
- */
+/** Reads a token's cluster-wide state: the local replica plus this broker's restrictions in the outbox. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Cluster } from '../../../state/cluster/cluster.ts';
@@ -64,10 +62,7 @@ export class SharedTokenState {
     return this.#followed.find(serial) !== undefined;
   }
 
-  /**
-   * Returns the cluster state that this broker has applied. Unblocks from before it had the device do not apply to its
-   * logins.
-   */
+  /** Returns the cluster state that this broker has applied. Unblocks from before it had the device do not apply. */
   followed(serial: string): TokenCursor {
     return (
       this.#followed.find(serial) ?? {
@@ -98,10 +93,7 @@ export class SharedTokenState {
   }
 }
 
-/**
- * Returns undefined if the database is unavailable. A restriction then stays in the outbox; the caller retries anything
- * else.
- */
+/** Undefined if the database is down. A restriction then stays in the outbox; the caller retries anything else. */
 export async function unlessDatabaseDown<T>(step: Promise<T>): Promise<T | undefined> {
   try {
     return await step;

@@ -23,10 +23,7 @@ interface SharedTokensOptions {
   readonly log: Log;
 }
 
-/**
- * Copies a cluster drain or hold into the broker's local state, under its own name for the token. A restart, `doctor`,
- * an upgrade and a broker that leaves the cluster therefore all see it.
- */
+/** Copies cluster drains and holds to the local state, so they survive a restart, an upgrade or leaving the cluster. */
 export class SharedTokens {
   readonly #options: SharedTokensOptions;
   readonly #view: SharedTokenState;
@@ -49,10 +46,7 @@ export class SharedTokens {
     this.#poll();
   }
 
-  /**
-   * Call before other watchers register, so that a device whose serial is learned late is restricted before it gets
-   * work.
-   */
+  /** Call before other watchers register, so that a device identified late is restricted before it gets work. */
   add(token: SwappingToken): void {
     let serial = token.knownSerial;
     this.#restrict(token);
@@ -94,8 +88,7 @@ export class SharedTokens {
     const isDrained = view.isDrained(serial);
     if (isDrained && !view.own.drains().has(token.name)) view.own.putDrain(token.name);
     if (isDrained === view.followed(serial).isDrained) return;
-    // If the firmware changed during the drain, an operator must accept it at each broker. Firmware is compared only
-    // while drained.
+    // Firmware is compared only while drained. If it changed, an operator must accept it at each broker.
     if (!isDrained && token.stranger !== serial) {
       view.own.removeDrain(token.name);
       token.undrain();
@@ -162,7 +155,6 @@ export class SharedTokens {
     this.#failure = String(error);
   }
 
-  /** Returns warnings for `lastmile status`. */
   warnings(token: SwappingToken): readonly string[] {
     const serial = token.knownSerial;
     if (serial === undefined) return [];

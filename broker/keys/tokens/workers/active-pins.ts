@@ -16,9 +16,8 @@ export const releaseHint = (serial: string): string =>
 export const hasChanged = ({ step }: PinRow): boolean => step === 'changed' || step === 'done';
 
 /**
- * Returns the current value for `PinRow.written`: the PIN file's modification time, or the error code if `stat` fails.
- * The size is not used, because it reveals the PIN's length. Credentials are skipped, because systemd rewrites them at
- * every start.
+ * Returns the PIN file's modification time or `stat` error code, but not its size, which reveals the PIN's length.
+ * Skips credentials, because systemd rewrites them at every start.
  */
 export function writtenAt(pin: PinReference | undefined): string {
   if (pin?.kind !== 'file') return '';
@@ -29,7 +28,6 @@ export function writtenAt(pin: PinReference | undefined): string {
   }
 }
 
-/** Returns an explanation and a fix if the `next_pin` file changed after the row recorded it, or undefined. */
 export function nextPinRewriteProblem(
   { serial, next, written }: PinRow,
   { nextPin }: TokenConfig,
@@ -44,10 +42,7 @@ interface PinsOptions {
   readonly audit: Pick<AuditLog, 'append'>;
 }
 
-/**
- * Caches the rows of `PinStore`. A row takes effect once it is durable. Its audit entry follows, for `PinReplay` to
- * read.
- */
+/** Caches `PinStore`. A row takes effect once it is durable. Its audit entry, which `PinReplay` reads, follows. */
 export class ActivePins {
   readonly #options: PinsOptions;
   readonly #rows = new Map<string, PinRow>();
@@ -112,16 +107,11 @@ export class ActivePins {
     return `the PIN of ${row.old} was replaced by that of ${row.next}, and is not sent any more: make the new one \`pin\` in lastmile.yaml; or, if ${row.old} has the new PIN by now, ${lastmile`tokens release ${row.serial} --use pin --reason '…'`}`;
   }
 
-  /** Returns why a new worker with these settings could not log in now. */
   workerLoginBlocker(config: TokenConfig): string | undefined {
     return this.objection(config, pinName(this.pinOf(config)));
   }
 
-  /**
-   * Stores and applies a change. The caller must then call `record`.
-   *
-   * @throws errors from the store; Failure CONFLICT
-   */
+  /** Stores and applies a change. Call `record` afterwards. @throws errors from the store; Failure CONFLICT */
   async put(before: PinRow, change: Partial<PinRow>): Promise<void> {
     const row = { ...before, ...change, number: before.number + 1 };
     if (!(await this.#options.store.put(row)))
@@ -133,11 +123,7 @@ export class ActivePins {
     this.#unrecorded.add(row.serial);
   }
 
-  /**
-   * Audits the row, unless it is already audited.
-   *
-   * @throws AuditError
-   */
+  /** Audits the row, unless it is already audited. @throws AuditError */
   async record(serial: string): Promise<void> {
     const row = this.#rows.get(serial);
     if (row === undefined || !this.#unrecorded.has(serial)) return;

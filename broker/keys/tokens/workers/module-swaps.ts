@@ -19,15 +19,11 @@ export class ModuleSwaps {
   readonly #log: Log;
   readonly #obstacle: Obstacle;
   readonly #pending = new Set<SwappingToken>();
-  /**
-   * Each token's module file version at the last `look`, and whether it has been handled or is blocked by an
-   * `Obstacle`.
-   */
+  /** Each token's module file version at the last `look`, and whether it was handled or is blocked. */
   readonly #seen = new WeakMap<
     SwappingToken,
     { readonly version: string; isHandled: boolean; isWaiting?: boolean }
   >();
-  /** Why a worker was not replaced. */
   readonly #failures = new WeakMap<TokenWorker, string>();
   /** The file version whose failed trial caused a rollback to this worker. */
   readonly #failedTrials = new WeakMap<TokenWorker, string>();
@@ -62,11 +58,8 @@ export class ModuleSwaps {
   }
 
   /**
-   * Replaces a worker after a PIN change. The new worker loads the current module file, so a changed file gets a trial,
-   * and a retry skips a file that has already failed one. `close` does not wait for that trial.
-   *
-   * @returns why the new worker was not kept, or undefined if it was
-   * @throws Failure CONFLICT if it fails before the swap
+   * Replaces a worker after a PIN change. A changed module file gets one trial, which `close` does not wait for.
+   * Returns why the new worker was not kept, if it was not. @throws Failure CONFLICT if it fails before the swap
    */
   async freshWorker(token: SwappingToken): Promise<string | undefined> {
     if (this.isPending(token)) await Promise.race([this.#work, this.#closed.promise]);
@@ -83,12 +76,7 @@ export class ModuleSwaps {
     return this.problem(token);
   }
 
-  /**
-   * Starts the swap for these tokens and all others that share their module files.
-   *
-   * @returns all affected tokens
-   * @throws Failure CONFLICT
-   */
+  /** Also swaps the tokens that share these module files, and returns them all. @throws Failure CONFLICT */
   swap(named: readonly SwappingToken[], trialMs?: number): readonly SwappingToken[] {
     const files = new Set(named.map(fileOf));
     const all = [...new Set([...named, ...this.#tokens().filter((token) => files.has(fileOf(token)))])];
@@ -102,9 +90,8 @@ export class ModuleSwaps {
   }
 
   /**
-   * Polls the module files; call it every few seconds. Swaps when a file differs from the loaded module and is
-   * unchanged across two polls, so that a package manager has finished writing. Each file version is tried once. Never
-   * rejects.
+   * Call every few seconds. Swaps once a changed file is stable across two polls, so that a package manager has
+   * finished writing. Tries each file version once. Never rejects.
    */
   async look(): Promise<void> {
     const changed: SwappingToken[] = [];
@@ -165,7 +152,6 @@ export class ModuleSwaps {
     });
   }
 
-  /** Stops starting new swaps. */
   close(): void {
     this.#isClosed = true;
     this.#closed.resolve('the broker is shutting down');

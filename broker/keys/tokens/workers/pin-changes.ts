@@ -1,7 +1,4 @@
-/**
- * Rotates a token's PIN while it serves, as a durable plan per serial, and holds logins while another broker changes
- * the PIN.
- */
+/** Rotates a serving token's PIN as a durable plan per serial, and holds logins while another broker changes it. */
 
 import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -64,12 +61,9 @@ export class PinChanges {
   }
 
   /**
-   * Starts or continues a PIN change. The plan is durable when this resolves.
-   *
-   * @param othersHold the operator's assurance that no other broker will log in; without it the plan waits
-   * @param gather makes the cluster's other brokers hold their logins, after the local checks pass
-   * @throws Failure CONFLICT, including if `next_pin` is the source in use, because the broker cannot see whether it
-   * now holds a different PIN
+   * Durably starts or continues a PIN change, which waits until the operator asserts `othersHold`. `gather` makes peers
+   * hold their logins after the local checks pass.
+   * @throws Failure CONFLICT, also if `next_pin` is the source in use: the broker cannot see whether it has changed
    */
   change(token: SwappingToken, othersHold: boolean, gather?: (row: PinRow) => Promise<void>): Promise<void> {
     return this.#command(token, async (row) => {
@@ -106,11 +100,7 @@ export class PinChanges {
     });
   }
 
-  /**
-   * Blocks logins until `release`, across restarts, and resolves once none is in progress. Existing sessions continue.
-   *
-   * @throws Failure
-   */
+  /** Durably blocks logins until `release`, and resolves once none is in progress. Existing sessions continue. */
   hold(token: SwappingToken): Promise<void> {
     return this.#command(token, async ({ step, serial }) => {
       if (step !== 'none' && step !== 'done')
@@ -123,12 +113,7 @@ export class PinChanges {
     });
   }
 
-  /**
-   * Ends a hold or a plan, with the operator stating which PIN the token has. A new worker then tries that PIN once.
-   *
-   * @param tellOthers in a cluster, runs first and clears the shared ledger
-   * @throws Failure
-   */
+  /** Ends a hold or plan; a new worker tries `use` once. `tellOthers` runs first and clears the shared ledger. */
   release(token: SwappingToken, use: 'pin' | 'next_pin', tellOthers?: () => Promise<void>): Promise<void> {
     return this.#command(token, async ({ serial }) => {
       const { pin, nextPin } = token.current.config;
@@ -140,12 +125,7 @@ export class PinChanges {
     });
   }
 
-  /**
-   * Ends a hold that the cluster has released. Keeps the ledger, because the token may just have rejected another
-   * broker's new PIN.
-   *
-   * @throws Failure
-   */
+  /** Ends a hold that the cluster released. Keeps the ledger: the token may just have rejected a peer's new PIN. */
   endHold(token: SwappingToken, isChanged: boolean): Promise<void> {
     return this.#command(token, async () => {
       const { pin, nextPin } = token.current.config;
@@ -207,10 +187,8 @@ export class PinChanges {
   }
 
   /**
-   * Call before copying the state for an upgrade. If a PIN row changes afterwards, the new broker restarts all workers,
-   * and a held token's worker could not log in. Requests would also stall while `close` waits for a plan.
-   *
-   * @returns a function that throws Error if the upgrade must be aborted
+   * Call before copying the state for an upgrade; the result throws if the upgrade must abort. After a later PIN row
+   * change the new broker restarts all workers, and a held one could not log in. `close` would also stall on a plan.
    */
   checkForUpgrade(): () => void {
     const numbers = this.#options.tokens().map((token) => [token, this.#rowOf(token).number] as const);

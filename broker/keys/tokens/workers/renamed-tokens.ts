@@ -1,7 +1,4 @@
-/**
- * Stops a device from escaping a drain or freeze by being renamed, because both apply to the token's name in
- * lastmile.yaml.
- */
+/** Stops a renamed device from escaping a drain or freeze, both of which apply to its name in lastmile.yaml. */
 
 import type { TokenAdapter, TokenConfig } from '../../../../hsm-adapters/adapter.ts';
 import { lastmile } from '../../../common/command-hint.ts';

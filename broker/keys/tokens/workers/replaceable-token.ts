@@ -8,11 +8,9 @@ import type {
 } from '../../../../hsm-adapters/adapter.ts';
 import { isLoggedIn } from '../../token-keys.ts';
 
-/** A supervised worker, with its settings and open resources. */
 export class TokenWorker {
   readonly adapter: TokenAdapter;
   config: TokenConfig;
-  /** The references bound in this worker. */
   readonly refs = new Set<ObjectRef>();
   /** Administration calls in flight, plus open replica transports. */
   administering = 0;
@@ -24,9 +22,8 @@ export class TokenWorker {
 }
 
 /**
- * Delegates every call to the current worker. A key has the same `ObjectRef` in the old and new workers, so a swap
- * changes neither `loginGeneration` nor any request's binding. A call for a reference or replica transport that only
- * the previous worker has goes there, so key administration finishes in the worker where it started.
+ * A key has the same `ObjectRef` in both workers, so a swap changes neither `loginGeneration` nor any binding. Calls
+ * for a reference or transport that only the previous worker has go there, so key administration can finish.
  */
 export class ReplaceableToken implements TokenAdapter {
   readonly name: string;
@@ -36,10 +33,7 @@ export class ReplaceableToken implements TokenAdapter {
   isDrained: boolean;
   /** The worker from before the last swap, until it is stopped. */
   previous: TokenWorker | undefined;
-  /**
-   * Called before watchers are notified that the current worker changed state or returned a wrong result. May swap
-   * workers.
-   */
+  /** Runs before watchers learn of the current worker's state change or wrong result. May swap workers. */
   guard: ((finding?: string) => void) | undefined;
   #current: TokenWorker;
   /** Also kept in memory for the next worker, in case the ledger write failed. */

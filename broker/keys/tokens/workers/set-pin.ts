@@ -12,19 +12,14 @@ import { nextPinRewriteProblem, releaseHint } from './active-pins.ts';
 import { type LoginCheck, type SwappingToken, waitUntilStarted } from './swapping-token.ts';
 
 export interface PinTools {
-  /**
-   * Starts a worker that logs in with `config.pin` despite any hold. Given a receipt, it can change the PIN to
-   * `config.nextPin`.
-   */
+  /** Starts a worker that logs in despite any hold. Given a receipt, it can change the PIN to `config.nextPin`. */
   readonly start: (config: TokenConfig, objection: LoginCheck, receipt?: string) => PinChanger;
   readonly ledger: (name: string) => Pick<LoginLedger, 'lookup' | 'clear'>;
 }
 
 /**
- * Changes the token's PIN. Safe to retry after any interruption. Logins must be held, with none in progress.
- *
- * @returns undefined if the token has the next PIN, or else why it was not changed
- * @throws Error if the outcome is not known yet
+ * Safe to retry after any interruption. Logins must be held, with none in progress. Returns why the PIN was not
+ * changed, or undefined if it was. @throws Error if the outcome is not known yet
  */
 export async function setPin(
   token: SwappingToken,

@@ -1,7 +1,4 @@
-/**
- * Replaces a token's worker without downtime: starts a second worker, self-tests every key in it, swaps, and rolls back
- * on failure.
- */
+/** Replaces a token's worker without downtime: starts another, self-tests every key, swaps, and rolls back on failure. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { TokenAdapter, TokenConfig, TokenInfo } from '../../../../hsm-adapters/adapter.ts';
@@ -13,19 +10,14 @@ import { SerialWork } from '../../../state/restriction-writes.ts';
 import { isLoggedIn, type TokenKeys } from '../../token-keys.ts';
 import { ReplaceableToken, TokenWorker } from './replaceable-token.ts';
 
-/**
- * Each step goes to the operational log. None is durable: after a crash the broker loads the module that lastmile.yaml
- * names.
- */
+/** No step is durable: after a crash the broker loads the module that lastmile.yaml names. */
 export const SWAP_STEPS = ['starting', 'proving', 'swapped', 'kept'] as const;
 
 /** Default time that the old worker stands by after a swap. */
 const TRIAL_MS = 30_000;
 /** How often keys created since the swap are self-tested in the other worker too. */
 const CATCH_UP_MS = 250;
-/**
- * Minimum self-tests of a new module before it serves requests, because a trial on an idle broker would test nothing.
- */
+/** A trial on an idle broker would test nothing, so a new module passes this many before it serves. */
 const MIN_SELF_TESTS = 32;
 
 /** Returns why the device that a worker found must not be sent a PIN, or undefined if it may. */
@@ -34,7 +26,6 @@ export type LoginCheck = (found: TokenInfo) => string | undefined;
 interface SwappingOptions {
   /** Starts a supervised worker. Throws if the settings are invalid. */
   readonly start: (config: TokenConfig, isDrained: boolean, objection: LoginCheck) => TokenAdapter;
-  /** Returns why a new worker with these settings could not log in now, such as a login hold. */
   readonly workerLoginBlocker: (config: TokenConfig) => string | undefined;
   readonly keys: () => TokenKeys;
   readonly audit: Pick<AuditLog, 'append'>;
@@ -46,12 +37,8 @@ export interface Swapped {
   readonly rollbackReason: Promise<string | undefined>;
 }
 
-/**
- * Rolls back to the old worker, not the old file. That worker stays logged in during the trial and keeps its loaded
- * module even if the file was replaced. Swaps run one at a time, and a new one ends the previous trial.
- */
+/** The old worker stays logged in with its loaded module, for rollback. A new swap ends the previous trial. */
 export class SwappingToken extends ReplaceableToken {
-  /** Why the last swap failed. Undefined if it succeeded. */
   failure: string | undefined;
   readonly #options: SwappingOptions;
   readonly #turns = new SerialWork();
@@ -68,10 +55,8 @@ export class SwappingToken extends ReplaceableToken {
   }
 
   /**
-   * Resolves when the new worker has taken over. A token that is not logged in takes the settings without a self-test.
-   *
-   * @param config defaults to the settings that are active when the swap starts
-   * @throws Failure CONFLICT, in which case nothing has changed
+   * Resolves when the new worker has taken over. A token that is not logged in skips the self-test. `config` defaults
+   * to the settings active when the swap starts. @throws Failure CONFLICT, in which case nothing has changed
    */
   replaceWorker(config?: TokenConfig, trialMs: number = TRIAL_MS): Promise<Swapped> {
     return this.betweenSwaps(async () => {
@@ -168,8 +153,7 @@ export class SwappingToken extends ReplaceableToken {
       isOver = true;
     };
     const timer = setTimeout(end, trialMs);
-    // Close the old worker if it loses its login. A restart would load the new file and have no keys, so it could not
-    // serve as a rollback.
+    // Close the old worker if it loses its login: restarted with the new file and no keys, it is no rollback.
     const unwatch = old.adapter.watch(() => {
       if (isLoggedIn(old.adapter)) return;
       unwatch();

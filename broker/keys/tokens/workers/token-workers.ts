@@ -39,7 +39,6 @@ interface TokenWorkersOptions {
   readonly log: Log;
 }
 
-/** The operations that are coordinated with the cluster's other brokers. */
 interface ClusterOperations {
   readonly plans: Pick<PinChanges, 'change' | 'hold' | 'release'> & {
     behind(serial: string): { readonly lines: readonly string[]; readonly isAwaited: boolean };
@@ -122,11 +121,7 @@ export class TokenWorkers {
     await this.pins.resume();
   }
 
-  /**
-   * Applies new settings. A change that does not affect the worker, such as a new `next_pin`, starts no new worker.
-   *
-   * @throws Failure CONFLICT
-   */
+  /** Starts no new worker for a change that does not affect it, such as `next_pin`. @throws Failure CONFLICT */
   async reconfigure(token: SwappingToken, config: TokenConfig, trialMs?: number): Promise<Swapped> {
     const { pins } = this.#options;
     const forWorker = (of: TokenConfig) => ({ ...of, pin: pins.pinOf(of), nextPin: undefined });
@@ -144,10 +139,7 @@ export class TokenWorkers {
       : await token.replaceWorker(config, trialMs);
   }
 
-  /**
-   * @throws Failure CONFLICT if these settings drop a PIN that a running change needs, or promote a rewritten
-   * `next_pin` to `pin`
-   */
+  /** @throws Failure CONFLICT if this drops a PIN that a running change needs, or promotes a rewritten `next_pin` */
   requirePinsOfPlan({ name, pin, nextPin }: TokenConfig): void {
     const { config } = this.named(name).current;
     const row = this.#options.pins.rowOf(config);
@@ -161,10 +153,7 @@ export class TokenWorkers {
       );
   }
 
-  /**
-   * Returns the settings to roll back to. Keeps a PIN that the token has accepted since, because the earlier one may
-   * now be wrong.
-   */
+  /** Returns the rollback settings, keeping a PIN accepted since, because the earlier one may now be wrong. */
   withAcceptedPin(earlier: TokenConfig): TokenConfig {
     const { pins } = this.#options;
     const now = this.named(earlier.name).current.config;
@@ -172,10 +161,7 @@ export class TokenWorkers {
     return isSame ? earlier : { ...earlier, pin: now.pin, nextPin: now.nextPin };
   }
 
-  /**
-   * Also clears the ledger if the token looks healthy, because the failed login or finding may come from a second
-   * worker or an upgrade.
-   */
+  /** Clears the ledger even if the token looks healthy: a second worker or an upgrade may have caused the failure. */
   async unblock(token: SwappingToken): Promise<void> {
     const { serial, problem, isRunning } = this.pins.describe(token);
     // In a cluster it may come from another broker, regardless of this worker's state.
@@ -193,9 +179,7 @@ export class TokenWorkers {
     this.pins.unblocked(token);
   }
 
-  /**
-   * Returns the ledger for the new broker in an upgrade, whose copy of the state may predate a hold or a PIN change.
-   */
+  /** Serves the new broker in an upgrade, whose copy of the state may predate a hold or a PIN change. */
   ledgerForSuccessor(name: string): LoginLedger {
     const ledger = this.#options.ledger(name);
     return {
@@ -213,11 +197,7 @@ export class TokenWorkers {
     return this.#options.tokens();
   }
 
-  /**
-   * Finds a token by its name in lastmile.yaml, or else by serial.
-   *
-   * @throws Failure
-   */
+  /** Finds a token by its name in lastmile.yaml, or else by serial. @throws Failure */
   named(word: string): SwappingToken {
     const token =
       this.tokens.find(({ name }) => name === word) ??
@@ -230,7 +210,6 @@ export class TokenWorkers {
     return token;
   }
 
-  /** Returns warnings for `lastmile status`. */
   warnings(): readonly string[] {
     return this.tokens.flatMap((token) => {
       const { problem, advice } = this.pins.describe(token);
