@@ -35,7 +35,6 @@ export interface ApprovalCloserOptions extends ValidityOptions {
   readonly retentionMs: number;
 }
 
-/** Number of runs between two purges of old closed approvals. */
 const PRUNE_INTERVAL_RUNS = 600;
 /** The reminder is due in the last 1/N of the validity period. */
 const REMINDER_SHARE = 5;
@@ -51,10 +50,7 @@ export class ApprovalCloser {
     this.#options = options;
   }
 
-  /**
-   * Ends the approval in memory immediately, then closes its row.
-   * @throws Failure BUSY if the row cannot be written yet; the approval has ended regardless
-   */
+  /** Ends the approval in memory, then closes its row. @throws Failure BUSY; the approval has ended regardless */
   async end(open: OpenApproval, ending: ApprovalOutcome): Promise<void> {
     open.ending ??= ending;
     await this.#closeRows([open]);
@@ -80,8 +76,7 @@ export class ApprovalCloser {
     const by = approver ?? actor.spiffeId;
     const at = clock.now();
     const name = JSON.stringify([row.id, ending, by]);
-    // In a cluster, every broker derives the cooldown from the row, and none knows whether a last use is still in
-    // flight.
+    // In a cluster each broker derives the cooldown from the row, and cannot tell if a last use is in flight.
     let isCounted = others !== undefined;
     const orIfUsed =
       others && `it was ${ending.state} after its last use was taken: nothing more is done under it`;
@@ -94,8 +89,7 @@ export class ApprovalCloser {
     };
     const closing = this.runOrQueueRetry(name, async () => {
       open.closings.add(name);
-      // It is too late once all uses have run. Call the store anyway: it reports whether an earlier attempt closed the
-      // row.
+      // Call the store even if all uses have run: it reports whether an earlier attempt closed the row.
       const states = open.out.size > 0 ? UNSETTLED_STATES : OPEN_STATES;
       const from = approvals.unsettled(row.id) === open || others !== undefined ? states : [];
       const notice = notices.row(row.id, ending.state, at);
@@ -121,10 +115,7 @@ export class ApprovalCloser {
     });
   }
 
-  /**
-   * Runs `step`, and queues it for `repeat` if it fails. `name` deduplicates queued steps.
-   * @throws the error of `step`
-   */
+  /** If `step` fails, queues it for `repeat` and rethrows. `name` deduplicates queued steps. */
   async runOrQueueRetry<T>(name: string, step: () => Promise<T>): Promise<T> {
     this.#unfinished.delete(name);
     try {
@@ -135,10 +126,7 @@ export class ApprovalCloser {
     }
   }
 
-  /**
-   * Retries the queued steps.
-   * @throws Failure; the next call resumes the remaining steps
-   */
+  /** Retries the queued steps. @throws Failure; the next call resumes the remaining steps */
   async repeat(): Promise<void> {
     for (const [name, step] of [...this.#unfinished]) {
       await this.runOrQueueRetry(name, step);
@@ -146,10 +134,7 @@ export class ApprovalCloser {
     }
   }
 
-  /**
-   * Closes the rows of ended approvals and drops them from memory, even if the store had already closed them
-   * differently.
-   */
+  /** Also drops the approvals from memory, even if the store had already closed them differently. */
   async #closeRows(all: readonly OpenApproval[]): Promise<void> {
     if (all.length === 0) return;
     const { store, notices, clock, approvals } = this.#options;
@@ -165,10 +150,7 @@ export class ApprovalCloser {
     notices.changed();
   }
 
-  /**
-   * Rereads the row of an approval that may have been closed.
-   * @throws Failure BUSY if the row cannot be read
-   */
+  /** Rereads the row of an approval that may have been closed. @throws Failure BUSY */
   async rereadRow(open: OpenApproval): Promise<void> {
     this.#applyRow(open, await awaitStore(this.#options.store.find(open.row.id)));
   }
@@ -187,10 +169,8 @@ export class ApprovalCloser {
   }
 
   /**
-   * Voids the approvals that a new policy invalidates. They are marked synchronously, so they stay void even if the
-   * previous policy is restored immediately.
-   *
-   * @throws Failure BUSY if their rows cannot be written yet
+   * Voids the approvals that a new policy invalidates. They are marked synchronously, so an immediate policy rollback
+   * cannot revive them. @throws Failure BUSY if their rows cannot be written yet
    */
   async followPolicy(): Promise<void> {
     const { approvals, validity, notices, others } = this.#options;
@@ -200,8 +180,7 @@ export class ApprovalCloser {
       if (validity.isVoid(open)) open.ending ??= VOIDED_OUTCOME;
       open.isFromOtherPolicy &&= !validity.fits(open);
     }
-    // In a cluster the next `run` closes the rows. Requests that need no approval also call this, and must not wait for
-    // the database.
+    // In a cluster the next `run` closes the rows: requests that need no approval must not wait for the database.
     if (others === undefined)
       await this.#closeRows([...approvals.values()].filter(({ ending }) => ending !== undefined));
     this.#seenPolicy = policy;
@@ -209,10 +188,7 @@ export class ApprovalCloser {
     notices.changed();
   }
 
-  /**
-   * Periodic work, called once a second.
-   * @throws Failure BUSY; the next call resumes the unfinished work
-   */
+  /** Called once a second. @throws Failure BUSY; the next call resumes the unfinished work */
   async run(): Promise<void> {
     const { store, approvals, validity, notices, quota, clock, others } = this.#options;
     const isSteward = others?.isLeader ?? true;

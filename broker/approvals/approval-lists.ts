@@ -133,7 +133,6 @@ export class ApprovalLists {
     return (await awaitStore(this.#options.store.inStates(OPEN_STATES))).toReversed();
   }
 
-  /** Reads pages lazily, so that the caller can stop early. */
   async *#newestRows(): AsyncGenerator<ApprovalRow> {
     let before = Number.MAX_SAFE_INTEGER;
     for (let seen = 0; seen < MAX_SCANNED_ROWS; seen += PAGE) {

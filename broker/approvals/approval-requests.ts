@@ -42,10 +42,7 @@ export class ApprovalRequests {
     this.#options = options;
   }
 
-  /**
-   * Returns the id of the approval for exactly this request, and opens one if none exists.
-   * @throws Failure
-   */
+  /** Returns the id of the approval for exactly this request, and opens one if none exists. @throws Failure */
   async find(petition: ApprovalRequirement): Promise<string> {
     const { approvals, endings, validity, others, requireState } = this.#options;
     requireState();
@@ -54,8 +51,7 @@ export class ApprovalRequests {
     const terms = validity.terms(petition);
     validity.now();
     const requestKey = requestKeyOf(terms);
-    // Closing is asynchronous, and an identical request may open a new approval meanwhile. Check again in the same turn
-    // that opens.
+    // An identical request may open an approval while the old one closes, so check again in the turn that opens.
     for (let open = approvals.findByRequest(requestKey); open !== undefined; ) {
       const ending = validity.due(open);
       if (ending === undefined) return open.row.id;
@@ -107,8 +103,7 @@ export class ApprovalRequests {
     };
     const attachment = terms.content.kind === 'attached' ? petition.attachment : undefined;
     if (others !== undefined) {
-      // In a cluster the audit entry comes first: other brokers could not distinguish a half-written row from one whose
-      // broker crashed.
+      // In a cluster the audit entry comes first: peers could not tell a write in progress from a crashed one.
       const leaf = await appendApprovalEntry(audit, openDraft(id, act, quorum));
       const first = await others.publish(row, attachment, leaf, notices.row(id, 'opened', now));
       if (first !== id) quota.uncountRequest(terms, now);
@@ -155,8 +150,7 @@ export class ApprovalRequests {
     try {
       terms = validity.terms(petition);
     } catch (error) {
-      // A request that cannot be put to approvers is not approved. Do not throw, because another rule may still allow
-      // it.
+      // Do not throw: another rule may still allow a request that cannot be put to approvers.
       if (error instanceof Failure) return false;
       throw error;
     }

@@ -33,7 +33,6 @@ import { VoteCheck, type VoteCheckOptions } from './vote-check.ts';
 import { VoteHandler, type Voter } from './vote-handler.ts';
 
 interface ApprovalLimits extends ApprovalQuotaLimits {
-  /** How long a closed approval remains visible. */
   readonly retentionMs: number;
 }
 
@@ -72,10 +71,7 @@ export interface ClusterApprovals extends ApprovalPeers {
   requireClusterWritable(): void;
   /** True once the rows have been compared with the audit entries that this broker found at startup. */
   readonly agreesWithLog: boolean;
-  /**
-   * Periodic work, called once a second.
-   * @throws Failure; the next call resumes the unfinished work
-   */
+  /** Called once a second. @throws Failure; the next call resumes the unfinished work */
   run(): Promise<void>;
   /** Returns the lowest leaf index in the local audit log that a future use may cite, or Infinity. */
   neededFrom(): number;
@@ -196,7 +192,6 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#asking.approved(id, signal);
   }
 
-  /** @see Voting.approve */
   approve(
     id: string,
     person: string,
@@ -215,14 +210,10 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#voting.withdraw(id, by);
   }
 
-  /** Returns the id of the approver with this SPIFFE ID, or undefined if there is none or the approver is frozen. */
   approverOf(spiffeId: string): string | undefined {
     return this.#votes.approverOf(spiffeId);
   }
 
-  /**
-   * Lists the approvals that `approver` may vote on, newest first. `all` adds closed ones among the newest 20,000 rows.
-   */
   list(
     approver: string,
     { all = false, limit = 100 }: { readonly all?: boolean; readonly limit?: number } = {},
@@ -249,7 +240,6 @@ export class ApprovalService implements Approvals, ProposalApprovals {
       .map(({ row, act }) => ({ id: row.id, act }));
   }
 
-  /** Returns the approval only to its requester or to an approver who may vote on it. */
   get(
     id: string,
     who: { readonly approver?: string | undefined; readonly spiffeId?: string | undefined },
@@ -261,7 +251,6 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#lists.attachment(id, approver);
   }
 
-  /** Long-polls for changes after `cursor` that `approver` may see. Returns an empty list if `signal` aborts first. */
   changes(
     approver: string,
     cursor: number,
@@ -275,10 +264,7 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     return this.#lists.cursor();
   }
 
-  /**
-   * Expires approvals, queues reminders and delivers pending notifications. Runs once a second; concurrent calls share
-   * one run.
-   */
+  /** Runs expiry, reminders and notification delivery once a second. Concurrent calls share one run. */
   tick(): Promise<void> {
     this.#ticking ??= this.#run().finally(() => {
       this.#ticking = undefined;
@@ -305,10 +291,7 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     void this.#notices.deliver();
   }
 
-  /**
-   * Writes a snapshot if some approval was opened at least `entries` audit entries ago. Skipped while the state
-   * disagrees with the audit log.
-   */
+  /** Snapshots if an approval was opened at least `entries` entries ago, unless state and audit log disagree. */
   async #snapshot(entries: number): Promise<void> {
     const { audit, others } = this.#options;
     if (others !== undefined) return;
@@ -324,10 +307,7 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     this.#snapshotAt = size;
   }
 
-  /**
-   * Saves the log size up to which the state is current. This is safe because rows are written before their audit
-   * entries.
-   */
+  /** Saves the log size up to which the state is current. This is safe because rows precede their entries. */
   async #saveProgress(): Promise<void> {
     await this.#endings.repeat();
     const { size } = this.#options.audit;
@@ -337,12 +317,7 @@ export class ApprovalService implements Approvals, ProposalApprovals {
     this.#progress = size;
   }
 
-  /**
-   * Resumes approvals after an operator has investigated a mismatch between the state and the audit log. Voids every
-   * open approval, so each must be requested again.
-   *
-   * @throws Failure
-   */
+  /** Resumes approvals after a mismatch with the audit log, and voids every open approval. @throws Failure */
   async acceptState(
     by: Actor,
     why: string,

@@ -20,7 +20,6 @@ export interface Entitled {
   readonly act: ApprovalRequest;
   readonly quorum: Quorum;
   readonly counting: readonly CastVote[];
-  /** The use, as described by the actual request. */
   readonly use: Omit<UseReport, 'number'>;
 }
 
@@ -38,10 +37,7 @@ export class Entitlement {
     this.#options = options;
   }
 
-  /**
-   * Checks that this request may use the approval now. Only signature verification results are cached.
-   * @throws Failure APPROVAL_REQUIRED
-   */
+  /** Checks that the request may use the approval now. Caches only signatures. @throws Failure APPROVAL_REQUIRED */
   now(open: OpenApproval, petition: ApprovalRequirement): Entitled {
     const { validity, approvals } = this.#options;
     if (!approvals.stands(open)) throw approvalRequiredFailure(open.row.id, JUST_CLOSED);
@@ -85,10 +81,7 @@ export class Entitlement {
     return { act, quorum, counting: counting.slice(0, quorum.approvals), use };
   }
 
-  /**
-   * Builds the approval record for the use's audit entry, after making the same comparison as an offline verifier.
-   * @throws Failure
-   */
+  /** Builds the use's audit record after the same comparison that an offline verifier makes. @throws Failure */
   record(
     { row }: Pick<OpenApproval, 'row'>,
     { act, quorum, counting, use }: Entitled,

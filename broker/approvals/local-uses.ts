@@ -47,7 +47,6 @@ export interface ApprovalUses extends Pick<Approvals, 'take' | 'revalidateUse'> 
   releasePreReserved(): Promise<void>;
 }
 
-/** A request that is waiting for a use. */
 interface PendingUse {
   readonly id: string;
   readonly petition: ApprovalRequirement;
@@ -121,8 +120,7 @@ export class LocalUses implements ApprovalUses {
     try {
       answers = await store.takeUses(steps.map((step) => this.#toReservation(step, clock.now())));
     } catch (cause) {
-      // The write may have committed. In that case the uses stay spent, and the next write finds that their numbers are
-      // not free.
+      // The write may have committed. If so, the uses stay spent and the next write finds their numbers taken.
       for (const step of steps) {
         step.draw.lost();
         clearInFlight(step, ({ writes }) => writes.length === 0);
@@ -211,10 +209,7 @@ export class LocalUses implements ApprovalUses {
     }
   }
 
-  /**
-   * Grants the reserved uses in the turn in which the store responded. If a request no longer qualifies, its use is
-   * released, unless a stored record already assigns it to that request.
-   */
+  /** Runs in the turn of the store's response. A use that is now denied is released, unless a record assigns it. */
   async #grant({ open, draw, handed }: ApprovalBatch): Promise<void> {
     const refused: {
       readonly taking: PendingUse;
@@ -245,8 +240,7 @@ export class LocalUses implements ApprovalUses {
     const record = this.#entitlement.record(open, entitled, open.drawn[0]!);
     const use = this.#use(open, entitled, open.drawn.shift()!, record);
     if (!open.isFullyReserved || open.drawn.length > 0) return use;
-    // No uses remain, whatever the row says. The store closes the row only if its own count agrees, because a release
-    // may be in progress.
+    // No uses remain. The store closes the row only if its count agrees, because a release may be in progress.
     approvals.exhaust(open);
     const { uses } = open.act;
     const last = {
@@ -275,8 +269,7 @@ export class LocalUses implements ApprovalUses {
     requireState();
     await endings.followPolicy();
     const { id, use: number } = taken;
-    // Get the live object before reading the row: a concurrent closing updates the object, but not the row that was
-    // read.
+    // Get the live object before reading the row: a concurrent closing updates only the object.
     const unsettled = approvals.unsettled(id);
     const row = await awaitStore(store.find(id));
     if (row === undefined) throw approvalRequiredFailure(id, 'the approval no longer exists');
@@ -357,8 +350,7 @@ export class LocalUses implements ApprovalUses {
     }
     open.isFullyReserved = false;
     open.count = withReleased(open.count, [number]);
-    // If a policy change voided the approval during the write, its row is still open. Re-add it, so that the next sweep
-    // closes it.
+    // If a policy change voided the approval during the write, re-add it so that the next sweep closes its row.
     if (ending === undefined && (open.ending?.state ?? 'expired') === 'expired')
       approvals.reopenApproval(open);
   }
@@ -399,9 +391,7 @@ function clearInFlight(
   for (const one of handed) if (isGone(one)) open.out.delete(one.number);
 }
 
-/**
- * Returns the failure that stops a reserved use, if any. Expiry does not stop it, because the use was reserved in time.
- */
+/** Expiry does not stop a reserved use, because it was reserved in time. */
 export function checkReservedUse({ row, ending, closings }: OpenApproval): Failure | undefined {
   if (ending === undefined)
     return closings.size > 0 ? approvalRequiredFailure(row.id, JUST_CLOSED) : undefined;

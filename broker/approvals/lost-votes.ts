@@ -26,10 +26,7 @@ export class LostVotes {
     this.#options = options;
   }
 
-  /**
-   * Recounts all open approvals in one store write. Called once a second.
-   * @throws Failure; the next call retries
-   */
+  /** Recounts all open approvals in one store write, once a second. @throws Failure; the next call retries */
   async run(): Promise<void> {
     const { approvals, validity, votes, store, notices, audit, clock } = this.#options;
     const lost = new Set<number>();

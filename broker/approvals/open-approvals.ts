@@ -35,10 +35,7 @@ export interface OpenApproval {
   isApproved: boolean;
   votes: readonly CastVote[];
   isReminded: boolean;
-  /**
-   * Use numbers that are durably reserved but not yet assigned; a crash forfeits them. `isFullyReserved` is true if no
-   * others remain.
-   */
+  /** Durably reserved but unassigned use numbers, which a crash forfeits. `isFullyReserved`: no others remain. */
   readonly drawn: number[];
   isFullyReserved: boolean;
   /** The row's use counts when they were last read. */
@@ -51,10 +48,7 @@ export interface OpenApproval {
   ending: ApprovalOutcome | undefined;
   /** Rejections and withdrawals whose outcome is not yet known. The approval may already be closed. */
   readonly closings: Set<string>;
-  /**
-   * True if another broker opened the approval under a policy that has not been active here since. It is not voided,
-   * because the local policy may be stale.
-   */
+  /** Opened by a peer under a policy not active here since. It is not voided: the local policy may be stale. */
   isFromOtherPolicy: boolean;
 }
 
@@ -63,33 +57,23 @@ export interface ApprovalPeers {
   readonly isLeader: boolean;
   /** Updates the open approvals from the local replica. */
   refresh(): Promise<void>;
-  /**
-   * Like `refresh`, but first waits until the replica has all of the other brokers' changes so far.
-   * @throws Failure STATE_UNAVAILABLE
-   */
+  /** Like `refresh`, but first waits for all of the peers' changes so far. @throws Failure STATE_UNAVAILABLE */
   catchUp(): Promise<void>;
   /** Returns how many milliseconds the local clock lags that of the broker that opened the request. */
   lagMs(act: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number;
-  /**
-   * Opens the approval, unless an identical request already has one. Returns the id of the request's approval.
-   * @throws Failure
-   */
+  /** Opens the approval unless an identical request has one, and returns the id of either. @throws Failure */
   publish(
     row: NewApproval,
     attachment: Uint8Array | undefined,
     leaf: number,
     notice: ApprovalNotificationRow | undefined,
   ): Promise<string>;
-  /**
-   * Called after a vote is stored. Marks the approval as approved if the votes from all brokers reach the quorum.
-   * @throws Failure
-   */
+  /** After a vote is stored, marks the approval approved if all brokers' votes reach the quorum. @throws Failure */
   counted(open: OpenApproval): Promise<void>;
   /** Returns the approval if it is exhausted but unexpired. Its last use may still be in flight at some broker. */
   lastUsed(id: string): OpenApproval | undefined;
 }
 
-/** The final state and reason for an approval's row. */
 export interface ApprovalOutcome {
   readonly state: 'rejected' | 'withdrawn' | 'expired';
   readonly reason: string;
@@ -141,15 +125,11 @@ export class OpenApprovals {
     return this.#byId.get(id) ?? this.#spent.get(id);
   }
 
-  /** Returns the approval that an identical request reuses. */
   findByRequest(requestKey: string): OpenApproval | undefined {
     return this.#byId.get(this.#byRequest.get(requestKey) ?? '');
   }
 
-  /**
-   * Replaces the in-memory state with the rows, which must already match the audit log. Call it only while approvals
-   * are not being served.
-   */
+  /** Replaces memory with the rows, which must match the audit log. Call it only while not serving approvals. */
   async load(now: number): Promise<void> {
     // End the old objects, so that releasing an in-flight use cannot reopen them.
     for (const open of [...this.#byId.values(), ...this.#spent.values()])
@@ -186,10 +166,7 @@ export class OpenApprovals {
     this.#byRequest.set(open.row.requestKey, open.row.id);
   }
 
-  /**
-   * Reopens an approval after a use was released. If an identical request has opened a newer one, this one is found
-   * only by id.
-   */
+  /** Called after a release. If an identical request has opened a newer approval, this one is found only by id. */
   reopenApproval(open: OpenApproval): void {
     const { id, requestKey } = open.row;
     this.#enter(open);

@@ -12,7 +12,6 @@ import { contentProof } from './request/approval-request.ts';
 
 /** A closing reason. The closing reasons are stored in rows and compared, so their text must not change. */
 export const REASON_RULE_CHANGED = 'the rule or the key has changed';
-/** The message that a requester gets for `REASON_RULE_CHANGED`. */
 export const RULE_CHANGED_MESSAGE =
   'the rule or the key has changed since approval was requested: request it again';
 export const REASON_EXPIRED = 'its time is over';
@@ -43,7 +42,6 @@ export function approvalEndedFailure(
   );
 }
 
-/** Describes an approval's progress towards its quorum. */
 export function describeQuorumProgress(
   { quorum, act, votes }: OpenApproval,
   counting: readonly unknown[],
@@ -57,7 +55,6 @@ export function noSuchApproval(): Failure {
   return new Failure('REQUEST_INVALID', NO_SUCH);
 }
 
-/** The failure for a vote on a closed approval. */
 export function alreadyClosedFailure({ state, reason }: Pick<ApprovalRow, 'state' | 'reason'>): Failure {
   return new Failure(
     'REQUEST_INVALID',
@@ -71,10 +68,7 @@ export function requireReason(reason: string): void {
     throw new Failure('REQUEST_INVALID', 'a reason of at most 500 bytes is required for the audit log');
 }
 
-/**
- * Requires proof that the approver fetched the attached content and is not approving a bare digest.
- * @throws Failure REQUEST_INVALID
- */
+/** Requires proof that the approver fetched the content, not just its digest. @throws Failure REQUEST_INVALID */
 export function requireContent(id: string, content: Uint8Array | undefined, proof: string): void {
   if (content === undefined || contentProof(id, content) !== proof)
     throw new Failure(
@@ -83,11 +77,7 @@ export function requireContent(id: string, content: Uint8Array | undefined, proo
     );
 }
 
-/**
- * Requires a vote to fit in its audit entry. Otherwise auditors could not verify it, and the startup check would not
- * find it.
- * @throws Failure REQUEST_INVALID
- */
+/** Auditors and the startup check need the whole vote in its entry. @throws Failure REQUEST_INVALID */
 export function requireFitsInEntry({ detail }: EntryDraft): void {
   if (Buffer.byteLength(canonicalize(detail)) > BOUNDS.detail)
     throw new Failure(
@@ -96,10 +86,7 @@ export function requireFitsInEntry({ detail }: EntryDraft): void {
     );
 }
 
-/**
- * Awaits a call to the state store.
- * @throws Failure BUSY if the store is unavailable or its response was lost
- */
+/** @throws Failure BUSY if the store is unavailable or its response was lost */
 export async function awaitStore<T>(answer: Promise<T>): Promise<T> {
   try {
     return await answer;
@@ -116,10 +103,7 @@ export function asFailure(cause: unknown): Failure {
   return new Failure('BUSY', message, { cause });
 }
 
-/**
- * Appends an audit entry and returns its leaf index.
- * @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT
- */
+/** Returns the leaf index. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
 export async function appendApprovalEntry(
   audit: Pick<AuditLog, 'append'>,
   draft: EntryDraft,

@@ -12,20 +12,14 @@ export interface ApprovalQuotaLimits {
   readonly total: number;
   /** Maximum requests per requester and rule in one hour, whatever their outcome. */
   readonly requestsPerHour: number;
-  /**
-   * Cooldown after a rejection or withdrawal before the requester may make another request under that rule. Doubles
-   * with each further rejection or withdrawal within an hour.
-   */
+  /** Cooldown per requester and rule after a rejection or withdrawal. Doubles with each further one in an hour. */
   readonly pauseMs: number;
   readonly maxPauseMs: number;
 }
 
 type Requester = Pick<ApprovalRequest, 'requester' | 'onBehalfOf' | 'rule'>;
 
-/**
- * Maximum open approvals per tenant, because a tenant can write any number of rules. 100 tenants fill half the default
- * total.
- */
+/** A tenant can write any number of rules, so it needs its own limit. 100 tenants fill half the default total. */
 const MAX_OPEN_PER_TENANT = 100;
 const HOUR_MS = 3_600_000;
 /** The `retry_after` when too many approvals are open: long enough for a vote to free capacity. */
@@ -42,7 +36,6 @@ export class ApprovalQuota {
   /** Timestamps, oldest first. */
   readonly #requestTimes = new Map<string, number[]>();
   readonly #closeTimes = new Map<string, number[]>();
-  /** How the most recent request ended. */
   readonly #lastOutcome = new Map<string, string>();
 
   constructor(limits: ApprovalQuotaLimits) {
@@ -86,10 +79,7 @@ export class ApprovalQuota {
     else this.#requestTimes.delete(requesterKey(one));
   }
 
-  /**
-   * @param how for example `rejected: not our account` or `withdrawn`; shown only to the same requester during the
-   * cooldown
-   */
+  /** `how`, such as `rejected: not our account`, is shown only to the same requester during the cooldown. */
   countClosure(one: Requester, at: number, how: string): void {
     recordTime(this.#closeTimes, cooldownKey(one), at, MAX_REMEMBERED);
     this.#lastOutcome.set(cooldownKey(one), how);
@@ -103,10 +93,7 @@ export class ApprovalQuota {
       if (!this.#closeTimes.has(name)) this.#lastOutcome.delete(name);
   }
 
-  /**
-   * Checks that the requester may open another approval.
-   * @throws Failure RATE_LIMITED with `retry_after`
-   */
+  /** Checks that the requester may open another approval. @throws Failure RATE_LIMITED with `retry_after` */
   demand(one: Requester, now: number, tenants: readonly { readonly id: string }[] = []): void {
     const tenant = tenants.find((each) => isIdOf(each, one.rule));
     const ofTenant = tenant === undefined ? [] : [...this.#byRule].filter(([rule]) => isIdOf(tenant, rule));
@@ -118,8 +105,7 @@ export class ApprovalQuota {
     if (own >= perRequesterAndRule)
       throw rateLimited('you have too many open approval requests', RETRY_WHEN_FULL_MS);
     const ofRule = this.#byRule.get(one.rule) ?? 0;
-    // Reserve the second half of the capacity for requesters with no open request, so that a few identities cannot fill
-    // it.
+    // Keep half the capacity for requesters with no open request, so that a few identities cannot fill it.
     const isHalf = ofRule >= perRule / 2 || this.#total >= total / 2;
     // The reserve does not apply if the limits let one requester fill a rule.
     const isShared = Math.min(perRule, total) > perRequesterAndRule;
@@ -157,10 +143,7 @@ function requesterKey({ requester, rule }: Requester): string {
   return JSON.stringify([requester, rule]);
 }
 
-/**
- * Cooldowns are per subject, because a rejection and its reason concern one subject. The counters are per requester,
- * across all its subjects.
- */
+/** Cooldowns are per subject, because a rejection concerns one subject. The counters are per requester. */
 function cooldownKey({ requester, onBehalfOf, rule }: Requester): string {
   return JSON.stringify([requester, onBehalfOf?.subject, rule]);
 }

@@ -20,7 +20,6 @@ const FRAME_BYTES = 128;
 
 /** The state of one open approval when the audit log had `size` entries. */
 export type ApprovalSnapshot = {
-  /** See `digestOf`. */
   readonly digest: string;
   /** The highest reserved use number, the free numbers up to it, and the count of spent uses. */
   readonly taken: number;

@@ -17,15 +17,11 @@ import { type ApprovalSnapshot, readSnapshot, type SnapshotLog } from './snapsho
 export interface ApprovalLog extends SnapshotLog {
   /** The number of durable entries. */
   readonly size: number;
-  /** Yields entries in order, starting at `fromLeaf`. */
   read(fromLeaf: number): AsyncIterable<{ readonly leafIndex: number; readonly entry: EntryDraft }>;
 }
 
 export interface StateCheck {
-  /**
-   * The reason why approvals must stop until an operator accepts the state. Undefined if the state matches the audit
-   * log.
-   */
+  /** If set, the state contradicts the audit log, and approvals must stop until an operator accepts it. */
   readonly problem: string | undefined;
   /** The number of open approvals that were voided because the audit log does not support their rows. */
   readonly unfounded: number;
@@ -156,10 +152,7 @@ class LogComparison {
     }
   }
 
-  /**
-   * Returns the reason why an open row contradicts the audit log, if it does. `before` summarises the entries before
-   * leaf `since`.
-   */
+  /** Returns why an open row contradicts the audit log. `before` summarises the entries before leaf `since`. */
   async objection(
     row: ApprovalRow,
     before: ApprovalSnapshot | undefined,

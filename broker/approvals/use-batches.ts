@@ -11,9 +11,7 @@ import type { OpenApproval } from './open-approvals.ts';
 
 /** Minimum interval between two store writes, so that each write serves many requests under load. */
 const BATCH_INTERVAL_MS = 3;
-/**
- * One write reserves at most 256 uses, and at most 1/200 of the total. This bounds the uses that a crash can forfeit.
- */
+/** One write reserves at most 256 uses and 1/200 of the total, which bounds what a crash can forfeit. */
 const MAX_BLOCK_USES = 256;
 const BLOCK_DIVISOR = 200;
 
@@ -24,10 +22,7 @@ export class GroupCommitQueue<T> {
   /** `performance.now()` at the start of the last batch. */
   #servedAt = Number.NEGATIVE_INFINITY;
 
-  /**
-   * @param serve processes one batch; calls never overlap. It must not reject, because nothing else would notify the
-   * waiting callers.
-   */
+  /** Calls to `serve` never overlap. It must not reject, because nothing else would notify the waiting callers. */
   constructor(serve: (all: readonly T[]) => Promise<void>) {
     this.#serve = serve;
   }
@@ -55,7 +50,6 @@ export class GroupCommitQueue<T> {
   }
 }
 
-/** Tracks the use numbers that one store write reserves from one approval, and how many are assigned to requests. */
 export class UseAllocation {
   readonly #open: OpenApproval;
   readonly #before: readonly number[];
@@ -75,9 +69,7 @@ export class UseAllocation {
     this.#isDrawnOut = open.isFullyReserved;
   }
 
-  /**
-   * Returns the next use number, or undefined if none appears to be left. Emergency uses are never reserved in advance.
-   */
+  /** Returns undefined if no use appears to be left. Emergency uses are never reserved in advance. */
   next(): number | undefined {
     if (this.#numbers.length === 0) {
       const { act, quorum } = this.#open;
@@ -103,10 +95,7 @@ export class UseAllocation {
     return this.#assigned > 0 && this.#isDrawnOut && this.#numbers.length === 0;
   }
 
-  /**
-   * The numbers to reserve. If none appears to be left, asks for one more, so that the store confirms this and closes
-   * the approval.
-   */
+  /** If no number appears to be left, asks for one more, so that the store confirms it and closes the approval. */
   get numbers(): readonly number[] {
     return this.#assigned === 0 ? [this.#count.taken + 1] : this.#fresh;
   }

@@ -48,18 +48,12 @@ export class Validity {
     return !isWithin(act, this.#options.clock.now(), doubtMs);
   }
 
-  /**
-   * Returns the clock uncertainty plus the lag behind the broker that opened the request. A slow local clock thus
-   * neither ends nor extends the approval.
-   */
+  /** Adds the lag behind the opening broker, so that a slow local clock neither ends nor extends the approval. */
   doubtMs(act: Pick<ApprovalRequest, 'origin' | 'notBefore'>): number {
     return this.#options.clock.doubtMs() + (this.#options.others?.lagMs(act) ?? 0);
   }
 
-  /**
-   * True if the approval has expired even allowing for clock uncertainty. Only then is it closed; before that, uses are
-   * just refused.
-   */
+  /** An approval is closed only once it has expired beyond clock uncertainty. Until then, uses are just refused. */
   isCertainlyExpired({ row }: { readonly row: Pick<ApprovalRow, 'notAfter'> }): boolean {
     return this.#options.clock.now() - this.#options.clock.doubtMs() >= row.notAfter;
   }
@@ -86,10 +80,7 @@ export class Validity {
     );
   }
 
-  /**
-   * Returns the terms of `petition` under the active policy.
-   * @throws Failure REQUEST_INVALID, POLICY_DENIED
-   */
+  /** @throws Failure REQUEST_INVALID, POLICY_DENIED */
   terms(petition: ApprovalRequirement): ApprovalTerms {
     return termsOf(petition, (...of) => this.authority(...of));
   }

@@ -58,7 +58,6 @@ export class VoteCheck {
     }
   }
 
-  /** Caches the verification result that `keyOf` returned for this vote. */
   verified(vote: CastVote, verification: VerifiedVote): void {
     this.#verified.set(vote, verification);
   }
@@ -88,10 +87,7 @@ export class VoteCheck {
     };
   }
 
-  /**
-   * Returns the approver's enrolled key that verifies the signature.
-   * @throws Failure REQUEST_INVALID, POLICY_DENIED
-   */
+  /** Returns the approver's enrolled key that verifies the signature. @throws Failure REQUEST_INVALID, POLICY_DENIED */
   async keyOf(
     person: string,
     signature: VoteSignature,

@@ -54,11 +54,8 @@ export class VoteHandler {
   }
 
   /**
-   * Records an approver's vote. Another approver may submit the signature on the signer's behalf.
-   *
-   * @param person the approver who signed, who may differ from `by`
-   * @param proof `contentProof` of the attachment, if the request has one
-   * @throws Failure
+   * Records the vote of `person`, which another approver (`by`) may submit. `proof` is the `contentProof` of the
+   * attachment, if there is one. @throws Failure
    */
   approve(
     id: string,
@@ -122,8 +119,7 @@ export class VoteHandler {
     if (others !== undefined) await others.refresh();
     // Count after the read: another vote by this approver may have arrived or started to count meanwhile.
     const counting = votes.counting(open, open.quorum);
-    // An approver may sign an approved request again with a new key, so that it stays approved when the old key is
-    // removed.
+    // An approver may sign again with a new key, so that the request stays approved when the old key is removed.
     const isRenewal =
       meetsQuorum(counting, open.quorum) &&
       !open.votes.some((vote) => vote.approver === person && isSameKey(vote.key, key));
@@ -131,8 +127,7 @@ export class VoteHandler {
     const isAlone = ![...this.#pending].some(
       (other) => other !== underway && other.id === id && other.person === person,
     );
-    // Allow the vote alongside rows that no longer count or never got an audit entry, so that a failed vote can be
-    // retried.
+    // Allow the vote beside rows that no longer count or have no audit entry, so that a failed vote can be retried.
     const beside = before.filter(({ leaf }) => isAlone || leaf !== null).map(({ number }) => number);
     const added = await awaitStore(
       store.addVote(
@@ -177,10 +172,7 @@ export class VoteHandler {
     }
   }
 
-  /**
-   * Rejects an approval permanently. No signature is needed: a rejection grants nothing, and a signature over the
-   * request could be replayed as a vote.
-   */
+  /** Needs no signature: a rejection grants nothing, and a signature could be replayed as a vote. */
   reject(id: string, reason: string, by: Voter): Promise<ApprovalView> {
     return this.#auditingRefusals(by, OPERATIONS.reject, id, async () => {
       const { votes, others, requireState } = this.#options;
@@ -202,8 +194,7 @@ export class VoteHandler {
     if (others !== undefined) await others.catchUp();
     const open = this.#unsettled(id);
     if (open === undefined || open.act.requester !== by.spiffeId) throw noSuchApproval();
-    // A withdrawal starts a cooldown, as a rejection does. Otherwise repeated requests and withdrawals could flood
-    // approvers with notifications.
+    // A withdrawal also starts a cooldown. Otherwise repeated requests could flood approvers with notifications.
     return this.#end(open, 'withdrawn', 'by who asked', by, undefined);
   }
 
@@ -225,10 +216,7 @@ export class VoteHandler {
     return this.#view(id);
   }
 
-  /**
-   * Returns the approval if `by` may still vote on it.
-   * @throws Failure
-   */
+  /** @throws Failure */
   async #requireVotable(open: OpenApproval | undefined, id: string, by: Voter): Promise<OpenApproval> {
     const { store, votes, validity, endings } = this.#options;
     if (open === undefined) {
@@ -262,7 +250,6 @@ export class VoteHandler {
     return this.#options.lists.view(row);
   }
 
-  /** Runs `run`, and writes an audit entry if it refuses the vote. */
   async #auditingRefusals<T>(
     by: Voter,
     operation: Parameters<typeof refusalDraft>[0],

@@ -31,7 +31,6 @@ export const OPERATIONS = {
 export interface ApprovalDetail {
   readonly approval: string;
   readonly act?: unknown;
-  /** The vote's number. */
   readonly number?: number;
   readonly approver?: string;
   /** SPIFFE ID of the caller that submitted the vote or rejection. */
@@ -115,7 +114,6 @@ export function voteCopyDraft(id: string, act: ApprovalRequest, vote: CastVote):
   };
 }
 
-/** The location of the original entry, as stated by its copy. */
 export interface CopiedFrom {
   readonly origin: string;
   readonly leafIndex: number;
@@ -131,11 +129,7 @@ export function copiedFrom(
   return typeof origin === 'string' && typeof leaf === 'number' ? { origin, leafIndex: leaf } : undefined;
 }
 
-/**
- * Records that a vote's key is no longer enrolled.
- * @param policy hash of the policy that lacks the key
- * @param left the number of votes that still count, and the number required
- */
+/** `policy` is the hash of the policy that lacks the key. `left` counts the remaining and required votes. */
 export function lostVoteDraft(
   id: string,
   act: ApprovalRequest,
@@ -174,7 +168,6 @@ export function closeDraft(
   };
 }
 
-/** Records that an operator accepted the state and voided the open approvals. */
 export function acceptDraft(actor: Actor, why: string, problem: string, voided: number): EntryDraft {
   return {
     kind: 'approval',
@@ -215,15 +208,11 @@ export function refusalDraft(
   };
 }
 
-/**
- * An approver is one audit subject, whether they vote in the web console, on the command line or through another
- * submitter. One per-subject chain therefore holds everything done in their name.
- */
+/** An approver is one audit subject however they vote, so one chain holds everything done in their name. */
 function subjectOf({ spiffeId }: Actor, approver: string | undefined): string {
   return approver === undefined ? spiffeId : `approver/${approver}`;
 }
 
-/** Names the submitter's SPIFFE ID, if it has one. */
 function submittedBy({ spiffeId }: Actor): { readonly by?: string } {
   return spiffeId === '' ? {} : { by: spiffeId };
 }

@@ -75,7 +75,6 @@ export interface CheckedVote {
   readonly method: string;
   /** For a passkey, the web origin that its client data claims. */
   readonly page?: string | undefined;
-  /** For a copied vote, the original location that the copy claims. */
   readonly copiedFrom?: CopiedFrom | undefined;
   /** Why the vote is invalid, as a predicate with the vote as its subject. Undefined if it is valid. */
   readonly problem: string | undefined;
@@ -89,17 +88,11 @@ export interface CheckedUse {
   readonly untold: readonly string[];
   /** For a legacy record, the facts that its release did not record. All recorded facts were checked. */
   readonly unrecorded?: readonly string[];
-  /**
-   * The origin of the broker that opened the request, if it is another broker. The evidence does not prove that both
-   * are in one cluster.
-   */
+  /** Set if another broker opened the request. The evidence does not prove that both are in one cluster. */
   readonly askedAt?: string | undefined;
 }
 
-/**
- * Maximum time from reserving a use to its audit entry: the longest deadline (10 minutes) plus a margin for a hung
- * token.
- */
+/** From reservation to audit entry: the longest deadline (10 minutes) plus a margin for a hung token. */
 const MAX_USE_MS = 15 * 60_000;
 /** A new key's entry lists at most 8 algorithms and 16 tokens, so a list of this length may be truncated. */
 const MAX_LISTED = 8;
@@ -155,10 +148,7 @@ export async function verifyApprovalUse(evidence: UseEvidence): Promise<CheckedU
   return { votes, problems, untold, askedAt, ...(isLegacy && { unrecorded }) };
 }
 
-/**
- * Fills the fields that a legacy record lacks from the request, so that the rest can be compared. Lists them in
- * `unrecorded`.
- */
+/** Fills a legacy record's missing fields from the request, and lists them in `unrecorded`. */
 function withoutUnrecorded(report: UseReport, act: ApprovalRequest, unrecorded: string[]): UseReport {
   const { content } = act;
   unrecorded.push("the request's own entry", "the digest of the rule's authority");
@@ -223,7 +213,6 @@ async function checkVote(
   }
 }
 
-/** Reports any vote or approver that is counted twice. */
 function duplicateProblems(votes: readonly CheckedVote[]): string[] {
   const seen = new Set<string | number>();
   const problems: string[] = [];
@@ -235,7 +224,6 @@ function duplicateProblems(votes: readonly CheckedVote[]): string[] {
   return problems;
 }
 
-/** Extracts a `UseReport` from the use's audit entry. */
 function reportOf(
   { use, origin, opened }: UseEvidence,
   cited: CitedApproval,
@@ -313,10 +301,7 @@ function mergeReported(one: string | undefined, other: string | undefined): stri
   return one === undefined || other === undefined || one === other ? (one ?? other) : '';
 }
 
-/**
- * Checks the entry's own timestamp against the validity period and the recorded time of use, to detect backdating or
- * postdating.
- */
+/** Detects backdating and postdating: compares the entry's time with the validity period and the time of use. */
 function timeProblems(
   { notBefore, notAfter }: ApprovalRequest,
   { at, doubt = 0 }: CitedApproval,
@@ -410,7 +395,6 @@ function tally(
     problems.push(`${cast.length} of ${quorum.approvals} approvals received`);
 }
 
-/** Lists the differences between the approval request and its rule's quorum at the time. */
 function quorumProblems(
   { uses, notBefore, notAfter, content }: ApprovalRequest,
   quorum: Quorum,
@@ -443,9 +427,7 @@ function timeOf(entry: LoggedValue): number | undefined {
   return Number.isNaN(at) ? undefined : at;
 }
 
-/**
- * Returns the web origin in a passkey assertion's client data. The auditor must decide whether to trust that origin.
- */
+/** Returns the web origin in a passkey's client data. The auditor must decide whether to trust it. */
 export function passkeyOriginOf(signature: VoteSignature | undefined): URL | undefined {
   if (signature?.method !== 'webauthn') return undefined;
   try {

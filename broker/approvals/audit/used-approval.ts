@@ -41,10 +41,7 @@ export type CitedApproval = { readonly [Name in keyof UsedApproval]?: UsedApprov
   readonly signatureDigests?: readonly string[] | undefined;
 };
 
-/**
- * An entry's `inputs` hold 4 KiB, of which charges take up to 1,536 bytes and guards 1,024 (`charges.ts`,
- * `guard-entries.ts`).
- */
+/** `inputs` hold 4 KiB. Charges take up to 1,536 bytes (`charges.ts`) and guards 1,024 (`guard-entries.ts`). */
 const MAX_RECORD_BYTES = 1472;
 
 /** @throws Failure POLICY_DENIED if the votes do not fit in an audit entry, because the use could not be audited */
@@ -74,7 +71,6 @@ export function signaturesDigest(signatures: readonly VoteSignature[]): string {
   return createHash('sha256').update(signatures.map(signatureDigest).join('.')).digest('base64url');
 }
 
-/** Returns the approval that the entry cites, or undefined if it cites none. */
 export function citedApproval(entry: {
   readonly inputs?: EntryDraft['inputs'];
   readonly detail?: EntryDraft['detail'];
@@ -108,10 +104,7 @@ export function citedApproval(entry: {
   };
 }
 
-/**
- * True for the first record format, which has only the id, the use's number, the votes and a digest of each signature.
- * A current record with a member left out is not in that format.
- */
+/** Matches only the first format (id, use, votes, signature digests), not an incomplete current record. */
 export function isLegacyRecord(cited: CitedApproval): boolean {
   const { votes, signatureDigests, opened, at, policy, rule, authority, content } = cited;
   return (

@@ -32,17 +32,13 @@ export class EntryCopies {
     this.#options = options;
   }
 
-  /**
-   * Returns the local entries for a use to cite, once any copies are durable.
-   * @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT
-   */
+  /** Resolves once any copies are durable. @throws Failure AUDIT_UNAVAILABLE, AUDIT_INCONSISTENT */
   async cite({ row, act, quorum }: OpenApproval, counting: readonly CastVote[]): Promise<CitedEntries> {
     const { origin } = this.#options.audit;
     const { id } = row;
     const isOurs = act.origin === origin;
     const copies = this.#copies.getOrInsertComputed(id, () => new Map());
-    // Verifiers require the request to precede its votes. If the request is copied, local votes are therefore copied
-    // too.
+    // Verifiers require the request to precede its votes, so a copied request needs copies of local votes too.
     const opened = isOurs
       ? row.openedLeaf!
       : await this.#copy(copies, 'request', () => requestCopyDraft(id, act, quorum, row.openedLeaf!));

@@ -47,11 +47,7 @@ export class ApprovalMirror {
     await this.refresh();
   }
 
-  /**
-   * Applies changes from the local replica synchronously, then resolves once new votes are verified.
-   *
-   * @param id an approval to reread even if it has not changed
-   */
+  /** Applies replica changes synchronously, then awaits vote verification. `id` is reread even if unchanged. */
   async refresh(id?: string): Promise<void> {
     const { copy, votes, notices } = this.#options;
     const before = this.#change;
@@ -99,10 +95,7 @@ export class ApprovalMirror {
     this.#unverified.add(known ?? read);
   }
 
-  /**
-   * Makes rate limits and cooldowns apply on every broker. Local requests were already counted before their row
-   * existed.
-   */
+  /** Applies rate limits and cooldowns on every broker. Local requests were counted before their row existed. */
   #count({ id, state, reason, openedAt, closedAt }: ApprovalRow, act: ApprovalRequest): void {
     const { quota, origin } = this.#options;
     if (act.origin !== origin && this.#markIfNew(`asked ${id}`, openedAt)) quota.countRequest(act, openedAt);

@@ -25,7 +25,6 @@ import { isRowBehindLog, type LoggedActions, readLoggedActions } from './logged-
 import { ApprovalMirror } from './mirror.ts';
 import { SharedUses } from './shared-uses.ts';
 
-/** Number of runs between two purges of old closed approvals. */
 const PRUNE_INTERVAL_RUNS = 600;
 /** Smaller skews are noise in the heartbeat measurement. */
 const MIN_SKEW_MS = 1000;
@@ -122,10 +121,7 @@ export class SharedApprovals implements ClusterApprovals {
     await this.refresh();
   }
 
-  /**
-   * Voids approvals whose rows miss an audited action. Runs only after catching up: a stale replica also lags the audit
-   * log, although nothing was lost.
-   */
+  /** Voids approvals whose rows miss an audited action. Catch up first: a stale replica also lags the log. */
   async #compareWithLog(deeds: ReadonlyMap<string, LoggedActions>): Promise<void> {
     const { store, notices, clock, log } = this.#parts;
     const at = clock.now();
@@ -199,10 +195,7 @@ export class SharedApprovals implements ClusterApprovals {
     if (isDue && (await this.#shared.forgettable(before)).length > 0) await this.#shared.forget(before);
   }
 
-  /**
-   * Reports votes whose keys are no longer enrolled, and marks an approval as approved if the broker that took its last
-   * vote did not.
-   */
+  /** Reports lost votes, and marks an approval as approved if the broker that took its last vote did not. */
   async #recount(): Promise<void> {
     const { approvals, validity, audit, policy } = this.#parts;
     // A loss is reported only once after the rows record it, so the audit log must be writable first.

@@ -87,10 +87,7 @@ export class SharedUses implements ApprovalUses {
     };
   }
 
-  /**
-   * Reserves one use. If the journal's response is lost, the use may be reserved and stays spent.
-   * @throws Failure
-   */
+  /** If the journal's response is lost, the use may be reserved and stays spent. @throws Failure */
   async #reserveOne(
     open: OpenApproval,
     petition: ApprovalRequirement,
@@ -120,8 +117,7 @@ export class SharedUses implements ApprovalUses {
     const { record, writes } = number === likely.number ? likely : told(number);
     if (number !== likely.number)
       await awaitStore(writer.write(writes)).catch(async (failure: Failure) => {
-        // The write was definitely refused, for example because another broker took over the request. No record assigns
-        // the use, so release it.
+        // The write was definitely refused, so no record assigns the use and it can be released.
         if (failure.reason !== 'STATE_UNAVAILABLE') await this.#release(open, number);
         throw failure;
       });
@@ -156,8 +152,7 @@ export class SharedUses implements ApprovalUses {
     const objection = this.#rejectionOf(open);
     if (objection !== undefined) throw objection;
     const cited = await copies.cite(open, entitled.counting);
-    // The approval may have expired since. Check the time of reservation, which came from a clock that may be ahead of
-    // this one.
+    // The approval may have expired since. Check the reservation time, whose clock may be ahead of this one.
     const { at, doubt = 0 } = citedApproval({ inputs: { approval: record } }) ?? {};
     const doubtMs = Math.max(doubt, Date.parse(open.act.notBefore) - clock.now());
     return {

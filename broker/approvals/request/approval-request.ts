@@ -30,10 +30,7 @@ export interface ApprovalRequest {
   readonly content: ApprovalContent;
   /** Id of the deciding rule. */
   readonly rule: string;
-  /**
-   * SHA-256 (base64url) of the policy inputs that define the rule (`PolicySet.authorityOf`) and of the key's catalog
-   * entry.
-   */
+  /** SHA-256 (base64url) of the rule's policy inputs (`PolicySet.authorityOf`) and the key's catalog entry. */
   readonly authority: string;
   /** RFC 3339, UTC, seconds. */
   readonly notBefore: string;
@@ -43,10 +40,8 @@ export interface ApprovalRequest {
   readonly nonce: string;
 }
 
-/** The requester and its delegation chain. */
 export type RequesterChain = Pick<ApprovalRequest, 'requester' | 'onBehalfOf'>;
 
-/** Formats the requester and its subject for a single table column. */
 export function describeRequester({ requester, onBehalfOf }: RequesterChain): string {
   return onBehalfOf === undefined ? requester : `${requester} for ${onBehalfOf.subject}`;
 }
@@ -56,22 +51,15 @@ export type ApprovalContent =
   | { readonly kind: 'shown'; readonly type: string; readonly text: string; readonly sha256: string }
   /** A text message, shown verbatim. */
   | { readonly kind: 'message'; readonly text: string; readonly sha256: string; readonly bytes: number }
-  /**
-   * Binary content, or content above 16 KiB. The request holds only the digest, and approvers fetch the content
-   * separately.
-   */
+  /** Binary content, or content above 16 KiB. Approvers fetch it separately. */
   | { readonly kind: 'attached'; readonly sha256: string; readonly bytes: number }
   /** A bare digest. Allowed only if the rule sets `blind: true`. */
   | { readonly kind: 'not-shown'; readonly sha256: string; readonly bytes: number }
   /** A standing grant, which covers every request that the rule allows. */
   | { readonly kind: 'any' };
 
-/**
- * Domain separator for the digest that passkeys sign. SSHSIG and JWS sign the document itself, under their own
- * namespace and type.
- */
+/** Domain separator for passkeys. SSHSIG and JWS sign the document under their own namespace and type. */
 export const APPROVAL_DOMAIN = 'lastmile-act-v1\0';
-/** Domain separator for `contentProof`. */
 const CONTENT_DOMAIN = 'lastmile-content-v1\0';
 /** Operation and algorithm of a standing grant. */
 export const ANY = '*';
@@ -100,7 +88,6 @@ export const MAX_SHOWN_BYTES = 16 * 1024;
 export const MAX_ATTACHMENT_BYTES = 1024 * 1024;
 const MAX_DOCUMENT_BYTES = 24 * 1024;
 
-/** The input is not an approval request in canonical form. */
 export class ActError extends Error {
   override readonly name = 'ActError';
 }
@@ -160,10 +147,8 @@ const TIME = /^\d{4}-\d\d-\d\dT\d\d:\d\d:\d\dZ$/;
 const SHA256 = /^[A-Za-z0-9_-]{43}$/;
 
 /**
- * Parses a document strictly: it must be canonical and have exactly the members of this version. Unknown members are
- * rejected, because approvers would sign them without seeing them.
- *
- * @throws ActError
+ * Accepts only canonical documents with exactly this version's members: approvers would sign an unknown member without
+ * seeing it. @throws ActError
  */
 export function parseApprovalRequest(document: string): ApprovalRequest {
   if (Buffer.byteLength(document) > MAX_DOCUMENT_BYTES)
@@ -180,10 +165,7 @@ export function parseApprovalRequest(document: string): ApprovalRequest {
   return value;
 }
 
-/**
- * Like `parseApprovalRequest`, for a value that is already parsed, such as one from an audit entry.
- * @throws ActError
- */
+/** Like `parseApprovalRequest`, for a value that is already parsed. @throws ActError */
 export function asApprovalRequest(value: unknown): ApprovalRequest {
   if (!isAct(value)) throw new ActError('is not a version 1 approval request');
   return value;
@@ -269,10 +251,7 @@ export function contentProblem(
 
 const NAME_COLUMNS = 12;
 
-/**
- * Renders every field of a request for an approver, using only the document. Lines end in `\n`, and terminal control
- * characters are escaped.
- */
+/** Renders every field, using only the document. Lines end in `\n`, and control characters are escaped. */
 export function renderApprovalRequest(act: ApprovalRequest): string {
   const { content, onBehalfOf } = act;
   const rows: (readonly [string, string])[] = [
@@ -332,9 +311,7 @@ export function renderApprovalRequest(act: ApprovalRequest): string {
 
 /** Bytes of binary content to show: enough to identify the file type. */
 const SHOWN_BYTES = 256;
-/**
- * Bytes of text to show. The requester controls the text, and escaping invisible characters can multiply its length.
- */
+/** The requester controls the text, and escaping invisible characters can multiply its length. */
 const SHOWN_TEXT_BYTES = 64 * 1024;
 
 /** Renders attached content for an approver, with the same escaping as inline content. */

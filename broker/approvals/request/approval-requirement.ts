@@ -6,7 +6,7 @@ import type { Failure } from '../../common/errors/failure.ts';
 import type { Write } from '../../state/tables/writes.ts';
 import type { ApprovalContent, ApprovalRequest } from './approval-request.ts';
 
-/** An approval requirement: a request that the policy allows only with approval. */
+/** A request that the policy allows only with approval. */
 export interface ApprovalRequirement {
   readonly requester: string;
   readonly onBehalfOf?: ApprovalRequest['onBehalfOf'] | undefined;
@@ -54,11 +54,7 @@ export type PriorApprovalUse = Pick<ApprovalUse, 'record' | 'objection' | 'keep'
 
 /** The interface for policy activation: a proposal calls `ask`, and the activation calls `take`. */
 export interface ProposalApprovals extends Pick<Approvals, 'take'> {
-  /**
-   * Finds or opens the approval for exactly this request, without reserving a use.
-   *
-   * @throws Failure BUSY if the state is unavailable; RATE_LIMITED
-   */
+  /** Finds or opens the request's approval without reserving a use. @throws Failure BUSY, RATE_LIMITED */
   ask(petition: ApprovalRequirement): Promise<{ readonly id: string; readonly isApproved: boolean }>;
 }
 
@@ -84,8 +80,6 @@ export interface Approvals {
   ): Promise<PriorApprovalUse>;
   /** True if exactly this request is already approved. Opens nothing, and does not check that a use remains. */
   isApproved(petition: ApprovalRequirement): Promise<boolean>;
-  /**
-   * Resolves when the approval reaches its quorum. Rejects on rejection, withdrawal or expiry, or when `signal` aborts.
-   */
+  /** Resolves at quorum. Rejects on rejection, withdrawal or expiry, or when `signal` aborts. */
   approved(id: string, signal: AbortSignal): Promise<void>;
 }

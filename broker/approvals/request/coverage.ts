@@ -19,7 +19,6 @@ import { factsInText } from './facts-for-approvers.ts';
 
 /** A use, as described by a request or an audit entry. Undefined members are unknown. */
 export interface UseReport {
-  /** The approval's id. */
   readonly approval: string | undefined;
   readonly origin: string | undefined;
   readonly requester: string | undefined;
@@ -60,10 +59,7 @@ interface Uncovered {
   readonly finding: 'other' | 'untold';
 }
 
-/**
- * Returns the first field that differs, or else the first that is unknown. Returns undefined if the request covers the
- * use.
- */
+/** Returns the first field that differs, else the first unknown one, else undefined: the use is covered. */
 export function findCoverageGap(act: ApprovalRequest, use: UseReport): Uncovered | undefined {
   let untold: Uncovered | undefined;
   for (const part of Object.keys(PARTS) as (keyof ApprovalRequest)[]) {

@@ -1,7 +1,4 @@
-/**
- * Converts typed-signing facts into the form that approvers see, and back, so that a verifier can compare the approved
- * content with an audit entry.
- */
+/** Converts typed-signing facts to the form that approvers see, and back for comparison with an audit entry. */
 
 import { isRecord } from '../../common/unknown.ts';
 
@@ -57,10 +54,7 @@ function listOf(audience: unknown): unknown {
   return Array.isArray(audience) ? audience : [audience];
 }
 
-/**
- * Converts a fact to JSON. A bigint outside the safe range becomes `{ integer }`, so that it cannot be confused with a
- * string.
- */
+/** A bigint outside the safe range becomes `{ integer }`, so that it cannot be confused with a string. */
 function toJsonValue(value: unknown): unknown {
   if (typeof value === 'bigint')
     return Number.isSafeInteger(Number(value)) ? Number(value) : { integer: value.toString() };

@@ -24,11 +24,7 @@ export type ApprovalTerms = Pick<
   | 'uses'
 >;
 
-/**
- * Returns the terms of `petition`. `authority` computes the rule's authority digest for this requester and key.
- *
- * @throws Failure REQUEST_INVALID, POLICY_DENIED
- */
+/** `authority` computes the rule's digest for this requester and key. @throws Failure REQUEST_INVALID, POLICY_DENIED */
 export function termsOf(
   petition: ApprovalRequirement,
   authority: (rule: string, who: RequesterChain, key: string, catalogEntry: string) => string,
@@ -74,7 +70,6 @@ export function termsOf(
   };
 }
 
-/** Builds the approval request for the broker whose audit log is `origin`. */
 export function buildApprovalRequest(
   origin: string,
   terms: ApprovalTerms,
@@ -88,7 +83,6 @@ export function requestKeyOf(terms: ApprovalTerms): string {
   return hash('sha256', canonicalize(terms), 'base64url');
 }
 
-/** Computes `ApprovalRequest.authority` from the rule's definition in the policy and the key's catalog entry. */
 export function authorityDigest(meaning: string, catalogEntry: string): string {
   return hash('sha256', canonicalize({ rule: meaning, catalogEntry }), 'base64url');
 }

@@ -11,7 +11,6 @@ import { JWS_TYPE } from '../request/approval-request.ts';
 
 const MAX_JWS_BYTES = 40 * 1024;
 
-/** The input is not a JWS that can be used as a vote. */
 export class JwsFormatError extends Error {
   override readonly name = 'JwsFormatError';
 }
@@ -63,10 +62,8 @@ function parse(compact: string): JwsParts {
 }
 
 /**
- * True if the enrolled key signed the document. The payload may be attached, or detached with or without encoding.
- *
- * @param enrolled a public JWK as JSON
- * @throws JwsFormatError if the JWS or the enrolled key is malformed
+ * The payload may be attached, or detached with or without encoding. `enrolled` is a public JWK as JSON. @throws
+ * JwsFormatError if the JWS or the key is malformed
  */
 export async function verifyJws(compact: string, enrolled: string, document: string): Promise<boolean> {
   const { header, payload, signature, algorithm, isUnencoded } = parse(compact);

@@ -1,13 +1,9 @@
-/**
- * Verifies WebAuthn assertions whose challenge is an approval request's digest (Web Authentication level 3, section
- * 7.2).
- */
+/** Verifies WebAuthn assertions over an approval request's digest (Web Authentication level 3, section 7.2). */
 
 import { createPublicKey } from 'node:crypto';
 import { readCborMap } from '../../../policy/load/approver-key.ts';
 import type { Presence } from './sshsig.ts';
 
-/** The WebAuthn relying party that assertions must name. */
 export interface RelyingParty {
   /** The host name to which passkeys are bound. */
   readonly id: string;
@@ -71,8 +67,7 @@ async function isValidAssertion(
   challenge: Uint8Array,
   party: RelyingParty,
 ): Promise<boolean> {
-  // Import lazily: the library has about 300 modules. Keep this outside `try`, so that a broken installation is not
-  // reported as a bad signature.
+  // Import the 300 modules lazily, and outside `try`, so that a broken install is not seen as a bad signature.
   const { verifyAuthenticationResponse } = await import('@simplewebauthn/server');
   try {
     const result = await verifyAuthenticationResponse({
@@ -86,8 +81,7 @@ async function isValidAssertion(
       expectedChallenge: Buffer.from(challenge).toString('base64url'),
       expectedOrigin: [...party.origins],
       expectedRPID: party.id,
-      // Disable the library's counter check. The counter is returned with the flags, for a caller that knows its
-      // previous value.
+      // Disable the library's counter check. The counter is returned for a caller that knows its previous value.
       credential: {
         id: credentialId,
         publicKey: new Uint8Array(Buffer.from(publicKey, 'base64url')),
@@ -118,10 +112,7 @@ function isCrossOrigin(clientDataJson: string): boolean {
   }
 }
 
-/**
- * Converts a COSE key to a DER SubjectPublicKeyInfo.
- * @throws AssertionFormatError
- */
+/** Returns a DER SubjectPublicKeyInfo. @throws AssertionFormatError */
 export function coseToSpki(publicKey: string): Buffer {
   try {
     const cose = readCborMap(Buffer.from(publicKey, 'base64url'));

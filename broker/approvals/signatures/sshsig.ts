@@ -5,7 +5,6 @@ import { SSH_CURVES, type SshCurveType, SshFormatError, SshReader } from '../../
 import { parseSshPublicKey, type SshPublicKey, sshString } from './ssh-wire.ts';
 
 export interface Presence {
-  /** The user touched the authenticator. */
   readonly userPresent: boolean;
   /** The authenticator verified the user, for example by PIN or fingerprint. */
   readonly userVerified: boolean;
@@ -51,12 +50,7 @@ function parseSshSignature(armored: string): SshSignature {
   return { publicKey, namespace, hash, algorithm: signature.text(), signature };
 }
 
-/**
- * Verifies that the enrolled key signed `message` under `namespace`, and returns undefined if not. Only FIDO keys
- * report `presence`.
- *
- * @throws SshFormatError if the signature or the enrolled key is malformed
- */
+/** Returns undefined for a bad signature. Only FIDO keys report `presence`. @throws SshFormatError */
 export function verifySshSignature(
   armored: string,
   enrolled: string,
@@ -76,10 +70,7 @@ export function verifySshSignature(
   return verifyBlob(key, parsed, signed);
 }
 
-/**
- * Returns the key and namespace that a signature claims, without verifying it.
- * @throws SshFormatError
- */
+/** Returns the key and namespace that a signature claims, without verifying it. @throws SshFormatError */
 export function sshSignatureOrigin(armored: string): {
   readonly publicKey: Buffer;
   readonly keyType: string;

@@ -5,13 +5,11 @@ import { spiffeIdOrUndefined } from '../../../policy/rule/scope.ts';
 import type { RequesterChain, VoteSignature } from '../request/approval-request.ts';
 import type { VerifiedVote } from './vote-signature.ts';
 
-/** A submitted vote. */
 export interface CastVote {
   readonly approver: string;
   readonly signature: VoteSignature;
   /** The signing key, as it was enrolled at the time of the vote. */
   readonly key: ApproverKey;
-  /** Leaf index of the vote's audit entry. */
   readonly leafIndex: number;
   /** Origin of the audit log that holds the entry. Defaults to the request's origin. */
   readonly origin?: string | undefined;
@@ -80,10 +78,7 @@ export function checkUserPresence(
   return undefined;
 }
 
-/**
- * Returns the votes that count, one per approver, oldest first. `verified` returns the result of verifying a vote over
- * this exact request, or undefined if the signature is invalid.
- */
+/** Returns one vote per approver, oldest first. `verified` must check a vote against this exact request. */
 export function countingVotes(
   votes: readonly CastVote[],
   quorum: Quorum,

@@ -1,7 +1,4 @@
-/**
- * Verifies an approver's signature over an approval request, in any supported format. It needs only data from the audit
- * log, so it also works offline.
- */
+/** Verifies an approver's signature in any supported format. It needs only audit log data, so it works offline. */
 
 import { createHash } from 'node:crypto';
 import { SshFormatError } from '../../../policy/load/ssh-key.ts';
@@ -22,11 +19,7 @@ export class VoteFormatError extends Error {
   override readonly name = 'VoteFormatError';
 }
 
-/**
- * Verifies that `key` signed `document`, and returns undefined if not.
- *
- * @throws VoteFormatError if the signature is malformed
- */
+/** Returns undefined unless `key` signed `document`. @throws VoteFormatError if the signature is malformed */
 export async function verifyVote(
   signature: VoteSignature,
   key: ApproverKey,
@@ -61,18 +54,12 @@ export async function verifyVote(
   }
 }
 
-/**
- * Returns the stored form of a verified signature. Rows and audit entries already hold the document, so a JWS is
- * detached.
- */
+/** Detaches a JWS payload, because rows and audit entries already hold the document. */
 export function storedSignature(signature: VoteSignature): VoteSignature {
   return signature.method === 'jws' ? { method: 'jws', signature: detached(signature.signature) } : signature;
 }
 
-/**
- * Returns the key as a DER SubjectPublicKeyInfo.
- * @throws VoteFormatError if the enrolled key is malformed
- */
+/** Returns a DER SubjectPublicKeyInfo. @throws VoteFormatError if the enrolled key is malformed */
 export function spkiOf(key: ApproverKey): Buffer {
   try {
     switch (key.method) {
@@ -90,7 +77,6 @@ export function spkiOf(key: ApproverKey): Buffer {
   }
 }
 
-/** Wraps a format-specific error in `VoteFormatError`, and returns other errors unchanged. */
 function asVoteFormatError(cause: unknown): unknown {
   return cause instanceof SshFormatError ||
     cause instanceof JwsFormatError ||

@@ -30,9 +30,7 @@ export interface ApprovalView {
     /** Origin of the audit log that holds the vote's entry. Defaults to the request's origin. */
     readonly origin?: string;
     readonly counts: boolean;
-    /**
-     * Why the vote no longer counts, such as `is frozen`. Empty if there is no such reason or the approval is closed.
-     */
+    /** Why the vote no longer counts, such as `is frozen`. Empty if it counts or the approval is closed. */
     readonly lost: string;
   }[];
   /** The number of approvers whose votes currently count. */
@@ -119,7 +117,6 @@ export interface ApprovalNotification {
   readonly approvalsNeeded: number;
   readonly groups: readonly string[];
   readonly isEmergency: boolean;
-  /** The closing reason, such as that of a rejection. */
   readonly reason: string;
 }
 

@@ -41,10 +41,7 @@ export class ApprovalNotifier {
     this.#view = view;
   }
 
-  /**
-   * Returns the outbox row to write atomically with the change, so that the notification survives a crash. Returns
-   * undefined if notifications are not configured.
-   */
+  /** Returns the outbox row, if notifications are configured. Write it with the change, to survive a crash. */
   row(approval: string, kind: ApprovalNotificationKind, at: number): ApprovalNotificationRow | undefined {
     return this.#options.notify && { approval, kind, at };
   }
