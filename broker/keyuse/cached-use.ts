@@ -21,7 +21,6 @@ export type AuthoriseRetry = (release: CachedUse, caller: Caller, call: Call) =>
 const TYPED_FACTS_BYTES = 2048;
 
 export class CachedUse implements RepeatableResult {
-  /** The request id. */
   readonly request: string | undefined;
   /** The leaf index of the use's audit entry, or undefined if it has none. */
   readonly repeats: number | undefined;
@@ -51,7 +50,6 @@ export class CachedUse implements RepeatableResult {
     return this.#snapshot.circumstances.typed === undefined ? 0 : TYPED_FACTS_BYTES;
   }
 
-  /** The use as it was originally permitted. */
   get before(): UseSnapshot {
     const moment: PerUseFields = {
       now: this.#now,

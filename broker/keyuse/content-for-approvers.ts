@@ -9,16 +9,13 @@ import type { Content } from './request-validation.ts';
 
 export type ContentForApprovers = Pick<ApprovalRequirement, 'content' | 'attachment'>;
 
-/** For operations that have no content to show. */
 export const nothingToShow = (): ContentForApprovers => NO_CONTENT;
 const NO_CONTENT: ContentForApprovers = { content: { kind: 'not-shown', sha256: '', bytes: 0 } };
 
 /** The size limit as JSON. Larger content is attached to the approval request instead of embedded. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 
-/**
- * Shows a message as text if it is readable and small enough, and otherwise attaches it. A digest has nothing to show.
- */
+/** Shows a small, readable message as text, and attaches any other. A digest has nothing to show. */
 export function contentForApprovers({ kind, bytes }: Content): ContentForApprovers {
   const sha256 = sha256Text(bytes);
   if (kind === 'digest') return { content: { kind: 'not-shown', sha256, bytes: bytes.length } };
@@ -40,10 +37,7 @@ export function factsForApprovers(type: string, content: object): ContentForAppr
   return { content: { kind: 'attached', sha256, bytes: attachment.length }, attachment };
 }
 
-/**
- * Decodes UTF-8. Returns undefined if the bytes are invalid, or if a terminal or browser could display them
- * misleadingly.
- */
+/** Returns undefined for invalid UTF-8, and for text that a terminal or browser could display misleadingly. */
 export function asDisplayableText(bytes: Uint8Array): string | undefined {
   try {
     const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);

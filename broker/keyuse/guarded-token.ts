@@ -12,13 +12,9 @@ import {
 import type { DigestedContent } from '../audit/entry/entry.ts';
 
 /**
- * The token as an operation sees it during one attempt. It enforces two invariants, so that individual operations need
- * not:
- *
+ * The token as an operation sees it during one attempt. It enforces two invariants for every operation:
  * - No key operation is sent until its reservation for exactly this content is durable.
  * - The use is rechecked before every send, in the same turn of the event loop.
- *
- * Each attempt has its own instance.
  */
 export class GuardedToken {
   readonly #token: TokenAdapter;
@@ -33,10 +29,8 @@ export class GuardedToken {
   #hasUsedKey = false;
 
   /**
-   * @param recheck rechecks the use and throws to end the attempt. Its argument is true if a key operation was already
-   * sent.
-   * @param reserve durably reserves the content, and throws or rejects if the content is not allowed
-   * @param isForKey false if the request is for random bytes and uses no key
+   * `recheck` throws to end the attempt, and gets true if a key operation was already sent. `reserve` durably reserves
+   * the content, and throws or rejects if it is not allowed. `isForKey` is false for random bytes.
    */
   constructor(
     token: TokenAdapter,
@@ -69,21 +63,14 @@ export class GuardedToken {
     this.#recheck(this.#hasUsedKey);
   }
 
-  /**
-   * Declares the content of the next key operations. Its reservation is made durable before the first of them is sent.
-   *
-   * @param built describes the content, if the broker has just built it
-   */
+  /** Declares the content to reserve durably before the next key operation. Set `built` if the broker built it. */
   reserve(contentSha256: () => Uint8Array, built?: DigestedContent): void {
     this.#content = built;
     this.#contentSha256 = contentSha256;
     this.#isReserved = false;
   }
 
-  /**
-   * @throws Error if the operation did not reserve its content. That is a bug in the operation, and its result is
-   * discarded.
-   */
+  /** @throws Error if the operation did not reserve its content, which is a bug. Its result is discarded. */
   assertReserved(): void {
     if (!this.#isReserved) throw new Error('an operation used a token before its costs were reserved');
   }
@@ -105,10 +92,7 @@ export class GuardedToken {
     return this.#useKey(() => this.#token.decrypt(operation, context));
   }
 
-  /**
-   * Returns random bytes. In a request for a key, this may run before the content is known and reserved. A failure
-   * before the key is used is then reported as `performed: no`.
-   */
+  /** May run before the content is known and reserved. A failure before the key is used is `performed: no`. */
   async random(bytes: number, context: OperationContext): Promise<Uint8Array> {
     const reservation = this.#isForKey ? undefined : this.#ensureReserved();
     if (reservation !== undefined) await reservation;

@@ -29,7 +29,6 @@ export function isVersionPinned(use: Use): boolean {
   return use.circumstances.version !== 0 && use.operation !== 're-encrypt' && !isReading(use);
 }
 
-/** True if the version's state allows this step. */
 function isInUse({ state }: KeyVersion, step: Step): boolean {
   const { makes, reads } = STATE_USES[state];
   return isReading(step) ? reads : makes;
@@ -46,11 +45,9 @@ function onlyDecrypts({ decryptOnly }: KeyVersion, step: Step): boolean {
 }
 
 /**
- * Returns an error if the version's state has changed since the use was permitted and now forbids it. A caller that
- * named no version can retry and get the successor, unless its request is bound to the original version.
- *
- * @param stage `before` the key is used; `used` while the broker checks the result; `released` when a cached result is
- * returned
+ * Returns an error if the version's state now forbids a permitted use. A caller that named no version can retry and get
+ * the successor, unless its request is bound to this version. `stage` is `before` the key is used, `used` while the
+ * result is checked, or `released` when a cached result is returned.
  */
 export function checkKeyState(
   permitted: Permitted,
@@ -76,9 +73,7 @@ export function checkKeyState(
 const JUST_COMPROMISED = 'the key has just been marked as compromised';
 const ACTIVATING = 'a new version of the key is being activated';
 
-/**
- * True if the error tells the caller to retry because versions are changing, and the retry will need an active version.
- */
+/** True if the error asks for a retry because versions are changing, and the retry needs an active version. */
 export function needsSuccessor({ operation }: Step, { message }: Failure): boolean {
   return message === ACTIVATING || (message === JUST_COMPROMISED && operation !== 'decrypt');
 }
@@ -87,10 +82,8 @@ export function needsSuccessor({ operation }: Step, { message }: Failure): boole
 const ACTIVATION_MS = 10_000;
 
 /**
- * Returns the error for a request that names no version and cannot use the active one. It is BUSY, and so retryable, if
- * a successor is active or about to be.
- *
- * @param state the state of the previously active version, if any
+ * The error for a request that names no version and cannot use the active one, which was in `state`. It is BUSY, and so
+ * retryable, if a successor is active or about to be.
  */
 export function noActiveVersion(
   key: string,
@@ -113,10 +106,7 @@ export function noActiveVersion(
 const unusable = (state: KeyState): Failure =>
   new Failure('KEY_UNUSABLE', `this version of the key is ${state}`);
 
-/**
- * Checks the version's state and purpose, and returns the algorithm to use. Passes each refusal to `onRefusal`, which
- * normally throws. If it does not throw and no algorithm fits, returns undefined.
- */
+/** Passes each state or purpose refusal to `onRefusal`. If that returns and no algorithm fits, returns undefined. */
 export function resolveKeyAlgorithm(
   use: Use,
   version: KeyVersion,

@@ -36,9 +36,7 @@ interface CertificatesOptions extends CrlOptions {
 interface Gateway {
   /** For example `https://keys.example.org`. */
   readonly origin: string;
-  /**
-   * Returns the channel to the current gateway process, or undefined if none is listening. Each process has its own.
-   */
+  /** Returns the channel to the current gateway process, if one is listening. Each process has its own. */
   readonly outlet: () => SendCertificateUpdate | undefined;
 }
 
@@ -102,10 +100,7 @@ export class Certificates {
     }
   }
 
-  /**
-   * Resolves when `store` has the certificates issued so far by all brokers, as far as the database is reachable. Never
-   * rejects.
-   */
+  /** Resolves when `store` has all brokers' certificates so far, if the database is reachable. Never rejects. */
   async settled(): Promise<void> {
     const { cluster } = this.#options;
     if (cluster !== undefined) await Promise.allSettled([this.#send(), cluster.catchUp()]);
@@ -125,12 +120,7 @@ export class Certificates {
     }
   }
 
-  /**
-   * Records a certificate. Await it before returning the certificate, so that every issued one can be revoked.
-   *
-   * @throws
-   * if the store fails
-   */
+  /** Await this before returning a certificate, so that every issued one can be revoked. @throws if the store fails */
   async issued(certificate: Omit<IssuedCertificate, 'issuedAt'>): Promise<void> {
     const { clock, profiles } = this.#options;
     this.#issued.push({ ...certificate, issuedAt: Math.floor(clock.now()) });
@@ -143,10 +133,7 @@ export class Certificates {
     this.#pastFirstCrl.add(certificate.authorityKeyId);
   }
 
-  /**
-   * Signs the CRLs that are due, and resolves once each is served or has failed. Never rejects. See `Crl.refresh` for
-   * `isUrgent`.
-   */
+  /** Resolves once each due CRL is served or has failed. Never rejects. See `Crl.refresh` for `isUrgent`. */
   refresh(isUrgent: boolean): Promise<void> {
     return this.#runInBackground('the issuers that have CRLs cannot be read', async () => {
       if (this.#gateway === undefined) return;
@@ -166,10 +153,7 @@ export class Certificates {
     return promise.finally(this.#options.after(milliseconds, () => resolve(false)));
   }
 
-  /**
-   * Returns a PublishedCrl (admin.proto) for each CRL that a profile requires, that is still served, or that has a
-   * problem.
-   */
+  /** Returns a PublishedCrl (admin.proto) for each CRL that is required, is still served, or has a problem. */
   crls() {
     const isFed = this.#feed?.outlet === this.#gateway?.outlet();
     return [...this.#crls.values()]
@@ -215,9 +199,7 @@ export class Certificates {
     void this.refresh(false);
   }
 
-  /**
-   * Assigns each CRL its signing key. Profiles with the same issuer share a CRL, which gets their shortest validity.
-   */
+  /** Profiles with the same issuer share a CRL, which gets their shortest validity. */
   async #findSigners(): Promise<void> {
     const profiles = this.#options.profiles().filter(({ crl }) => crl !== undefined);
     const found = await this.keys.of(profiles.sort((a, b) => b.crl!.validity - a.crl!.validity));

@@ -30,9 +30,7 @@ export interface CrlOptions {
   readonly cluster?: Cluster | undefined;
   readonly signing: Pick<IssuerSigning, 'objection' | 'sign'>;
   readonly audit: { readonly size: number };
-  /**
-   * Added to the audit log's size in CRL numbers if this log succeeds another, whose CRLs verifiers have already seen.
-   */
+  /** Added to the log's size in CRL numbers if this log succeeds another, whose CRLs verifiers have seen. */
   readonly numberFloor?: number;
   /** Unix time and its uncertainty, in milliseconds. */
   readonly clock: { now(): number; doubtMs(): number };
@@ -79,9 +77,7 @@ export class Crl {
     this.#number = row?.number ?? 0;
   }
 
-  /**
-   * The CRL to serve. Undefined if there is none, it has expired, or its key is compromised and so could sign any CRL.
-   */
+  /** Undefined if there is no CRL, it has expired, or its key is compromised and so could sign any CRL. */
   get served(): CrlRow | undefined {
     const isValid = (this.#row?.nextUpdate ?? 0) > this.#options.clock.now();
     return isValid && !this.#keys.isCompromised(this.owner) ? this.#row : undefined;
@@ -100,10 +96,7 @@ export class Crl {
     return !['pre-activation', 'active', 'suspended'].includes(this.signer?.version.state ?? '');
   }
 
-  /**
-   * Signs a new CRL if one is due. Never rejects. `isUrgent` skips the delay after a failure and the wait for the
-   * leader.
-   */
+  /** Signs a CRL if one is due. Never rejects. `isUrgent` skips the retry delay and the wait for the leader. */
   refresh(isUrgent: boolean): Promise<void> {
     if (isUrgent) this.#retryAt = 0;
     this.#isAwaited ||= isUrgent;
@@ -145,8 +138,7 @@ export class Crl {
     const age = clock.now() - (row?.signedAt ?? 0);
     const lastsMs = (row?.nextUpdate ?? 0) - (row?.signedAt ?? 0);
     const isSteward = cluster?.isLeader !== false;
-    // Only the leader reacts to these, or brokers with different clocks or policies would keep replacing each other's
-    // CRLs.
+    // Only the leader reacts, or brokers with different clocks or policies would keep replacing the CRL.
     const isOther = isSteward && (age < 0 || lastsMs !== validityMs);
     const isListed = this.#unstoredOf(signer).every((one) => this.#listed.has(one));
     if (row?.covers === covers && isListed && !isOther && age < lastsMs / 2) {
@@ -195,8 +187,7 @@ export class Crl {
     }
     pages.push(crlEntries([...missing.values()], thisUpdate));
     revoked += missing.size;
-    // Each CRL is audited before it is served, so the audit log's size increases between CRLs even if the state
-    // database is lost.
+    // Each CRL is audited before it is served, so the log grows between CRLs even if the state is lost.
     const number = Math.max(numberFloor + audit.size, this.#number + 1);
     const jose = version.algorithms[0]!;
     const message = tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries: Buffer.concat(pages) });
@@ -220,8 +211,7 @@ export class Crl {
       der: signed(message, jose, signature),
     };
     const isCurrent = await crlStore.put(row, cluster && (before?.number ?? 0)).catch((error: unknown) => {
-      // A full disk must not keep a revocation from verifiers. A cluster cannot skip the store, which arbitrates CRL
-      // numbers.
+      // A full disk must not hide a revocation. A cluster cannot skip the store, which arbitrates CRL numbers.
       if (cluster !== undefined || !isDiskFull(error)) throw error;
       return true;
     });
@@ -244,9 +234,7 @@ export class Crl {
     return Math.max(ofRevoked, await store.lastExpiry(authorityKeyId, false));
   }
 
-  /**
-   * Returns the problem for a key that can no longer sign CRLs, or an empty string once its certificates have expired.
-   */
+  /** Returns the problem for a key that can no longer sign CRLs, or '' once its certificates have expired. */
   async #retiredKeyProblem(): Promise<string> {
     const { key, version } = this.owner;
     const last = await this.#lastExpiry(this.served !== undefined);

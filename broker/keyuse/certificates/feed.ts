@@ -81,10 +81,7 @@ export class PublicationFeed {
   }
 }
 
-/**
- * The id uses the DER form of the serial, which has a leading zero octet if the first bit is set (RFC 9773, section
- * 4.1).
- */
+/** The id uses the DER serial, with a leading zero octet if the first bit is set (RFC 9773, section 4.1). */
 function published({
   authorityKeyId,
   serial,

@@ -17,11 +17,8 @@ import type { IssuerKey } from './issuer-keys.ts';
 const MAX_ROWS_PER_SERIAL = 16;
 
 /**
- * Looks up each certificate in the store. One without a row is `adopted` if an issuer's key verifies it, which means
- * that an older Lastmile release or a holder of the PIN issued it.
- *
- * @param liveAt Unix milliseconds. Certificates that have expired by then are `unknown`, as are those from other
- * issuers.
+ * A certificate without a row is `adopted` if an issuer's key verifies it: an older release or a holder of the PIN
+ * issued it. Those from other issuers, or expired by `liveAt` (Unix milliseconds), are `unknown`.
  * @throws Failure REQUEST_INVALID for a malformed serial or certificate
  */
 export async function findCertificates(
@@ -38,8 +35,7 @@ export async function findCertificates(
     const serial = serialOf(isSerial ? one : one.x509.serialNumber);
     const withSerial = await store.select({ serial, liveAt }, MAX_ROWS_PER_SERIAL);
     const ours = isSerial ? undefined : adopt(one.x509, serial, issuers);
-    // A forger could copy the serial of a certificate that expires sooner, whose entry would then leave the CRL too
-    // early.
+    // A forger could copy the serial of a certificate that expires sooner, and so leave the CRL too early.
     const found = withSerial.filter(
       ({ issuerName, notAfter }) =>
         isSerial || (issuerName === one.issuerName && notAfter >= (ours?.notAfter ?? 0)),

@@ -14,10 +14,7 @@ import { type Issuer, issuersOf } from './issuance/issuer.ts';
 import { keyIdentifierOf } from './issuance/tbs-certificate.ts';
 import { algorithmIdentifier } from './issuance/x509-algorithms.ts';
 
-/**
- * The extensions that describe the subject and not its key or parent: keyUsage, subjectAltName, basicConstraints and
- * extKeyUsage.
- */
+/** The extensions that describe the subject itself: keyUsage, subjectAltName, basicConstraints and extKeyUsage. */
 const COPIED: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '2.5.29.19', '2.5.29.37']);
 /** OBJECT IDENTIFIER 1.2.840.113549.1.9.14 (RFC 2985, section 5.4.2). */
 const EXTENSION_REQUEST = Buffer.from('06092a864886f70d01090e', 'hex');
@@ -32,12 +29,9 @@ interface IssuerCsr {
 }
 
 /**
- * Returns one CSR for each combination of a version's public keys and the key's issuer names. The name and extensions
- * are copied from the issuer's certificate in the policy, so the caller cannot choose any signed content.
- *
- * @param versions all versions of one key, oldest first
- * @param wanted the version, or 0 for the pre-active one
- * @throws Failure CONFLICT or REQUEST_INVALID, or an error from `IssuerSigning.sign`
+ * Returns one CSR per public key and issuer name. The name and extensions come from the issuer's certificate in the
+ * policy, so the caller cannot choose any signed content. `versions` lists all of the key's versions, oldest first, and
+ * `wanted` is 0 for the pre-active one. @throws Failure CONFLICT, REQUEST_INVALID, or as `IssuerSigning.sign`
  */
 export async function issuerCsrs(
   signing: Pick<IssuerSigning, 'sign'>,

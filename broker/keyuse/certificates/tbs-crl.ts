@@ -36,9 +36,7 @@ export function tbsCrl({ issuer, jose, number, thisUpdate, nextUpdate, entries }
   );
 }
 
-/**
- * Encodes members of revokedCertificates. The reason `unspecified` is expressed by omitting the code (section 5.3.1).
- */
+/** The reason `unspecified` is expressed by omitting the code (section 5.3.1). */
 export function crlEntries(rows: readonly RevokedCertificate[], thisUpdate: number): Uint8Array {
   return Buffer.concat(
     rows.map(({ serial, revokedAt, reasonCode }) => {

@@ -90,9 +90,7 @@ export class BrokerClock {
     this.observe();
   }
 
-  /**
-   * Returns whole Unix milliseconds, for time windows, expiry and audit entries. Only `accept` can move it backwards.
-   */
+  /** Returns whole Unix milliseconds, for time windows, expiry and audit entries. Only `accept` moves it back. */
   now(): number {
     return Math.floor(this.#offsetMs + this.#monotonicMs());
   }
@@ -110,7 +108,6 @@ export class BrokerClock {
     return Math.ceil(Math.max(this.#jumpedMs, differs > this.#toleranceMs ? differs : 0));
   }
 
-  /** Compares the two clocks and records any jump. */
   observe(): void {
     const monotonic = this.#monotonicMs();
     const drift = this.#wallMs() - (this.#offsetMs + monotonic);

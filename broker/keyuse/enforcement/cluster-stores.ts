@@ -28,10 +28,7 @@ export function budgetsInCluster(budgets: BudgetStore): BudgetStore {
   };
 }
 
-/**
- * Wraps a guard store for `recoverGuards`. It replicates only the values that this broker's audit log has and its replica
- * lacks.
- */
+/** For `recoverGuards`: replicates only the values that this broker's audit log has and its replica lacks. */
 export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
   return {
     progress: guards.progress,
@@ -46,9 +43,7 @@ export function guardsInCluster(guards: Port<GuardRows>): GuardStore {
   };
 }
 
-/**
- * Returns a function to call every second. Only the leader prunes, and it writes only if there are records to remove.
- */
+/** Call the result every second. Only the leader prunes, and it writes only if there are records to remove. */
 export function pruneRequests(requests: RequestStore, cluster: Cluster): (nowMs: number) => Promise<void> {
   let lookedAt = Number.NEGATIVE_INFINITY;
   return async (nowMs) => {

@@ -1,7 +1,4 @@
-/**
- * Read-only views of the limit, guard and approval stores, with which a dry run gets a real request's decision but
- * reserves nothing.
- */
+/** Read-only views of the limit, guard and approval stores. A dry run gets a real decision but reserves nothing. */
 
 import { describeQuorum } from '../../../policy/rule/describe-quorum.ts';
 import type { ApprovalRequirement, ApprovalUse } from '../../approvals/request/approval-requirement.ts';

@@ -1,7 +1,4 @@
-/**
- * Enforces limits, guards and approvals by reserving them before the token call, under the first rule that has
- * capacity.
- */
+/** Reserves limits, guards and approvals before the token call, under the first rule that has capacity. */
 
 import type { Allowance, Decision, DryRunOutcome, Limit } from '../../../policy/decision.ts';
 import type {
@@ -37,10 +34,7 @@ import {
 
 export interface EnforcerOptions {
   readonly limits: Pick<MemoryLimits, 'consume' | 'refusal'>;
-  /**
-   * True if `limits` stores this limit's charges durably, together with the writes passed to it. Defaults to budgets
-   * only.
-   */
+  /** True if `limits` stores this limit's charges durably with the accompanying writes. Defaults to budgets only. */
   readonly isLasting?: ((limit: Limit) => boolean) | undefined;
   /** Stores guard values, and the writes that accompany a reservation or a release. */
   readonly state: ReservationStore;
@@ -56,13 +50,11 @@ export interface EnforcerOptions {
   readonly onError?: ((message: string, cause: unknown) => void) | undefined;
 }
 
-/** The parts of a permitted use that enforcement needs. */
 export interface ReservationRequest {
   readonly decision: Decision;
   readonly identity: WorkloadIdentity;
   readonly key: string;
   readonly bytes: number;
-  /** True if the caller requests emergency access. */
   readonly isEmergency: boolean;
   /** Describes the operation to approve. Called only if a rule requires approval. */
   readonly petition: () => Omit<ApprovalRequirement, 'allowance'>;
@@ -72,7 +64,7 @@ export interface ReservationRequest {
 
 const NO_GUARDS: readonly EntryValue[] = Object.freeze([]);
 
-/** Reserves limits, guards and approvals. A use with an unknown outcome stays counted. */
+/** A use with an unknown outcome stays counted. */
 export class Enforcer {
   readonly #options: EnforcerOptions;
   readonly #guards: Guards;
@@ -84,7 +76,6 @@ export class Enforcer {
     this.#isDurable = options.isLasting ?? (({ perMs }) => perMs === undefined);
   }
 
-  /** Returns a dry-run instance, which decides from the same stores but reserves nothing. */
   dryRun(): Enforcer {
     return new Enforcer(dryRunStores(this.#options));
   }
@@ -106,12 +97,7 @@ export class Enforcer {
       );
   }
 
-  /**
-   * Resolves when the approval is granted.
-   *
-   * @throws Failure if it is not granted, or if the call is cancelled or times
-   * out
-   */
+  /** Resolves when the approval is granted. @throws Failure if it is not, or if the call is cancelled or times out */
   async approved(id: string, call: Call): Promise<void> {
     const giveUp = new AbortController();
     const stop = (): void => giveUp.abort();
@@ -134,12 +120,7 @@ export class Enforcer {
     }
   }
 
-  /**
-   * Reserves the limits and approval for a use.
-   *
-   * @throws Failure RATE_LIMITED with `retry_after`, or APPROVAL_REQUIRED
-   * with `approval`
-   */
+  /** @throws Failure RATE_LIMITED with `retry_after`, or APPROVAL_REQUIRED with `approval` */
   take(costs: ReservationRequest): UseReservation | Promise<UseReservation> {
     const { alternatives, rule, observed } = costs.decision;
     if (observed !== undefined) return this.#reserveWithDryRun(costs);
@@ -206,8 +187,7 @@ export class Enforcer {
     let otherKind: Allowance | undefined;
     for (const allowance of alternatives) {
       const { quorum } = allowance;
-      // Open an approval request under one rule only, and only if the rule's emergency flag matches the caller's. Under
-      // other rules, the request can only use an existing approval.
+      // Only one rule, whose emergency flag matches the caller's, may open an approval. Others use existing ones.
       if (quorum !== undefined && (needed !== undefined || quorum.emergency !== costs.isEmergency)) {
         if (!(await approvals.isApproved({ ...costs.petition(), allowance }))) {
           otherKind ??= allowance;
@@ -221,8 +201,7 @@ export class Enforcer {
         charges: encodeCharges(charges),
         guards: allowance.guards.length === 0 ? NO_GUARDS : encodeGuards(allowance.guards),
       };
-      // The request's record is written with the first durable reservation. Guards are reserved last, in a separate
-      // write.
+      // The request's record is written with the first durable reservation. Guards come last, in their own write.
       const writes = allowance.limits.some(this.#isDurable) ? request?.take(record) : undefined;
       const admission = charges.length === 0 ? undefined : await limits.consume(charges, now, writes);
       if (admission !== undefined && !admission.ok) {
@@ -256,8 +235,7 @@ export class Enforcer {
           record: withApproval(record, id, use, approval.record),
         });
       } catch (error) {
-        // The operation did not run. But if the store did not acknowledge the write, an approval use may have been
-        // reserved.
+        // The operation did not run, but an unacknowledged write may have reserved an approval use.
         const isUnanswered = error instanceof Failure && ['BUSY', 'STATE_UNAVAILABLE'].includes(error.reason);
         await new NewReservation({ ...options, isUnanswered }).settle('no');
         // If one rule refuses, try the next. Errors that affect every rule are thrown at once.
@@ -284,10 +262,7 @@ export class Enforcer {
     if (penalty !== undefined) throw rateLimited(penalty);
   }
 
-  /**
-   * Counts a rate limit refusal and returns its error. `soonest` is the wait in milliseconds, or undefined if waiting
-   * cannot help.
-   */
+  /** Counts a refusal and returns its error. `soonest` is the wait in ms, or undefined if waiting cannot help. */
   #exhausted(spiffeId: string, now: number, soonest: number | undefined): Failure {
     const more = this.#options.refusals.refused(spiffeId, now);
     return rateLimited(soonest === undefined ? undefined : Math.max(soonest, more ?? 0));

@@ -29,14 +29,11 @@ import { type LoggedUsage, UsageIndex } from './limits/usage-index.ts';
 export interface Enforcement {
   readonly clock: BrokerClock;
   readonly consumption: Enforcer;
-  /** The stores for idempotent requests. */
   readonly requests: IdempotencyStores;
-  /** Returns warnings for operators. */
   warnings(): string[];
   close(): Promise<void>;
 }
 
-/** The part of the audit log that enforcement needs. */
 interface CountedLog extends Pick<AuditLog, 'origin' | 'size' | 'failure' | 'append'> {
   readonly reader: Pick<LogReader, 'read' | 'getEntry'>;
 }
@@ -45,15 +42,12 @@ const FLUSH_MS = 1000;
 const GUARD_SNAPSHOT_ENTRIES = 100_000;
 
 /**
- * Brings counters and guard history up to date with the audit log. The log is the source of truth, and the other stores
- * may be stale or missing.
- *
+ * Updates counters and guard history from the audit log, because the other stores may be stale or missing.
  * @throws if the log cannot be read, because a broker that does not know its signing history must not sign
  */
 export async function openEnforcement(options: {
   readonly audit: CountedLog;
   readonly store: StateStore;
-  /** Undefined on a standalone broker. */
   readonly cluster?: Cluster | undefined;
   readonly stateDirectory: string;
   readonly approvals: Approvals;
@@ -215,10 +209,7 @@ export async function openEnforcement(options: {
   };
 }
 
-/**
- * Computes budget totals from the state database plus later entries, for a log whose start is pruned. Uses from the
- * database's last second may count twice.
- */
+/** For a pruned log, adds later entries to the stored totals. Uses from the store's last second may count twice. */
 async function budgetsAfter(budgets: BudgetStore, unseen: AsyncIterable<LoggedUsage>) {
   const totals = new Map((await budgets.all()).map((row) => [`${row.counter}\n${row.subject}`, row]));
   for await (const { charges } of unseen)
@@ -273,11 +264,8 @@ function usageOf(leafIndex: number, timeMs: number, entry: EntryDraft): LoggedUs
 }
 
 /**
- * Yields the entries that contain guard values.
- *
- * @param withSnapshots pass false in a cluster, where a snapshot can hold a number that another broker reserved and
- * later released
- * @throws Error if an entry's inputs were omitted or are malformed
+ * Pass `withSnapshots: false` in a cluster, where a snapshot can hold a number that another broker reserved and later
+ * released. @throws Error if an entry's inputs were omitted or are malformed
  */
 export async function* readGuardEntries(
   entries: AsyncIterable<{ readonly leafIndex: number; readonly entry: Entry }>,

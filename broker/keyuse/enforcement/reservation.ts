@@ -23,11 +23,8 @@ export interface UseReservation {
   /** The record that a retry reuses. Undefined if nothing was reserved. */
   readonly record: ReservationRecord | undefined;
   /**
-   * Durably reserves the guard values for exactly this content, before the token call. If it returns a promise, the
-   * caller must await it and then recheck the use in the same turn of the event loop as the send.
-   *
-   * @param contentSha256 called only if the digest is needed
-   * @param token the token's serial
+   * Durably reserves the guard values for exactly this content, before the call to the token with serial `token`. If it
+   * returns a promise, await it, then recheck the use in the same turn of the event loop as the send.
    * @throws Failure POLICY_DENIED; BUSY if the state database is unavailable
    */
   reserve(contentSha256: () => Uint8Array, token: string): Promise<void> | undefined;
@@ -145,15 +142,13 @@ export class NewReservation implements UseReservation {
     this.#isSettled = true;
     const { approval, admission, request, writer, onError } = this.#options;
     if (performed === 'no') admission?.giveBack();
-    // If the request has an id, keep an unacknowledged reservation. A retry finds it in the state database and reuses
-    // it.
+    // Keep an unacknowledged reservation if the request has an id, so that a retry can find and reuse it.
     if (performed !== 'no' || (this.#isUnacknowledged && request !== undefined)) {
       this.#reservation?.keep();
       approval?.keep();
       return;
     }
-    // Write these atomically, so that a crash cannot leave a value reserved for a request that can no longer be
-    // retried.
+    // Write atomically, so that a crash cannot leave a value reserved for a request that cannot be retried.
     const writes = [
       ...(request?.forget() ?? []),
       ...(admission?.returns ?? []),

@@ -7,24 +7,17 @@ import type { RetryState } from './retry-state.ts';
 /** The bounds of the margin that `Call.answerBy` leaves for a response to reach the caller. */
 const MIN_MARGIN_MS = 250;
 const MAX_MARGIN_MS = 2000;
-/** See `Call.slackMs`. */
 const SLACK_SHARE = 1 / 8;
 const MAX_SLACK_MS = 8;
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
-/**
- * The context of one request. It implements the cancel signal itself, because at 10,000 requests a second an
- * AbortController for each would cost as much as the policy decision.
- */
+/** Implements the cancel signal itself: at 10,000 requests a second, AbortControllers cost as much as the policy. */
 export class Call implements CancelSignal, OperationContext {
   /** A `performance.now()` time. */
   readonly deadline: number;
   readonly started: number = performance.now();
-  /** Set if the request is traced. */
   readonly trace: RequestTrace | undefined;
-  /**
-   * True if the caller wants to wait for approvers until its deadline, instead of getting APPROVAL_REQUIRED at once.
-   */
+  /** True if the caller waits for approvers until its deadline, instead of getting APPROVAL_REQUIRED at once. */
   waitsForApproval = false;
   /** True if the caller requests emergency access, which has its own quorum and is flagged in the audit log. */
   isEmergency = false;
@@ -51,9 +44,7 @@ export class Call implements CancelSignal, OperationContext {
     return this.deadline - Math.min(room, time / 2);
   }
 
-  /**
-   * A delay that the caller will hardly notice, in whole milliseconds: an eighth of the elapsed time, and at most 8.
-   */
+  /** A delay that the caller will hardly notice: an eighth of the elapsed time, in whole ms, and at most 8. */
   get slackMs(): number {
     const now = performance.now();
     const slack = Math.min((now - this.started) * SLACK_SHARE, MAX_SLACK_MS, this.answerBy - now);

@@ -1,16 +1,12 @@
 /** An insertion-ordered list with constant-time removal. */
 
-/** A list node. Only `LinkedList` modifies it. */
 export interface ListNode<T> {
   readonly value: T;
   previous: ListNode<T> | undefined;
   next: ListNode<T> | undefined;
 }
 
-/**
- * A doubly linked list. A Set has the same order, but V8 finds its oldest member by skipping all entries deleted since
- * the last rehash, which takes 6 µs with a turnover of 12,000 entries.
- */
+/** Replaces a Set, where V8 skips deleted entries to find the oldest one: 6 µs with a turnover of 12,000. */
 export class LinkedList<T> implements Iterable<T> {
   #first: ListNode<T> | undefined;
   #last: ListNode<T> | undefined;

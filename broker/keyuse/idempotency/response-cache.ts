@@ -17,9 +17,7 @@ import {
 /** How long a response stays cached, unless the caller's deadline is later. */
 const CACHE_TTL_MS = 15 * 60_000;
 const SWEEP_MS = 60_000;
-/**
- * How often a call restarts because another broker advanced the same request. One try there writes at most four times.
- */
+/** How often a call restarts because another broker advanced the request. One try writes at most four times. */
 const MAX_OVERTAKEN = 4;
 
 export interface ResponseCacheLimits {
@@ -80,7 +78,6 @@ class Workload {
  * of three.
  */
 class Slot {
-  /** `id` and `digest` are copied from the `RetryState`. */
   readonly id: string;
   readonly digest: string;
   readonly workload: Workload;
@@ -105,10 +102,7 @@ class Slot {
   }
 }
 
-/**
- * A cached response with flat fields. It copies its bytes, because a view would keep a whole frame or Buffer pool slab
- * alive.
- */
+/** Copies its bytes, because a view would keep a whole frame or Buffer pool slab alive. */
 class CachedResponse {
   readonly released: RepeatableResult;
   /** The total length of its string and byte fields. */
@@ -143,10 +137,8 @@ class CachedResponse {
 }
 
 /**
- * Makes requests idempotent by `request_id`. A retry gets the first response, or completes the request with the first
- * try's reservations.
- *
- * Responses are cached only in this process's memory, because they can contain plaintexts and keys.
+ * A retry gets the first response, or completes the request with the first try's reservations. Responses are cached
+ * only in this process's memory, because they can contain plaintexts and keys.
  */
 export class ResponseCache {
   readonly #options: AnswersOptions;
@@ -167,10 +159,8 @@ export class ResponseCache {
   }
 
   /**
-   * Runs a request, or returns its cached response. At most one try of a request runs at a time.
-   *
-   * @param run finds the request's state in `call.request`, and must resolve to an object with flat fields
-   * @throws the error from `run`. `performed` is never `no` if an earlier try may have used the key.
+   * Returns the cached response, or calls `run`, one try at a time. `run` finds its state in `call.request` and must
+   * resolve to a flat object. Its errors never say `performed: no` if an earlier try may have used the key.
    */
   async once<T extends object>(
     caller: Caller,
@@ -225,10 +215,7 @@ export class ResponseCache {
     }
   }
 
-  /**
-   * Runs a request in a cluster. A failed run has caught up with other brokers' writes, and restarts if they advanced
-   * this request.
-   */
+  /** A failed run has caught up with other brokers' writes, and restarts if they advanced this request. */
   async #runInCluster<T>(slot: Slot, call: Call, run: () => Promise<T>): Promise<T> {
     for (let overtaken = 0; ; overtaken++) {
       const use = call.request!;

@@ -1,7 +1,4 @@
-/**
- * Tracks a request with a `request_id` across its retries: its reservations, its built content and its attempts on
- * tokens.
- */
+/** Tracks the reservations, built content and token attempts of a request with a `request_id` across its retries. */
 
 import { hash as digestNow, randomUUID } from 'node:crypto';
 import type { Allowance } from '../../../policy/decision.ts';
@@ -29,7 +26,6 @@ export interface ReservationRecord {
   readonly approval?: { readonly id: string; readonly use: number; readonly record: EntryValue } | undefined;
 }
 
-/** The state left by earlier tries of a request. */
 interface EarlierTries {
   /** Undefined if nothing was reserved or the record is no longer available. */
   readonly record?: ReservationRecord | undefined;
@@ -37,12 +33,8 @@ interface EarlierTries {
   readonly content?: Uint8Array | undefined;
   /** Attempts that have not been audited yet. */
   readonly attempts: readonly Attempt[];
-  /** The leaf index of the use's audit entry. */
   readonly leafIndex?: number | undefined;
-  /**
-   * True if rate limit windows include the request, from this process or from the audit log. If not, the retry is
-   * charged.
-   */
+  /** True if rate limit windows already include the request. If not, the retry is charged. */
   readonly isCounted: boolean;
   /** The rule whose limits counted the request. Set if only the audit log remembers the request. */
   readonly countedBy?: string | undefined;
@@ -79,18 +71,14 @@ interface RequestKey {
   readonly subject: string;
   /** In base64url, as in audit entries. */
   readonly id: string;
-  /**
-   * A base64url digest, keyed with the broker's secret, of all request fields except the id and `wait_for_approval`.
-   */
+  /** A keyed base64url digest of all request fields except the id and `wait_for_approval`. */
   readonly digest: string;
 }
 
 /**
- * Decides whether a retry may reuse an earlier try's reservations.
- *
- * `Answers` owns each instance, runs one try at a time and exposes it as `call.request`. The request's row is written
- * atomically with its reservations, before the token call. A crash therefore leaves either no reservation, or a record
- * of it and of the content. The same holds if the store's acknowledgement is lost: the next try reads the row.
+ * Decides whether a retry may reuse an earlier try's reservations. `ResponseCache` owns each instance. The request's
+ * row is written atomically with its reservations, before the token call. A crash or a lost acknowledgement therefore
+ * leaves either no reservation, or a record of it and of the content for the next try.
  */
 export class RetryState implements RequestKey {
   readonly subject: string;
@@ -125,7 +113,6 @@ export class RetryState implements RequestKey {
     this.#memory = memory;
   }
 
-  /** The identifying fields in their stored form. */
   get #stored(): { readonly subject: string; readonly id: Buffer; readonly digest: Buffer } {
     const { subject, id, digest } = this;
     return { subject, id: Buffer.from(id, 'base64url'), digest: Buffer.from(digest, 'base64url') };
@@ -136,10 +123,7 @@ export class RetryState implements RequestKey {
     return this.result !== undefined;
   }
 
-  /**
-   * The key version that a retry must use, because approvers approved that version or the built content names it.
-   * Undefined if the retry may use any version.
-   */
+  /** The key version that a retry must use, if approvers approved that version or the built content names it. */
   get boundVersion(): number | undefined {
     const record = this.earlier?.record;
     const isBound = record?.approval !== undefined || (this.isBuilt && (this.isKept || record !== undefined));
@@ -147,9 +131,7 @@ export class RetryState implements RequestKey {
   }
 
   /**
-   * Loads the request's durable state, which outlives a restart or a cache eviction. Only uses that reserve something
-   * or store a result call this, so other uses need no storage access.
-   *
+   * Loads the state that outlives a restart or an eviction. Only uses that reserve or store something call it.
    * @throws Failure REQUEST_INVALID if the id belongs to a different request; BUSY if the state cannot be read
    */
   async lookUp(): Promise<void> {
@@ -191,10 +173,7 @@ export class RetryState implements RequestKey {
     };
   }
 
-  /**
-   * True if another broker has advanced the request. This try can then write nothing more, and the row must be
-   * reloaded.
-   */
+  /** True if another broker has advanced the request. This try can write no more, and the row must be reloaded. */
   async isOvertaken(): Promise<boolean> {
     if (this.#try === undefined) return false;
     return this.#memory.store.isOvertaken(this.subject, this.#stored.id, this.#try);
@@ -223,9 +202,7 @@ export class RetryState implements RequestKey {
   }
 
   /**
-   * Records that this content is about to be sent to this token. Commit the returned writes with the content's
-   * reservation, before the send. Returns none if the request has no stored row.
-   *
+   * Records the content and token. Commit the returned writes, if any, with the content's reservation, before the send.
    * @throws Failure POLICY_DENIED if an earlier try may have used different content
    */
   beforeSend(content: Uint8Array, token: string): readonly Write[] {
@@ -260,10 +237,7 @@ export class RetryState implements RequestKey {
     return [...this.#condition(), { kind: 'remove-request', subject: this.subject, id: this.#stored.id }];
   }
 
-  /**
-   * Records a finished try that counts as a use, whatever its outcome. `leafIndex` is undefined if its entry could not
-   * be written.
-   */
+  /** Records a finished try that counts as a use. `leafIndex` is undefined if its entry could not be written. */
   used(
     record: ReservationRecord | undefined,
     attempts: readonly Attempt[],
@@ -309,10 +283,7 @@ export class RetryState implements RequestKey {
   }
 }
 
-/**
- * Returns a digest of a rule's limits, guards and quorum. It stays the same while the rule demands the same of the
- * request.
- */
+/** Hashes a rule's limits, guards and quorum, so the digest changes only if the rule's demands do. */
 export function allowanceDigest({ rule, limits, guards, quorum }: Allowance): string {
   const plain = JSON.stringify([rule, limits, guards, quorum ?? null], (_name, value: unknown) =>
     typeof value === 'bigint' ? `${value}n` : value,
@@ -331,9 +302,7 @@ export function retryContentDiffers(): Failure {
   return new Failure('POLICY_DENIED', 'a retry must use the identical bytes');
 }
 
-/**
- * An attempt with an unknown outcome. It is stored before the send, in case the broker stops before the token responds.
- */
+/** An attempt with an unknown outcome, stored before the send in case the broker stops before the response. */
 function interrupted(token: string): Attempt {
   return { token, outcome: 'failed', performed: 'unknown', reason: 'INTERRUPTED', micros: 0 };
 }

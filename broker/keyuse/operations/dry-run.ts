@@ -1,7 +1,4 @@
-/**
- * Dry-runs a hypothetical request for `policy explain`. It follows the steps of a real request but reserves and writes
- * nothing.
- */
+/** Follows the steps of a real request for `policy explain`, but reserves and writes nothing. */
 
 import { randomBytes } from 'node:crypto';
 import type { DecisionInputs, KeyUseQuery, PolicySet, RuleVerdict } from '../../../policy/decision.ts';
@@ -81,9 +78,7 @@ export class KeyUseDryRun {
   }
 }
 
-/**
- * Returns a caller whose credential has no fingerprint or expiry, so that only freezes on the described identity apply.
- */
+/** The credential has no fingerprint or expiry, so only freezes on the described identity apply. */
 function hypotheticalCaller(spiffeId: string, { attested }: DecisionInputs): Caller {
   return {
     identity: {

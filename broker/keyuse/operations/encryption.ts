@@ -67,10 +67,8 @@ interface Encrypted {
 }
 
 /**
- * Decrypts every new ciphertext as a check before returning it. A token is quarantined if it repeats an IV or if its
- * ciphertext does not decrypt correctly.
- *
- * Tracks recent IVs, and counts each use of an AES-GCM key before calling the token.
+ * Decrypts every new ciphertext before returning it, and quarantines a token that fails this check or repeats an IV.
+ * Counts each use of an AES-GCM key before calling the token.
  */
 export class Encryption {
   readonly #steps: KeyUseSteps;
@@ -157,10 +155,7 @@ export class Encryption {
     });
   }
 
-  /**
-   * Re-encrypts under the active version. The plaintext is never returned, and is wiped from the broker's memory
-   * afterwards.
-   */
+  /** Re-encrypts under the active version. The plaintext is never returned, and is wiped afterwards. */
   reEncrypt(
     caller: Caller,
     call: Call,
@@ -306,9 +301,7 @@ export class Encryption {
     return { plaintext, ciphertext, finding: roundTripFinding(opened, plaintext, version) };
   }
 
-  /**
-   * Encrypts with RSA-OAEP-256 in the broker, using the public key. The token then decrypts the ciphertext as a check.
-   */
+  /** Encrypts in the broker with the public key. The token then decrypts the ciphertext as a check. */
   async #encryptWithOaep(
     version: KeyVersion,
     plaintext: Uint8Array,

@@ -36,9 +36,7 @@ const STATES: Readonly<Record<'sign-csr' | 'sign-crl', readonly KeyState[]>> = {
 };
 const SUBJECT = 'lastmile';
 const ATTEMPT_MS = 5000;
-/**
- * The most that fits in one frame to a token worker. Matters for algorithms that sign the message and not its digest.
- */
+/** The most that fits in one frame to a token worker, for algorithms that sign the whole message. */
 const MAX_MESSAGE_BYTES = 2 << 20;
 
 interface OwnRequest {
@@ -69,7 +67,6 @@ export class IssuerSigning {
     this.#quarantine = new Quarantine(options.audit, options.log);
   }
 
-  /** Returns the reason why this version may not sign now, or undefined if it may. */
   objection({ operation, version }: Pick<OwnRequest, 'operation' | 'version'>): Failure | undefined {
     const { audit, catalog, freezes } = this.#options;
     const { name, id } = version;
@@ -79,8 +76,7 @@ export class IssuerSigning {
     if (isReservedKeyName(name) || version.purpose !== 'sign')
       return conflict(`${name} cannot be used as an issuer key`);
     const state = catalog.find(name, version.version)?.state ?? 'destroyed';
-    // A version suspended by a rollback has a replacement and keeps signing CRLs. Suspending the last active one stops
-    // the issuer.
+    // A version suspended by a rollback keeps signing CRLs. Suspending the last active one stops the issuer.
     const isStopped = state === 'suspended' && catalog.find(name, 0) === undefined;
     if (!STATES[operation].includes(state) || isStopped) return conflict(`${id} is ${state}`);
     if (!freezes.isFrozen('key', name)) return undefined;
@@ -89,11 +85,7 @@ export class IssuerSigning {
     );
   }
 
-  /**
-   * Returns the signature (r‖s for ECDSA) after at most two attempts.
-   *
-   * @throws Failure, audited if a token was called
-   */
+  /** Returns the signature (r‖s for ECDSA) after at most two attempts. @throws Failure, audited if a token was called */
   async sign(request: OwnRequest): Promise<Uint8Array> {
     const { audit, generation, policy } = this.#options;
     const { operation, version, jose, message, detail } = request;

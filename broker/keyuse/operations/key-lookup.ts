@@ -27,10 +27,7 @@ interface PublicKeyRequest {
   readonly key: string;
   readonly version: number;
   readonly accepts?: readonly string[];
-  /**
-   * True if the caller reads `next`. Older clients ignore that field, so they do not count as having seen the next
-   * version.
-   */
+  /** Older clients ignore `next`, so only callers that set this count as having seen the next version. */
   readonly withNext?: boolean;
 }
 
@@ -53,10 +50,7 @@ export class KeyLookup {
     this.#consumers = consumers;
   }
 
-  /**
-   * Returns all public keys of the version. If they differ per token, each verifies only some of the version's
-   * signatures.
-   */
+  /** If the public keys differ per token, each verifies only some of the version's signatures. */
   publicKey(caller: Caller, call: Call, request: PublicKeyRequest): Promise<Published> {
     return this.#steps.audited(async () => {
       const use = this.#steps.use(caller, call, {
@@ -97,7 +91,6 @@ export class KeyLookup {
     });
   }
 
-  /** Returns the keys that the caller may use, each with its allowed operations. */
   usableKeys(caller: Caller, call: Call): Promise<readonly UsableKey[]> {
     return this.#steps.audited(async () => {
       this.#steps.validateRequest(

@@ -25,11 +25,7 @@ const MAX_BACKDATE_SECONDS = 3600;
 /** Each profile is checked once in the lifetime of its policy. */
 const checked = new WeakSet<CertificateProfile>();
 
-/**
- * Checks a profile independently of any request. Call it when a policy is applied.
- *
- * @throws Failure KEY_UNUSABLE
- */
+/** Checks a profile when a policy is applied, independently of any request. @throws Failure KEY_UNUSABLE */
 export function checkProfile(profile: CertificateProfile): void {
   if (checked.has(profile)) return;
   const problem = patternProblem(profile);
@@ -45,8 +41,7 @@ export function checkProfile(profile: CertificateProfile): void {
 }
 
 /**
- * Checks a certificate's contents against RFC 5280 and the SPIFFE X.509-SVID specification.
- *
+ * Checks the contents against RFC 5280 and the SPIFFE X.509-SVID specification.
  * @throws Failure REQUEST_INVALID if the request is at fault; KEY_UNUSABLE if the profile is
  */
 export function lintCertificate(profile: CertificateProfile, contents: Contents): void {
@@ -108,10 +103,7 @@ function checkAuthority(profile: CertificateProfile, issuers: readonly Issuer[])
   if (first !== undefined && !problems.includes(undefined)) throw unusable(first);
 }
 
-/**
- * serverAuth (RFC 5280) and the Server Gated Crypto OIDs from the era of export ciphers, which OpenSSL still treats as
- * serverAuth.
- */
+/** serverAuth (RFC 5280), and the old Server Gated Crypto OIDs that OpenSSL still treats as serverAuth. */
 const SERVER_AUTH_OIDS: ReadonlySet<string | undefined> = new Set([
   EXTENDED_KEY_USAGES['serverAuth'],
   '1.3.6.1.4.1.311.10.3.3',

@@ -143,8 +143,7 @@ function isAllowedDns(profile: CertificateProfile, patterns: readonly string[], 
   if (name.startsWith('*.') && profile.wildcards !== true) return false;
   const labels = name.split('.');
   return patterns.some((text) => {
-    // In rules `**` can match zero segments. Here it must match at least one label, so that it excludes the parent
-    // domain.
+    // Unlike in rules, `**` must match at least one label here, so that it excludes the parent domain.
     const segments = text.split('.').flatMap((segment) => (segment === '**' ? ['*', '**'] : [segment]));
     return matchesPattern({ text, segments, exact: !text.includes('*') }, labels);
   });
@@ -195,7 +194,6 @@ function ipAddress(text: string): string {
   return canonical;
 }
 
-/** Describes the first pattern in the profile that can never match, or returns undefined if there is none. */
 export function patternProblem({ names, subject }: CertificateProfile): string | undefined {
   for (const pattern of names.uri ?? []) {
     if (pattern.startsWith('spiffe://') && pattern.includes('*')) {

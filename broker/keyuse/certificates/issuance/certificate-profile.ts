@@ -8,10 +8,7 @@ export interface CertificateProfile {
   readonly id: string;
   /** For a tenant's profile, the tenant's key prefix. Other keys cannot use the profile. */
   readonly keyPrefix?: string;
-  /**
-   * `self`, or the issuer's certificates as concatenated PEM. The one that matches the signing key is used, since a key
-   * that cannot be replicated differs on each token.
-   */
+  /** `self`, or PEM certificates. The one that matches the signing key is used, as keys can differ per token. */
   readonly issuer: string;
   /**
    * The allowed subject attributes, in output order. A value without `*` is fixed, and is added if the request omits
@@ -22,10 +19,7 @@ export interface CertificateProfile {
   readonly names: {
     /** `*` matches one whole label and `**` one or more, as in `*.svc.example.org`. */
     readonly dns?: readonly string[];
-    /**
-     * `spiffe://…` patterns work as in rules: `*` matches one path segment and `**` any number. Other schemes take an
-     * exact URI or a prefix that ends in `/*`.
-     */
+    /** In `spiffe://…`, `*` is one path segment and `**` any number. Other URIs are exact or end in `/*`. */
     readonly uri?: readonly string[];
     /** An exact address, or `*@` and a domain. */
     readonly email?: readonly string[];
@@ -35,7 +29,6 @@ export interface CertificateProfile {
   /** Allows wildcard DNS names such as `*.example.org`. Defaults to false. */
   readonly wildcards?: boolean;
   readonly validity: {
-    /** The longest lifetime that a request may ask for. */
     readonly max: number;
     /** The lifetime if the request gives none. Defaults to `max`. */
     readonly default?: number;
@@ -47,19 +40,13 @@ export interface CertificateProfile {
   readonly extKeyUsage?: readonly string[];
   /** If present, the profile issues CA certificates. Without `pathLength` they have no path length constraint. */
   readonly ca?: { readonly pathLength?: number };
-  /**
-   * `csr`, the default, requires proof of possession of the private key. `none` also accepts a bare public key, which
-   * lets a caller have another party's key certified.
-   */
+  /** `csr`, the default, requires proof of possession. `none` lets a caller have any public key certified. */
   readonly possession?: 'csr' | 'none';
   /** If present, each of the issuer's keys signs a CRL. */
   readonly crl?: {
     /** The time from signing to nextUpdate. */
     readonly validity: number;
-    /**
-     * The CRL's path is appended to this to form the distribution point. If absent, certificates have no distribution
-     * point.
-     */
+    /** The distribution point is this URL plus the CRL's path. Without it, certificates have none. */
     readonly baseUrl?: string;
   };
 }

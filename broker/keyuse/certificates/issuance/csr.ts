@@ -64,9 +64,7 @@ AsnProp({ type: AsnPropTypes.BitString })(Request.prototype, 'signature');
 
 /**
  * Parses a DER PKCS#10 request (RFC 2986) and verifies its signature as proof of possession. Rejects unknown attributes
- * and extensions.
- *
- * @throws Failure REQUEST_INVALID
+ * and extensions. @throws Failure REQUEST_INVALID
  */
 export function parseCsr(der: Uint8Array): CertificationRequest {
   if (der.length === 0) throw invalid('CSR is empty');

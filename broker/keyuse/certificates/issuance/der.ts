@@ -5,7 +5,6 @@ import { parseAlgorithm } from '../../../../hsm-adapters/algorithms.ts';
 import { ecdsaToDer, FACTS } from '../../../keys/algorithms.ts';
 import { algorithmIdentifier } from './x509-algorithms.ts';
 
-/** Encodes a tag, a length and the concatenated `parts`. */
 export function tagged(tag: number, ...parts: readonly Uint8Array[]): Buffer {
   const length = parts.reduce((sum, part) => sum + part.length, 0);
   const digits: number[] = [];
@@ -29,12 +28,7 @@ export function encoded(value: object): Buffer {
   return Buffer.from(AsnConvert.serialize(value));
 }
 
-/**
- * Encodes SEQUENCE { toBeSigned, signatureAlgorithm, signature BIT STRING } (RFC 5280, sections 4.1 and 5.1; RFC 2986,
- * section 4.2).
- *
- * @param signature the token's raw signature (r‖s for ECDSA)
- */
+/** RFC 5280, sections 4.1 and 5.1; RFC 2986, section 4.2. `signature` is the token's raw one (r‖s for ECDSA). */
 export function signed(toBeSigned: Uint8Array, jose: string, signature: Uint8Array): Buffer {
   const algorithm = parseAlgorithm(jose);
   const isEcdsa = algorithm !== undefined && FACTS[algorithm].curve !== undefined;

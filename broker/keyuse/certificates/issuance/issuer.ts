@@ -16,7 +16,6 @@ import type { CertificateProfile } from './certificate-profile.ts';
 import { encoded } from './der.ts';
 import { keyIdentifier } from './subject-key.ts';
 
-/** A parsed issuer certificate. */
 export interface Issuer {
   readonly x509: X509Certificate;
   readonly name: Name;
@@ -24,12 +23,8 @@ export interface Issuer {
   /** The DER SubjectPublicKeyInfo. */
   readonly spki: Buffer;
   readonly keyIdentifier: Uint8Array;
-  /**
-   * True if `keyIdentifier` is a hash of the key (RFC 5280, section 4.2.1.2, method 1; RFC 7093, method 1), and so is
-   * unique to it.
-   */
+  /** True if `keyIdentifier` is a hash of the key (method 1 of RFC 5280, section 4.2.1.2, or of RFC 7093). */
   readonly isIdentifierOwn: boolean;
-  /** See `nameDigestOf`. */
   readonly nameDigest: string;
   /** The path of its CRL. It depends on the name, key and key identifier, so it survives a renewal. */
   readonly crlPath: string;
@@ -38,7 +33,6 @@ export interface Issuer {
   /** Unix milliseconds. */
   readonly notBefore: number;
   readonly notAfter: number;
-  /** Undefined if there is no constraint. */
   readonly pathLength: number | undefined;
 }
 
@@ -48,11 +42,7 @@ const KNOWN_CRITICAL: ReadonlySet<string> = new Set(['2.5.29.15', '2.5.29.17', '
 const NAME_CONSTRAINTS = '2.5.29.30';
 const issuerCache = new WeakMap<CertificateProfile, readonly Issuer[]>();
 
-/**
- * Returns a profile's issuers, which are parsed once and cached for the lifetime of its policy.
- *
- * @throws Failure KEY_UNUSABLE if one of the certificates cannot be used as an issuer
- */
+/** Cached for the lifetime of the policy. @throws Failure KEY_UNUSABLE if a certificate cannot be an issuer */
 export function issuersOf(profile: CertificateProfile): readonly Issuer[] {
   const known = issuerCache.get(profile);
   if (known !== undefined) return known;
@@ -84,11 +74,8 @@ export interface Issuance {
 }
 
 /**
- * Returns the issuers that can issue the certificate, latest expiry first. The signing key later determines which one
- * is used, so unsuitable issuers do not block the others.
- *
- * @throws Failure for the closest match if there is none: REQUEST_INVALID if a shorter lifetime would work, otherwise
- * KEY_UNUSABLE
+ * Returns the suitable issuers, latest expiry first. The signing key later selects one.
+ * @throws Failure if there is none: REQUEST_INVALID if a shorter lifetime would work, otherwise KEY_UNUSABLE
  */
 export function issuersFor(issuers: readonly Issuer[], issuance: Issuance): readonly Issuer[] {
   const able = issuers.filter((issuer) => issuanceProblem(issuer, issuance) === undefined);

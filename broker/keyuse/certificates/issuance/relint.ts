@@ -10,11 +10,7 @@ import { namesFor, subjectFor } from './certificate-names.ts';
 import { type CertificateProfile, EXTENDED_KEY_USAGES } from './certificate-profile.ts';
 import type { SubjectKey } from './subject-key.ts';
 
-/**
- * Returns the reasons why the profile would not issue this certificate, or an empty list. Does not check the issuer.
- *
- * @param facts `request.x509`, as built by `certificateRequest`
- */
+/** Returns why the profile would not issue a certificate with these `request.x509` facts. Ignores the issuer. */
 export function profileViolations(profile: CertificateProfile | undefined, facts: Facts): string[] {
   if (profile === undefined) return ['the profile no longer exists'];
   const list = (name: string): string[] => [facts[name] ?? []].flat().map(String);
@@ -61,11 +57,7 @@ export function profileViolations(profile: CertificateProfile | undefined, facts
   ];
 }
 
-/**
- * Returns the base64url SHA-256 of the TBSCertificate, which is `input.sha256` in the certificate's audit entry.
- *
- * @throws Error if the DER is not a certificate
- */
+/** Returns the audit entry's `input.sha256` (base64url). @throws Error if the DER is not a certificate */
 export function tbsCertificateDigest(der: Uint8Array): string {
   return hash('sha256', new Uint8Array(AsnConvert.parse(der, Certificate).tbsCertificateRaw!), 'base64url');
 }

@@ -45,7 +45,6 @@ const OID = {
   subjectKeyIdentifier: '2.5.29.14',
 } as const;
 
-/** Each field is undefined if the CSR does not request it. */
 export interface RequestedExtensions {
   readonly alternativeNames: SubjectAlternativeName | undefined;
   /** Names from RFC 5280, section 4.2.1.3, such as `digitalSignature`. */
@@ -128,12 +127,7 @@ function keyUsageNames(usage: KeyUsage | undefined): readonly string[] | undefin
   );
 }
 
-/**
- * Checks that the certificate will have everything that the CSR requests.
- *
- * @param own the certificate's subject key identifier
- * @throws Failure REQUEST_INVALID for the first request that is not met
- */
+/** `own` is the subject key identifier. @throws Failure REQUEST_INVALID if a requested extension is not granted */
 export function checkRequested(
   asked: RequestedExtensions,
   profile: CertificateProfile,

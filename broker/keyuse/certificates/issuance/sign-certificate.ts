@@ -31,9 +31,7 @@ export type Applicant =
       readonly kind: 'public-key';
       /** The DER SubjectPublicKeyInfo. Empty means the signing key itself. */
       readonly spki: Uint8Array;
-      /**
-       * The RFC 7638 thumbprint of the signing key, if the version has a different key on each token. Otherwise empty.
-       */
+      /** The signing key's RFC 7638 thumbprint if the version has a different key on each token, else empty. */
       readonly kid?: string | undefined;
       readonly subject: readonly { readonly type: string; readonly value: string }[];
       readonly names: RequestedNames;
@@ -51,9 +49,7 @@ export interface CertificateInput {
 
 /** How possession of the private key was established. */
 type Possession =
-  /** Proven by the CSR's signature. */
   | 'csr'
-  /** Not proven. */
   | 'none'
   /** The subject key is the signing key. */
   | 'self';
@@ -61,11 +57,9 @@ type Possession =
 interface Application {
   readonly key: SubjectKey | undefined;
   readonly possession: Possession;
-  /** Empty if not given. */
   readonly kid: string;
   readonly subject: readonly { readonly type: string; readonly value: string }[];
   readonly names: RequestedNames;
-  /** Undefined if there is no CSR. */
   readonly asked?: RequestedExtensions;
 }
 
@@ -274,9 +268,7 @@ function issuerFor(
   return issuer;
 }
 
-/**
- * Returns a positive serial of at most 20 octets (RFC 5280, section 4.1.2.2), with 142 random bits and a fixed length.
- */
+/** Returns a positive, fixed-length serial of at most 20 octets with 142 random bits (RFC 5280, 4.1.2.2). */
 function serialFrom(random: Uint8Array): Uint8Array {
   if (random.length < SERIAL_BYTES)
     throw new Error('the token gave fewer random bytes than it was asked for');

@@ -11,7 +11,6 @@ const CURVES: { readonly [openssl: string]: readonly [name: string, bits: number
   secp521r1: ['P-521', 521],
 };
 
-/** A public key that may be certified. */
 export interface SubjectKey {
   readonly key: KeyObject;
   /** The SubjectPublicKeyInfo in canonical DER. */
@@ -21,10 +20,8 @@ export interface SubjectKey {
 }
 
 /**
- * Parses a public key that is at least as strong as RSA 2048 (exponent 65537 or more), P-256 or Ed25519. Requires
- * canonical DER, because a second encoding would let one key pass as two.
- *
- * @throws Failure REQUEST_INVALID
+ * Requires at least RSA 2048 (exponent 65537 or more), P-256 or Ed25519, in canonical DER: a second encoding would let
+ * one key pass as two. @throws Failure REQUEST_INVALID
  */
 export function subjectKey(spki: Uint8Array): SubjectKey {
   if (spki.length > MAX_SPKI_BYTES) throw invalid('public key is over 2048 bytes');

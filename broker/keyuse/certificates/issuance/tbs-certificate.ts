@@ -36,7 +36,6 @@ import { keyIdentifier, type SubjectKey } from './subject-key.ts';
 /** Marks a self-signed certificate, whose issuer is its subject. */
 export const SelfIssuer: unique symbol = Symbol('self');
 
-/** The complete contents of a certificate. */
 export interface CertificatePlan {
   readonly serial: Uint8Array;
   readonly algorithm: AlgorithmIdentifier;
@@ -52,16 +51,12 @@ export interface CertificatePlan {
 
 const X509_V3 = 2;
 const MAX_BYTES = 0xffff;
-/**
- * These two attributes must be PrintableString (RFC 5280, appendix A.1). The others use UTF8String (section 4.1.2.4).
- */
+/** These must be PrintableString (RFC 5280, appendix A.1). Other attributes use UTF8String (section 4.1.2.4). */
 const PRINTABLE: ReadonlySet<string> = new Set(['C', 'serialNumber']);
 
 /**
- * Encodes the TBSCertificate, then parses it with OpenSSL and compares it with the plan. An encoder bug therefore
- * cannot make the broker sign something unintended.
- *
- * @throws Error on a mismatch, which indicates a bug in Lastmile
+ * Parses the encoding with OpenSSL and compares it with the plan, so that an encoder bug cannot make the broker sign
+ * something unintended. @throws Error on a mismatch
  */
 export function tbsCertificate(plan: CertificatePlan): Uint8Array {
   const subject = nameOf(plan.subject);
@@ -83,7 +78,6 @@ export function tbsCertificate(plan: CertificatePlan): Uint8Array {
   return bytes;
 }
 
-/** Returns the subjectKeyIdentifier for a DER SubjectPublicKeyInfo. */
 export function keyIdentifierOf(spki: Uint8Array): Uint8Array {
   return keyIdentifier(new Uint8Array(AsnConvert.parse(spki, SubjectPublicKeyInfo).subjectPublicKey));
 }

@@ -51,11 +51,7 @@ export function algorithmIdentifier(jose: string): AlgorithmIdentifier {
   });
 }
 
-/**
- * Verifies an X.509 signature (RFC 5280, section 4.1.1.2) with `key` and the parameters in its AlgorithmIdentifier.
- *
- * @throws Failure REQUEST_INVALID, naming the algorithm or parameter that is not accepted
- */
+/** RFC 5280, section 4.1.1.2. @throws Failure REQUEST_INVALID for an algorithm or parameter that is not accepted */
 export function verifiesAsX509(
   identifier: AlgorithmIdentifier,
   key: KeyObject,

@@ -14,10 +14,7 @@ const NUMBER = /^-?\d{1,20}$/;
 const MIN_NUMBER = -(2n ** 63n);
 const MAX_NUMBER = 2n ** 63n - 1n;
 
-/**
- * Returns a guard's name in the state database and the audit log: its id, or a prefix and a hash if a long expression
- * makes the id too long.
- */
+/** Returns the stored and audited name of a guard: its id, or a prefix and a hash if the id is too long. */
 export function guardName(id: string): string {
   if (Buffer.byteLength(id) <= MAX_NAME_BYTES) return id;
   const start = id.slice(0, 40).replaceAll(/[^ -~]/g, '?');
@@ -34,10 +31,8 @@ export function isInt64(value: unknown): value is bigint {
 }
 
 /**
- * Encodes guards for an entry's `inputs.guards`, each as `[guard, "m", decimal]` or `[guard, "u", SHA-256 in
- * base64url]`. Call it before reserving anything.
- *
- * @throws TypeError if the result does not fit in an entry
+ * Encodes `inputs.guards`, each as `[guard, "m", decimal]` or `[guard, "u", SHA-256 in base64url]`. Call it before
+ * reserving anything. @throws TypeError if the result does not fit in an entry
  */
 export function encodeGuards(guards: readonly Guard[]): readonly EntryValue[] {
   const encoded = guards.map(({ id, kind, value }) => [

@@ -1,20 +1,14 @@
-/**
- * Restores guard history from the audit log, because a lost or rolled-back state database would allow a value to be
- * signed twice.
- */
+/** Restores guard history from the audit log, so that lost or rolled-back state cannot let a value be signed twice. */
 
 import type { GuardStore, LoggedGuards } from '../../../state/tables/guard-rows.ts';
 
-/**
- * Guard values from a snapshot, or from an entry whose operation ran or may have run (`performed: yes` or `unknown`).
- */
+/** Guard values from a snapshot, or from an entry with `performed: yes` or `unknown`. */
 export interface GuardedEntry extends LoggedGuards {
   readonly leafIndex: number;
   /** RFC 3339. */
   readonly time: string;
 }
 
-/** The part of the audit log that guard recovery needs. */
 export interface GuardLog {
   /** The number of durable entries. */
   readonly size: number;
@@ -26,7 +20,6 @@ export interface GuardRecovery {
   readonly fromLeaf: number;
   /** The number of values that were restored from the audit log. */
   readonly missing: number;
-  /** The first entry with a restored value. */
   readonly firstMissing: { readonly leafIndex: number; readonly time: string } | undefined;
   /** True if the state database has seen more entries than the audit log has. */
   readonly isAheadOfLog: boolean;
@@ -35,10 +28,8 @@ export interface GuardRecovery {
 const MAX_BATCH = 1000;
 
 /**
- * Compares the state database with the audit entries since the last check, and adds missing values. Call it at startup,
- * before any reservation.
- *
- * @throws if the audit log cannot be read. Guarded keys must not be used in that case.
+ * Adds the values that the state lacks from the entries since the last check. Call it at startup, before any
+ * reservation. @throws if the audit log cannot be read; guarded keys must then not be used
  */
 export async function recoverGuards(histories: GuardStore, log: GuardLog): Promise<GuardRecovery> {
   const target = log.size;

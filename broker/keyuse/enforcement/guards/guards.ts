@@ -9,9 +9,7 @@ import { guardName, hashGuardValue, isInt64 } from './guard-entries.ts';
 export type GuardReservation =
   | {
       readonly ok: true;
-      /**
-       * The writes that release the values. Commit them at most once, and only if the operation provably did not run.
-       */
+      /** The writes that release the values. Commit them at most once, if the operation provably did not run. */
       readonly returns: readonly Write[];
       /** Marks the values as used. Call it if the operation ran or may have run. */
       keep(): void;
@@ -39,20 +37,14 @@ export class Guards {
   /** The highest number that may have been signed, by guard and key. The store can discard lower ones. */
   readonly #signed = new Map<string, bigint>();
 
-  /**
-   * @param maxValues how many values a `unique` guard stores per key before it refuses new ones. 10,000,000 take about
-   * 1 GB.
-   */
+  /** A `unique` guard refuses new values once it has `maxValues` for a key. 10,000,000 take about 1 GB. */
   constructor(state: Pick<ReservationStore, 'reserve'>, maxValues = 10_000_000) {
     this.#state = state;
     this.#maxValues = maxValues;
   }
 
   /**
-   * Reserves all of the guards' values atomically.
-   *
-   * @param content the SHA-256 of the content to sign
-   * @param writes committed atomically with the reservation
+   * Atomically reserves all values for `content`, the SHA-256 of the content to sign, and commits `writes`.
    * @throws Failure BUSY if the state cannot be written. Values that may have been reserved stay reserved.
    */
   async reserve(

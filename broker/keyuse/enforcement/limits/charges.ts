@@ -4,13 +4,9 @@ import type { Limit, LimitScope } from '../../../../policy/decision.ts';
 import { counterSubject } from '../../../../policy/rule/counter-subject.ts';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
 
-/** One request's charge against one limit. */
 export interface Charge {
   readonly limit: Limit;
-  /**
-   * The counter's subject: a SPIFFE ID, a key name, both joined by a space, a trust domain, or empty for a per-rule
-   * limit.
-   */
+  /** A SPIFFE ID, a key name, both joined by a space, a trust domain, or empty for a per-rule limit. */
   readonly subject: string;
   /** 1, or a number of bytes. */
   readonly amount: number;
@@ -18,7 +14,6 @@ export interface Charge {
 
 interface LimitedUse {
   readonly spiffeId: string;
-  /** The SPIFFE ID of the subject that the caller acts for. */
   readonly onBehalfOf?: string | undefined;
   readonly key: string;
   /** The size of the input or of the requested output. See `DecisionInputs.bytes`. */
@@ -53,7 +48,6 @@ const SCOPES: ReadonlyMap<unknown, LimitScope> = new Map(
   Object.entries(LETTERS).map(([scope, letter]) => [letter, scope as LimitScope]),
 );
 
-/** Returns one use's charges against the limits of the rule that allows it. */
 export function chargesFor(limits: readonly Limit[], use: LimitedUse): readonly Charge[] {
   return limits.map((limit) => ({
     limit,

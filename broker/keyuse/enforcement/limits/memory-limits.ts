@@ -13,9 +13,7 @@ import { FixedWindowLimiter } from './fixed-window.ts';
 export type Admission =
   | {
       readonly ok: true;
-      /**
-       * The writes that release the budgets. Commit them at most once, and only if the operation provably did not run.
-       */
+      /** The writes that release the budgets. Commit them at most once, if the operation provably did not run. */
       readonly returns: readonly Write[];
       /** Releases the window charges, under the same conditions. */
       giveBack(): void;
@@ -42,7 +40,7 @@ export interface MemoryLimitsOptions {
   readonly history?: UsageHistory | undefined;
   /** When this process started, on the clock passed to `consume`. */
   readonly startedMs: number;
-  /** The maximum number of counters per limit. Defaults to 65,536. */
+  /** Defaults to 65,536. */
   readonly maxSubjectsPerLimit?: number | undefined;
   /** The maximum number of counters in total. Defaults to 262,144. */
   readonly maxSubjects?: number | undefined;
@@ -102,17 +100,13 @@ export class MemoryLimits {
     this.#maxSubjects = options.maxSubjects ?? 262_144;
   }
 
-  /** The number of counters in memory. */
   get size(): number {
     return this.#counters.size;
   }
 
   /**
-   * Charges all of the limits or none of them.
-   *
-   * @param nowMs monotonic time mapped to Unix milliseconds
-   * @param writes committed atomically with the budget charges, and ignored if there are none
-   * @throws Failure BUSY if a store is unavailable, so that limits fail closed
+   * Charges all limits or none. `nowMs` is monotonic time mapped to Unix milliseconds. `writes` commit atomically with
+   * the budget charges, and are ignored if there are none. @throws Failure BUSY if a store is unavailable
    */
   consume(
     charges: readonly Charge[],

@@ -1,5 +1,4 @@
-// Types the base class of the package's stores, which the package neither exports from its entry point nor types under
-// its path.
+// Types the base class of the package's stores, which the package neither exports nor types.
 declare module 'rate-limiter-flexible/lib/RateLimiterStoreAbstract.js' {
   import type { RateLimiterRes } from 'rate-limiter-flexible';
 

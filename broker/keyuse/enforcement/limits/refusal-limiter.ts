@@ -33,7 +33,6 @@ export class RefusalLimiter {
     this.#maxWorkloads = options.maxWorkloads ?? 65_536;
   }
 
-  /** The number of workloads in memory. */
   get size(): number {
     return this.#workloads.size;
   }

@@ -1,7 +1,4 @@
-/**
- * Maintains `limits.db`, an index of the charges and request ids in the audit log, so that startup need not read the
- * whole log.
- */
+/** Maintains `limits.db`, an index of audited charges and request ids, so that startup need not read the whole log. */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import type { UsageSpan } from '../../../../policy/counting/smooth-window.ts';
@@ -11,7 +8,6 @@ import type { LoggedCharge } from './charges.ts';
 import type { UsageHistory } from './memory-limits.ts';
 import { toUsageSlices } from './usage-slices.ts';
 
-/** The parts of an audit entry that limits need. */
 export interface LoggedUsage {
   readonly leafIndex: number;
   /** Unix milliseconds. */
@@ -29,16 +25,11 @@ interface LoggedRequest {
   readonly id: string;
   /** Distinguishes the request from a different one with the same id. */
   readonly digest: string;
-  /** The rule that counted it. */
   readonly rule: string;
-  /**
-   * True if it made a durable reservation. The index must then remember its entry for as long as the reservation record
-   * lasts.
-   */
+  /** True if it made a durable reservation. The index must then keep its entry as long as that record lasts. */
   readonly isLasting: boolean;
 }
 
-/** The part of the audit log that the index needs. */
 export interface UsageLog {
   /** The first line of its checkpoints. A different origin means a different history. */
   readonly origin: string;
@@ -59,7 +50,6 @@ interface CatchUpOptions {
 }
 
 interface CaughtUp {
-  /** The reason for a rebuild, if there was one. */
   readonly rebuilt: string | undefined;
   readonly fromLeaf: number;
   /** The number of entries with charges. */
@@ -93,22 +83,16 @@ const SCHEMA = `
   PRAGMA user_version = ${FORMAT};`;
 const MAX_BATCH = 5000;
 const MAX_PENDING = 200_000;
-/**
- * How long a request stays indexed after its entry. Requests with durable reservations stay an hour longer than their
- * state rows.
- */
+/** How long a request stays indexed. Those with durable reservations stay an hour longer than their state rows. */
 const REQUEST_MS = 15 * 60_000;
 const LASTING_REQUEST_MS = 25 * 3_600_000;
 /** The limit for each of the two kinds. It exceeds the number of rows that the state database keeps. */
 const MAX_REQUESTS = 120_000;
 
 /**
- * Lets limits survive a restart without a full read of the audit log.
- *
  * The audit log is the source of truth, so this file may be deleted at any time. It is complete up to `size` and never
- * ahead of the log. `record` buffers each entry's charges and `flush` writes them. After a crash, the next start reads
- * the unwritten ones from the log. The database uses WAL without a sync per commit, so a power loss can leave it stale
- * but never torn.
+ * ahead of the log. After a crash, the next start reads unflushed charges from the log. The database uses WAL without a
+ * sync per commit, so a power loss can leave it stale but never torn.
  */
 export class UsageIndex implements UsageHistory {
   readonly #db: DatabaseSync;
@@ -143,9 +127,7 @@ export class UsageIndex implements UsageHistory {
   }
 
   /**
-   * Reads the missing entries from the audit log. Call it once, before any other method.
-   *
-   * @param nowMs the time from which limits will count. Usage with a later timestamp is moved back to it.
+   * Reads the missing entries. Call it once, before any other method. Usage later than `nowMs` is moved back to it.
    * @throws if the log cannot be read. The index is then incomplete and must not be used for limits.
    */
   async catchUp(log: UsageLog, nowMs: number, options: CatchUpOptions = {}): Promise<CaughtUp> {
@@ -197,10 +179,7 @@ export class UsageIndex implements UsageHistory {
     }
   }
 
-  /**
-   * Buffers usage that has no audit entry, such as a signature verification, for the next `flush`. Only the index holds
-   * it, so a rebuild loses it.
-   */
+  /** Buffers usage without an audit entry, such as a verification. Only the index holds it, so a rebuild loses it. */
   recordUnlogged(timeMs: number, charges: readonly LoggedCharge[]): void {
     if (this.#unlogged.length < MAX_PENDING) this.#unlogged.push({ leafIndex: this.#size, timeMs, charges });
   }
@@ -225,19 +204,14 @@ export class UsageIndex implements UsageHistory {
         };
   }
 
-  /**
-   * True if writes failed for so long that the buffer was dropped. The next start reads the missing entries from the
-   * log.
-   */
+  /** True if writes failed for so long that the buffer was dropped. The next start rereads those entries. */
   get isBehind(): boolean {
     return this.#isBehind;
   }
 
   /**
-   * Writes the usage of entries that were durable at the previous call. Newer entries may not have reached `record`
-   * yet. Call it about once a second.
-   *
-   * @throws if the write fails. Nothing is lost, and the next call retries.
+   * Writes the usage of entries that were durable at the previous call; newer ones may not have reached `record` yet.
+   * Call it about once a second. @throws if the write fails; the next call retries
    */
   flush(logSize: number, nowMs: number): void {
     const upTo = this.#settled;

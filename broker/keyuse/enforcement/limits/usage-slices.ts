@@ -15,10 +15,7 @@ interface Row {
   amount: number;
 }
 
-/**
- * Returns one row per slice of each window. Skips charges that have already left their window, as most do for short
- * windows.
- */
+/** Returns one row per slice. Skips charges that have left their window, as most do for short windows. */
 export function toUsageSlices(
   usages: readonly { readonly timeMs: number; readonly charges: readonly LoggedCharge[] }[],
   nowMs: number,

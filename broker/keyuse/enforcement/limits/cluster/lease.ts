@@ -18,12 +18,8 @@ export interface LeaseContext {
   readonly holder: string;
   /** Returns monotonic milliseconds. */
   readonly now: () => number;
-  /**
-   * Leases that are waiting for other brokers to return capacity. `checkRecall` is called on each when the local replica
-   * changes.
-   */
+  /** Leases waiting for other brokers to return capacity. Each gets `checkRecall` when the replica changes. */
   readonly recalling: Set<Lease>;
-  /** Called when a background lease request fails. */
   readonly onFailure: (error: unknown) => void;
 }
 
@@ -38,10 +34,7 @@ interface Batch {
   spentIn?: number | undefined;
 }
 
-/**
- * The minimum lease, in uses and as a share of `max`, and the maximum. If its broker crashes, a lease is lost for one
- * window.
- */
+/** The minimum lease, in uses and as a share of `max`, and the maximum. A crash loses a lease for one window. */
 const MIN_USES = 4;
 const MIN_SHARE = 1 / 1000;
 const MAX_SHARE = 1 / 8;
@@ -113,12 +106,7 @@ export class Lease {
     };
   }
 
-  /**
-   * Requests more capacity and then spends it. Call it when `take` returns undefined.
-   *
-   * @returns the undo function, or the milliseconds to wait if the limit is exhausted
-   * @throws Failure STATE_UNAVAILABLE
-   */
+  /** Call it if `take` fails. Returns the ms to wait if the limit is exhausted. @throws Failure STATE_UNAVAILABLE */
   async takeAfterRefill(limit: Limit, amount: number): Promise<Undo | number> {
     this.#needs += amount;
     this.#waiting++;
@@ -152,10 +140,7 @@ export class Lease {
     if (isAnswered || this.#parts.now() >= recall.untilMs) this.#endRecall();
   }
 
-  /**
-   * Renews the lease if it is in use and returns it if idle. Call it every second. Returns true if the lease can be
-   * discarded.
-   */
+  /** Renews a lease in use and returns an idle one. Call it every second. True if the lease can be discarded. */
   maintain(): boolean {
     if (this.#inFlight !== undefined || this.#waiting > 0) return false;
     const now = this.#parts.now();
@@ -276,8 +261,7 @@ export class Lease {
       },
       (error: unknown) => {
         this.#inFlight = undefined;
-        // Report these uses again; at worst they count twice. The retained amount is valid either way, until its
-        // original expiry.
+        // Report these uses again; at worst they count twice. The retained amount keeps its original expiry.
         this.#batch.used += reported.used;
         this.#endRecall();
         throw error;

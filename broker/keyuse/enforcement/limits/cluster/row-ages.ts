@@ -42,10 +42,7 @@ export class RowAges {
     return this.#offsetMs + this.#now();
   }
 
-  /**
-   * Records a sighting. Call it whenever the local replica may have new rows, because a late call makes them look
-   * younger.
-   */
+  /** Call it whenever the local replica may have new rows, because a late call makes them look younger. */
   observe(): void {
     const number = this.#rows.lastNumber();
     if (number <= (this.#sightings.at(-1)?.[0] ?? 0)) return;
@@ -84,12 +81,7 @@ export class RowAges {
     return Number.POSITIVE_INFINITY;
   }
 
-  /**
-   * Saves the sightings for the next start.
-   *
-   * @param lowest the lowest number that an existing row has or started with
-   * @throws if the state cannot be written
-   */
+  /** Saves the sightings. `lowest` is the lowest number that any row has or started with. @throws if the write fails */
   save(lowest: number): void {
     this.#sightings = this.#sightings.filter(([number]) => number >= lowest);
     this.#seen.put({ runMs: Math.floor(this.#runMs), sightings: this.#sightings });

@@ -1,7 +1,4 @@
-/**
- * Enforces a request's limits across all brokers of a cluster. See docs/concepts/cluster-consistency.md for the
- * guarantees.
- */
+/** Enforces limits across a cluster. See docs/concepts/cluster-consistency.md for the guarantees. */
 
 import { randomUUID } from 'node:crypto';
 import { EXACT_UP_TO } from '../../../../../policy/counting/smooth-window.ts';
@@ -44,10 +41,7 @@ interface SharedLimitsOptions {
 const MAINTENANCE_MS = 1000;
 const PRUNE_MS = 5000;
 
-/**
- * True if every use is written to the journal. That applies to budgets, and to limits too small to divide among
- * brokers.
- */
+/** True if every use is written to the journal: budgets, and limits too small to divide among brokers. */
 export function isExact({ perMs, max }: Limit): boolean {
   return perMs === undefined || max <= EXACT_UP_TO;
 }
@@ -106,16 +100,13 @@ export class SharedLimits {
     this.#following.use(cluster.watch(() => this.#maintain()));
   }
 
-  /** The number of leases in memory. */
   get size(): number {
     return [...this.#leases.values()].reduce((sum, { size }) => sum + size, 0);
   }
 
   /**
-   * Like `MemoryLimits.consume`. Leased limits are charged in memory while the lease lasts.
-   *
-   * @param writes committed atomically with the charges of exact limits
-   * @throws Failure STATE_UNAVAILABLE or BUSY
+   * Like `MemoryLimits.consume`. Leased limits are charged in memory, and `writes` commit atomically with the charges
+   * of exact limits. @throws Failure STATE_UNAVAILABLE or BUSY
    */
   async consume(
     charges: readonly Charge[],
@@ -150,10 +141,7 @@ export class SharedLimits {
     }
   }
 
-  /**
-   * Returns the refusal that `consume` would give according to the local replica, if any. Leased capacity counts as
-   * free.
-   */
+  /** Predicts the refusal of `consume` from the local replica. Leased capacity counts as free. */
   async refusal(charges: readonly Charge[], nowMs: number): Promise<LimitRefusal | undefined> {
     const refusals = [
       await this.#options.own.refusal(charges, nowMs),
