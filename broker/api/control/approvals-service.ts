@@ -1,6 +1,4 @@
-/**
- * Implements the Approvals RPCs. The handlers identify the caller and delegate other decisions to the approval service.
- */
+/** Implements the Approvals RPCs, which identify the caller and delegate to the approval service. */
 
 import type { MethodDecision } from '../../../policy/decision.ts';
 import type { ApprovalService } from '../../approvals/approval-service.ts';
@@ -39,7 +37,6 @@ const NOT_FOUND = 'the approval does not exist or you may not see it';
 const DEFAULT_LIMIT = 100;
 const MAX_LIMIT = 1000;
 
-/** Returns the Approvals handlers, keyed by gRPC path. */
 export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<string, Handler> {
   const { approvals } = services;
   const handlers = new Map<string, Handler>();
@@ -56,10 +53,7 @@ export function approvalsHandlers(services: ApprovalsServices): ReadonlyMap<stri
     });
   }
 
-  /**
-   * Returns the caller as a voter. A caller that is not an approver learns nothing more.
-   * @throws Failure POLICY_DENIED
-   */
+  /** @throws Failure POLICY_DENIED, and reveals nothing more, if the caller is not an approver */
   async function voter(caller: Caller, name: ApprovalsMethod): Promise<Voter> {
     const approver = approvals.approverOf(caller.identity.spiffeId.id);
     if (approver === undefined) throw await denied(caller, name);
@@ -160,7 +154,6 @@ function actor({ identity, peer }: Caller): Actor {
   return { spiffeId: identity.spiffeId.id, credential: sha256, authorities: authorityKeys, peer };
 }
 
-/** @throws Failure REQUEST_INVALID */
 function signatureOf(request: ApproveRequest__Output): VoteSignature {
   const { sshsig, jws, webauthn } = request;
   if (sshsig) return { method: 'sshsig', signature: sshsig };

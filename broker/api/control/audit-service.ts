@@ -24,7 +24,6 @@ import { normalizeTimestamp } from './filter-values.ts';
 import { startOfLog } from './log-start.ts';
 import { type OperatorMethods, truncateForAudit } from './operator-methods.ts';
 
-/** Read access to the audit log for auditors. */
 interface PublishedLog extends Pick<LogReader, 'questions'> {
   readonly size: number;
   readonly keyLists: readonly string[];
@@ -49,10 +48,7 @@ export interface AuditServices {
   readonly verifierKeys: () => readonly string[];
 }
 
-/**
- * Registers the Audit RPCs. Entries are limited to the scope of the caller's role, and each read of entries is audited
- * first.
- */
+/** Entries are limited to the scope of the caller's role, and each read of entries is audited first. */
 export function serveAudit({ serve, auditRead }: OperatorMethods, services: AuditServices): void {
   serve<CountUsesRequest__Output>('Audit', 'CountUses', async (request, permission, call) => {
     const { key, version } = request;

@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs that manage the broker process. None accepts a path, so a caller can trigger an upgrade but
- * cannot choose the executable.
- */
+/** Implements the Admin RPCs that manage the process. None accepts a path, so no caller chooses the executable. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { DrainBrokerRequest__Output } from '../../proto/gen/lastmile/v1/DrainBrokerRequest.ts';
@@ -19,7 +16,6 @@ export interface BrokerControl {
   warnings(): readonly string[];
 }
 
-/** Creates snapshots of the state for backups. */
 export interface StateSnapshots {
   /** Returns the snapshot's file name in the state directory and its SHA-256 in hex. @throws Failure CONFLICT */
   take(): Promise<{ readonly file: string; readonly sha256: string }>;

@@ -179,7 +179,6 @@ async function revoke(
   );
 }
 
-/** Returns the certificates that one request selects. @throws Failure REQUEST_INVALID */
 async function toRevoke(services: CertificateServices, request: RevokeCertificatesRequest__Output) {
   const { certificates, policy } = services;
   const filter = filterOf(services, request.selection);
@@ -233,7 +232,6 @@ function filterOf(
   };
 }
 
-/** Converts a row to IssuedCertificate in admin.proto. */
 function describe({
   issuedAt,
   notAfter,

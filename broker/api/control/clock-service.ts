@@ -4,19 +4,16 @@ import { Failure } from '../../common/errors/failure.ts';
 import type { AcceptClockRequest__Output } from '../../proto/gen/lastmile/v1/AcceptClockRequest.ts';
 import type { OperatorMethods } from './operator-methods.ts';
 
-/** The broker's clock and its uncertainty. */
 export interface OperatorClock {
   /** Returns Unix time in milliseconds. */
   now(): number;
   /** Returns the maximum error of `now` in milliseconds, or Infinity if it is unknown. */
   doubtMs(): number;
-  /** Accepts the system time as correct. */
   accept(): void;
 }
 
 const MAX_REASON_BYTES = 256;
 
-/** Returns a ClockStatus (admin.proto). */
 export function describeClock(clock: OperatorClock): {
   readonly now: string;
   readonly machine: string;

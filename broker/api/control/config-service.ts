@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs that diff and reload lastmile.yaml. Callers cannot apply their own content: a reload reads
- * the broker's file.
- */
+/** Implements the Admin RPCs that diff and reload lastmile.yaml. A reload reads only the broker's own file. */
 
 import type { DiffConfigurationRequest__Output } from '../../proto/gen/lastmile/v1/DiffConfigurationRequest.ts';
 import { type OperatorMethods, operatorOf, truncateForAudit } from './operator-methods.ts';
@@ -9,10 +6,7 @@ import { type OperatorMethods, operatorOf, truncateForAudit } from './operator-m
 export interface OperatorConfiguration {
   /** Returns a ReloadConfigurationResponse without `log`. @throws Failure CONFLICT if the file is rejected */
   reload(by: string): Promise<object>;
-  /**
-   * Returns a DiffConfigurationResponse. `content` defaults to the broker's own file.
-   * @throws Failure REQUEST_INVALID
-   */
+  /** Returns a DiffConfigurationResponse. `content` defaults to the broker's file. @throws Failure REQUEST_INVALID */
   diff(content?: Uint8Array, name?: string): Promise<object>;
 }
 

@@ -1,7 +1,4 @@
-/**
- * Validates the values that select audit entries and certificates. Impossible values are rejected, because an empty
- * result would be misleading.
- */
+/** Rejects impossible filter values for audit entries and certificates, because an empty result would mislead. */
 
 import { parseInstant } from '../../../policy/names/instant.ts';
 import { isKeyName } from '../../../policy/names/key-name.ts';

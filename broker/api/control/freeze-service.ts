@@ -56,8 +56,7 @@ export function serveFreezes({ serve, change, position }: OperatorMethods, servi
       (what === 'token' ? services.freezes.ofToken(tokenNamed(services, subject)?.name ?? '') : undefined);
     if (row === undefined)
       throw new Failure('REQUEST_INVALID', `${kind} ${truncateForAudit(subject)} is not frozen`);
-    // Read the freeze before auditing and lift it afterwards. Access is never restored unaudited, and a newer freeze
-    // survives.
+    // Read, audit, then lift, so that access is never restored unaudited and a newer freeze survives.
     const { leafIndex } = await change(
       permission,
       { what, whom: row.subject, why: truncateForAudit(reason) },
@@ -82,10 +81,7 @@ function freezeKind(kind: string): FreezeKind {
   return found;
 }
 
-/**
- * Validates the subject, so that a typo cannot look like a successful freeze. Returns it in the form that key use
- * checks.
- */
+/** Validates and normalises the subject, so that a typo cannot look like a successful freeze. */
 function freezeSubject(services: FreezeServices, kind: FreezeKind, subject: string): string {
   const invalid = (text: string): Failure => new Failure('REQUEST_INVALID', text);
   if (subject === '' || Buffer.byteLength(subject) > 2048) throw invalid('subject is missing or too long');

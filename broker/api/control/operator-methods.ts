@@ -23,7 +23,6 @@ export interface OperatorMethodsServices extends ConfinementServices {
   readonly writes: RestrictionWrites;
 }
 
-/** A call that the policy allows. */
 export interface Permission {
   readonly decision: MethodDecision;
   readonly caller: Caller;
@@ -35,13 +34,10 @@ type Detail = { readonly [name: string]: EntryValue | undefined };
 interface ChangeOptions {
   readonly key?: string;
   readonly kind?: 'freeze' | 'unfreeze' | 'token';
-  /**
-   * Marks a restrictive change. It is applied even while the audit log cannot be written, and is audited afterwards.
-   */
+  /** A restrictive change is applied even while the audit log is unwritable, and is audited afterwards. */
   readonly isRestrictive?: boolean;
 }
 
-/** Helpers for implementing Admin and Audit RPCs. */
 export interface OperatorMethods {
   /** Registers a method. Callers that the policy denies receive only the denial. */
   serve<In>(
@@ -62,16 +58,12 @@ export interface OperatorMethods {
   ): Promise<{ readonly value: T; readonly leafIndex: number }>;
   /** Audits a read and resolves to the entry's leaf index. Await it before returning any data. */
   auditRead(permission: Permission, detail: Detail): Promise<number>;
-  /** Returns the LogPosition message for an entry. */
   position(leafIndex: number): object;
 }
 
 const MAX_REASON_BYTES = 256;
 
-/**
- * The single entry point for Admin and Audit RPCs. Like key use, it denies by default: the policy's `roles` grant
- * access. It only adds entries to `handlers`, keyed by gRPC path, and owns no resources.
- */
+/** Denies by default: only the policy's `roles` grant access. Fills `handlers` and owns no resources. */
 export function operatorMethods(
   services: OperatorMethodsServices,
   handlers: Map<string, Handler>,
@@ -195,12 +187,10 @@ function denialReason({ decision, caller, method }: Permission): string {
     : `${method} is for operators and auditors, and ${who} has no role in the policy`;
 }
 
-/** Truncates caller-supplied text to fit in an audit entry. */
 export function truncateForAudit(text: string): string {
   return Buffer.byteLength(text) <= MAX_REASON_BYTES ? text : `${text.slice(0, 200)}…`;
 }
 
-/** Every operator change is audited with a reason. @throws Failure if `reason` is blank */
 export function requireReason(reason: string): void {
   if (reason.trim() === '')
     throw new Failure('REQUEST_INVALID', 'a reason is required: it is recorded in the audit log');

@@ -16,7 +16,6 @@ import type { KeyUse } from '../workload/key-use.ts';
 import type { OperatorClock } from './clock-service.ts';
 import type { OperatorMethods } from './operator-methods.ts';
 
-/** The active policy and its history. */
 export interface PolicyVersions {
   readonly current: Pick<PolicySet, 'hash'>;
   /** Returns the errors and warnings for a candidate policy, checked against the names that this broker knows. */
@@ -27,20 +26,13 @@ export interface PolicyVersions {
   read(hash: string): Promise<Uint8Array | undefined>;
   /** Newest first. */
   activations(limit: number): Promise<readonly object[]>;
-  /**
-   * Proposes `content`, or the policy file if it is undefined.
-   * @throws Failure if the policy is invalid or needs no approval
-   */
+  /** `content` defaults to the policy file. @throws Failure if the policy is invalid or needs no approval */
   propose(
     content: Uint8Array | undefined,
     by: string,
-    /** The reason shown to approvers. */
     why: string,
   ): Promise<Proposal>;
-  /**
-   * Applies `edit` to the active policy and activates the result.
-   * @throws PolicyError if the result is invalid; Failure
-   */
+  /** Edits the active policy and activates the result. @throws PolicyError if it is invalid; Failure */
   amend(edit: (inForce: Uint8Array) => Uint8Array, by: string): Promise<{ readonly hash: string }>;
   /** @throws Failure if the policy is not stored or can no longer be activated */
   activate(hash: string, by: string): Promise<{ readonly hash: string }>;
@@ -76,7 +68,6 @@ export interface ClusterPolicyControl extends Pick<PolicyVersions, 'read'> {
     by: string,
     why: string,
   ): Promise<{ readonly hash: string; readonly isStaged: boolean }>;
-  /** Returns the most recent staged rollout. */
   stage(): object | undefined;
   abort(by: string, why: string): Promise<void>;
 }
@@ -193,7 +184,6 @@ export function servePolicies(
   });
 }
 
-/** @throws Failure REQUEST_INVALID */
 function rolloutOf({ stages, atOnce }: ActivatePolicyRequest__Output): StagePlan | 'at-once' | undefined {
   if (!stages) return atOnce ? 'at-once' : undefined;
   const { steps, holdSeconds, minRequests, expectsDenials } = stages;
@@ -213,7 +203,6 @@ function rolloutOf({ stages, atOnce }: ActivatePolicyRequest__Output): StagePlan
   return { steps: [...steps], holdMs: holdSeconds * 1000, minRequests, expectsDenials };
 }
 
-/** @throws Failure REQUEST_INVALID */
 function parseExplainRequest(
   ...asked: Parameters<typeof buildExplainQuery>
 ): ReturnType<typeof buildExplainQuery> {

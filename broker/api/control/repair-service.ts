@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs that repair a cluster whose database and brokers have diverged and cannot recover
- * automatically.
- */
+/** Implements the Admin RPCs that repair a cluster whose database and brokers have diverged. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { GoOnWithoutRequest__Output } from '../../proto/gen/lastmile/v1/GoOnWithoutRequest.ts';
@@ -9,10 +6,7 @@ import type { RewriteJournalRequest__Output } from '../../proto/gen/lastmile/v1/
 import { type OperatorMethods, requireReason, truncateForAudit } from './operator-methods.ts';
 
 export interface Repairs {
-  /**
-   * @returns the approvals and rules that now count as exhausted
-   * @throws Failure CONFLICT, STATE_UNAVAILABLE
-   */
+  /** Returns the approvals and rules that now count as exhausted. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   goOnWithout(
     origins: readonly string[],
     isNothingLost: boolean,
@@ -21,10 +15,7 @@ export interface Repairs {
     readonly spentRules: readonly string[];
     readonly frozenRules: readonly string[];
   }>;
-  /**
-   * @returns the database's new version
-   * @throws Failure CONFLICT, STATE_UNAVAILABLE
-   */
+  /** Returns the database's new version. @throws Failure CONFLICT, STATE_UNAVAILABLE */
   rewriteJournal(): Promise<number>;
 }
 

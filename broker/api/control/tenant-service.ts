@@ -29,10 +29,7 @@ interface TenantServices {
 
 /** Each change permanently stores a complete policy. */
 const MAX_CHANGES_AN_HOUR = 60;
-/**
- * A staged rollout counts as this many changes. It blocks all other policy changes, so a tenant must not keep one
- * running constantly.
- */
+/** Counted in changes. A rollout blocks all other policy changes, so a tenant must not run one constantly. */
 const STAGED_ROLLOUT_COST = 10;
 const HOUR_MS = 3_600_000;
 const WHOLE = 'policy';
@@ -64,11 +61,7 @@ export function serveTenants({ serve, change, position }: OperatorMethods, servi
     );
   }
 
-  /**
-   * Checks the file against the platform policy only, so that errors cannot reveal anything about other tenants.
-   *
-   * @throws Failure REQUEST_INVALID listing every error in the file
-   */
+  /** Checks against the platform policy only, so that errors reveal nothing about other tenants. */
   async function check(file: TenantFile, name: string): Promise<readonly SourceIssue[]> {
     const { platform, files } = splitPolicy((await activePolicy()).bytes);
     const alone = joinPolicy({ platform, files: files.map((one) => ({ ...one, bytes: new Uint8Array() })) });

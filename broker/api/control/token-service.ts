@@ -19,11 +19,7 @@ export interface TokenServices {
   readonly freezes: Freezes;
   readonly unblockToken: (name: string) => Promise<void>;
   readonly acceptToken: (name: string, serial: string) => Promise<void>;
-  /**
-   * Resolves to the token's in-flight operation count once the drain is durable.
-   *
-   * @param check throws to prevent the drain. No other token is drained between the check and this drain.
-   */
+  /** Resolves to the in-flight count once durable. `check` throws to refuse, and no other drain intervenes. */
   readonly drainToken: (name: string, check: () => void) => Promise<number>;
   readonly undrainToken: (name: string) => Promise<void>;
   readonly tokenLoad: (token: TokenKeys['tokens'][number]) => TokenLoad;
@@ -98,7 +94,6 @@ function requireStranded(services: LossSources, name: string, stranded: number):
   );
 }
 
-/** Returns a TokenStatus (admin.proto) for each token. */
 export function describeTokens(
   services: Pick<TokenServices, 'catalog' | 'keys' | 'freezes' | 'tokenLoad'>,
 ): object[] {

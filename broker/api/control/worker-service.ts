@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs that change a token's PIN or module. They accept neither a PIN nor a path: lastmile.yaml
- * specifies both.
- */
+/** Implements the Admin RPCs that change a token's PIN or module. Both come only from lastmile.yaml. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { isLoggedIn } from '../../keys/token-keys.ts';

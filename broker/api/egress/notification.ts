@@ -29,7 +29,6 @@ export interface Notification {
 export const MAX_NOTIFICATION_BYTES = 16 * 1024;
 const ID = /^[A-Za-z0-9._:-]{1,128}$/;
 
-/** Parses and validates a notification. @throws TypeError describing the problem */
 export function parseNotification(json: string): Notification {
   if (Buffer.byteLength(json) > MAX_NOTIFICATION_BYTES) throw new TypeError('the notification is too long');
   const parsed: unknown = JSON.parse(json);
@@ -53,7 +52,6 @@ export function isUrgent({ type }: Notification): boolean {
   return type === 'emergency.used';
 }
 
-/** Returns the body that is signed and sent. */
 export function notificationBody({ id, type, timestamp, data }: Notification): string {
   return JSON.stringify({ id, type, timestamp, data });
 }

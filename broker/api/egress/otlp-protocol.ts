@@ -5,7 +5,6 @@ import type { SinkConfig } from './sink-protocol.ts';
 /** The parts of `telemetry.otlp` in lastmile.yaml that the egress process needs. */
 export interface CollectorConfig
   extends Pick<SinkConfig, 'caFile' | 'certificateFile' | 'keyFile' | 'headersFile' | 'timeoutMs'> {
-  /** The base URL, to which each signal's path is appended. */
   readonly url: string;
 }
 
@@ -16,9 +15,7 @@ export interface OtlpPost {
   readonly signal: Signal;
 }
 
-/** Response of `otlp.post`. */
 export interface OtlpOutcome {
-  /** The number of spans or data points that the collector rejected. */
   readonly rejected?: number;
   /** The collector's reason, formatted as the end of a message. */
   readonly quotedReason?: string;

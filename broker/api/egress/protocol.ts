@@ -60,10 +60,7 @@ export interface HookDestination {
   readonly kind: 'hook';
   readonly name: string;
   readonly events: readonly NotificationType[];
-  /**
-   * The program's absolute path and its arguments. It runs without a shell and reads the notification from standard
-   * input.
-   */
+  /** An absolute path and arguments. It runs without a shell and reads the notification from standard input. */
   readonly command: readonly string[];
   readonly timeoutMs: number;
 }
@@ -73,7 +70,6 @@ export type Destination = WebhookDestination | HookDestination;
 export interface EgressProcessConfiguration {
   readonly destinations: readonly Destination[];
   readonly sinks?: { readonly source: SinkSource; readonly all: readonly SinkConfig[] };
-  /** A failing delivery is abandoned after this long. */
   readonly giveUpAfterMs: number;
   /** The first retry delay. It doubles after each failure, up to `longestRetryMs`. */
   readonly firstRetryMs: number;

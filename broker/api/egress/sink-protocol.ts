@@ -10,12 +10,9 @@ export interface SinkConfig {
   readonly certificateFile?: string | undefined;
   readonly keyFile?: string | undefined;
   readonly headersFile?: string | undefined;
-  /**
-   * Syslog only: the facility code (RFC 5424, 6.2.1), and the longest message that the receiver accepts untruncated.
-   */
+  /** Syslog only: the facility code (RFC 5424, 6.2.1) and the receiver's maximum message length. */
   readonly facility: number;
   readonly maxMessageBytes: number;
-  /** Entries before this leaf index are not sent. */
   readonly firstLeaf: number;
   readonly isMandatory: boolean;
   readonly maxLagMs: number;
@@ -24,12 +21,9 @@ export interface SinkConfig {
   readonly queueBytes: number;
 }
 
-/** Identifies the broker to receivers. */
 export interface SinkSource {
-  /** The audit log's origin. */
   readonly origin: string;
   readonly hostname: string;
-  /** The Lastmile version. */
   readonly version: string;
 }
 
@@ -40,20 +34,13 @@ export interface EntryMark {
   readonly time: string;
 }
 
-/**
- * Request of `sink.put`. The body is a batch of consecutive entries, each followed by a line feed. An empty body only
- * queries the state.
- */
+/** The body of `sink.put` is consecutive entries, each ending in a line feed. An empty body queries the state. */
 export interface SinkPut {
   readonly sink: string;
-  /**
-   * The `salt` of the last entry that the broker believes is queued. On a mismatch the queue ignores the batch, which
-   * prevents gaps.
-   */
+  /** The `salt` of the last entry believed queued. On a mismatch the queue ignores the batch, to prevent gaps. */
   readonly after?: string | undefined;
 }
 
-/** Response of `sink.put`. */
 export interface QueueState {
   /** The last entry that the queue accepted, delivered or not. Absent if there is none yet. */
   readonly last?: EntryMark | undefined;

@@ -58,7 +58,6 @@ function showMessage(text: string): void {
   message.textContent = text;
 }
 
-/** Runs a user action with all buttons disabled, so actions cannot overlap, and displays any error. */
 async function runAction(work: () => Promise<void>): Promise<void> {
   const buttons = [...document.querySelectorAll('button')].filter((button) => !button.disabled);
   for (const button of buttons) button.disabled = true;
@@ -86,8 +85,7 @@ async function getAssertion(
       publicKey: {
         challenge,
         rpId: location.hostname,
-        // Empty at sign-in: the device offers its discoverable credentials, so the page does not reveal who is
-        // enrolled.
+        // Empty at sign-in, which uses discoverable credentials so as not to reveal who is enrolled.
         allowCredentials: credentialIds.map((id) => ({ type: 'public-key', id: fromBase64(id) })),
         userVerification: 'required',
         timeout: PASSKEY_TIMEOUT_MS,
@@ -279,7 +277,6 @@ window.addEventListener('hashchange', () => {
   void runAction(route);
 });
 
-// A reload restores the current view if the approver is still signed in, and otherwise shows the sign-in view.
 void runAction(async () => {
   try {
     await route();

@@ -1,8 +1,4 @@
-/**
- * Browser script for the enrolment page, which creates a passkey and prints its entry for the policy file.
- *
- * The script sends nothing to the broker. Only a policy change can add an approver.
- */
+/** Script of the enrolment page. It prints a new passkey's policy entry and sends nothing to the broker. */
 
 import { element, passkeyErrorMessage, sha256, toBase64Url, toHex } from './wire.ts';
 

@@ -12,7 +12,6 @@ export class Refused extends Error {
   }
 }
 
-/** Calls the pages' JSON API. @throws Refused */
 export async function callApi<T>(name: PageCallName, body: object): Promise<T> {
   let answer: PageResponse;
   try {

@@ -12,7 +12,6 @@ import type { PageApprovals, SignedInApprover } from './webauthn-pages.ts';
 
 interface ApprovalDeskOptions {
   readonly service: Pick<ApprovalService, 'list' | 'get' | 'attachment' | 'approve' | 'reject'>;
-  /** Returns the active policy. */
   readonly policy: () => ApprovalPolicy;
   readonly isFrozen: IsFrozen;
 }

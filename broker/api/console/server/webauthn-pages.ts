@@ -18,7 +18,6 @@ import type {
 } from '../../../proto/page-calls.ts';
 import { type SignIn, SignInRefused, type SignIns } from './webauthn-sign-in.ts';
 
-/** A signed-in approver. */
 export interface SignedInApprover {
   readonly approver: string;
   readonly spiffeId: string | undefined;
@@ -32,12 +31,7 @@ export interface PageApprovals {
   /** Returns undefined if the approval does not exist or this approver may not see it. */
   get(person: SignedInApprover, id: string): Promise<ApprovalDetail | undefined>;
   attachment(person: SignedInApprover, id: string): Promise<Uint8Array | undefined>;
-  /**
-   * Verifies the signature against the broker's copy of the approval request. Resolves to the approval's state once the
-   * vote is audited.
-   *
-   * @throws Failure
-   */
+  /** Verifies against the broker's copy of the request. Resolves to the state once audited. @throws Failure */
   approve(
     person: SignedInApprover,
     id: string,
@@ -69,10 +63,7 @@ class Malformed extends Error {
   override readonly name = 'Malformed';
 }
 
-/**
- * The broker side of the approvers' pages. A sign-in secret authenticates each call, and this class and the approval
- * service authorise it. Unauthenticated callers learn nothing about names, approvals or enrolled approvers.
- */
+/** Unauthenticated callers learn nothing about names, approvals or enrolled approvers. */
 export class ApproverPages {
   readonly #options: ApproverPagesOptions;
 
@@ -96,7 +87,6 @@ export class ApproverPages {
     }
   }
 
-  /** Ends all sign-ins. Call this when the gateway process exits. */
   onGatewayExit(): void {
     this.#options.signIns.endAll();
   }

@@ -11,7 +11,6 @@ import {
 import type { IsFrozen } from '../../../approvals/signatures/tally.ts';
 import type { PasskeyAssertion } from '../../../proto/page-calls.ts';
 
-/** A passkey listed in the active policy, with its owner. */
 interface EnrolledPasskey {
   readonly approver: Approver;
   readonly credentialId: string;
@@ -53,10 +52,7 @@ const MAX_LIFETIME_MS = 15 * 60_000;
 const IDLE_MS = 5 * 60_000;
 const MAX_PER_PERSON = 4;
 const WINDOW_MS = 60_000;
-/**
- * Failed attempts per minute before an address is told to wait. A valid assertion still succeeds, because behind a load
- * balancer attackers share their address with all approvers.
- */
+/** Failures per minute. A valid assertion still succeeds, because attackers may share a load balancer's address. */
 const MAX_REFUSED_PER_ADDRESS = 20;
 /** If more addresses than this fail within a minute, all counters reset. */
 const MAX_ADDRESSES = 100_000;
@@ -104,10 +100,7 @@ export class SignIns {
   readonly #usedChallenges = new Map<string, number>();
   /** Failed attempts by network. */
   readonly #refused = new Map<string, number>();
-  /**
-   * Failed checks by passkey. The network of the last sign-in has its own counter, so attackers elsewhere cannot lock
-   * the owner out.
-   */
+  /** By passkey. The last sign-in's network counts separately, so attackers elsewhere cannot lock the owner out. */
   readonly #failed = new Map<string, number>();
   readonly #lastNetwork = new Map<string, string>();
   #windowStart = Number.NEGATIVE_INFINITY;
@@ -124,10 +117,7 @@ export class SignIns {
     return Buffer.concat([body, this.#mac(body)]);
   }
 
-  /**
-   * @returns the new sign-in and the secret for the browser to store
-   * @throws SignInRefused with the same message for every cause, so that it does not reveal who is enrolled
-   */
+  /** @throws SignInRefused with one message for every cause, so as not to reveal who is enrolled */
   async signIn(
     assertion: PasskeyAssertion,
     peer: string,
@@ -156,11 +146,7 @@ export class SignIns {
     return this.#createSignIn(passkey, peer);
   }
 
-  /**
-   * Returns the sign-in for this secret and peer, or undefined if none is valid.
-   *
-   * @throws SignInRefused if the sign-in exceeds its rate limit
-   */
+  /** @throws SignInRefused if the sign-in exceeds its rate limit */
   find(secret: string | undefined, peer: string): SignIn | undefined {
     if (secret === undefined) return undefined;
     const digest = digestOf(secret);
@@ -208,7 +194,6 @@ export class SignIns {
     peer: string,
   ): { readonly secret: string; readonly signIn: SignIn } {
     const own = [...this.#signIns].filter(([, kept]) => kept.approver === passkey.approver.id);
-    // Evict the oldest sign-ins first.
     for (const [digest] of own.slice(0, Math.max(0, own.length - MAX_PER_PERSON + 1)))
       this.#signIns.delete(digest);
     const secret = randomBytes(32).toString('base64url');
@@ -277,10 +262,7 @@ export class SignIns {
   }
 }
 
-/**
- * Verifies the assertion. Requires user presence and user verification, because a sign-in can reject approvals without
- * another prompt.
- */
+/** Requires user presence and verification, because a sign-in can reject approvals without another prompt. */
 async function isValidAssertion(
   assertion: PasskeyAssertion,
   publicKey: string,
@@ -296,10 +278,7 @@ async function isValidAssertion(
   }
 }
 
-/**
- * Extracts the challenge from CollectedClientData (WebAuthn level 3, section 5.8.1). The result is only a lookup key:
- * `verifyAssertion` does the comparison.
- */
+/** Reads CollectedClientData (WebAuthn level 3, 5.8.1) for a lookup only. `verifyAssertion` does the comparison. */
 function parseChallenge(clientDataJson: string): Buffer | undefined {
   try {
     const data: unknown = JSON.parse(Buffer.from(clientDataJson, 'base64url').toString('utf8'));

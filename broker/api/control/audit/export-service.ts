@@ -1,7 +1,4 @@
-/**
- * Implements Audit.Export, which returns this broker's section of an audit bundle with the attachments that the caller
- * may see.
- */
+/** Implements Audit.Export: this broker's section of a bundle, with the attachments that the caller may see. */
 
 import { compileScope } from '../../../../policy/rule/scope.ts';
 import { AuditError } from '../../../audit/entry/entry.ts';

@@ -1,7 +1,4 @@
-/**
- * Implements `Audit.Query`, `Count` and `Tail`, which are audited first and limited to the role's scope, and
- * `Admin.RebuildAuditIndex`.
- */
+/** Implements `Admin.RebuildAuditIndex` and the audited, scoped `Audit.Query`, `Count` and `Tail`. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { compileScope } from '../../../../policy/rule/scope.ts';
@@ -114,8 +111,7 @@ export function serveAuditQueries(
     const { entries, rest, logSize, prunedBefore } = await pageFrom(request.fromLeaf, MAX_LIMIT);
     let next = rest?.from ?? logSize;
     let isReady = entries.length > 0 || rest !== undefined;
-    // Entries that arrive during the wait are left for the next call, because the caller may lose its role or be frozen
-    // meanwhile.
+    // Leave new entries for the next call, because the caller may lose its role or be frozen while waiting.
     while (!isReady && !call.aborted && !call.isHurried && performance.now() + TAIL_POLL_MS < call.answerBy) {
       await sleep(TAIL_POLL_MS);
       if (next === log.size) continue;
@@ -166,10 +162,7 @@ function queryFilter(request: QueryRequest__Output): Filter {
   return requestedFilter({ conditions, since, until, allOf: filter ? [filter] : [], anyOf: [], noneOf: [] });
 }
 
-/**
- * Returns `detail.workload` and `detail.key` for a query's audit entry. Each is empty unless the filter names exactly
- * one.
- */
+/** For the query's audit entry. Each name is empty unless the filter names exactly one. */
 function recordedNames(filter: Filter): Record<'workload' | 'key', string> {
   const conditions = conditionsOf(filter);
   const single = (name: string): string => {
@@ -190,10 +183,7 @@ function scopeOf({ decision: { scope } }: Permission) {
   return scope === undefined ? undefined : compileScope(scope);
 }
 
-/**
- * Returns the midpoint to the call's deadline. The second half is reserved for finishing the current step and
- * responding.
- */
+/** The second half of the call's time is reserved for finishing the current step and responding. */
 function halfTime(call: Call): number {
   return (performance.now() + call.answerBy) / 2;
 }

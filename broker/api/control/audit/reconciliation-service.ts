@@ -63,7 +63,6 @@ function requireNoScope({ decision, method }: Permission): void {
     );
 }
 
-/** Converts a finding to ReconciliationFinding in common.proto. */
 function describe(finding: Finding): object {
   const { kind, token, key, ckaId, count } = finding;
   return { kind, token, key: key?.id ?? ckaId, count, text: findingText(finding) };

@@ -1,7 +1,4 @@
-/**
- * Parses the audit filter in a request. Filters that cannot match are rejected, because an empty result would suggest
- * that nothing happened.
- */
+/** Parses audit filters. Rejects one that cannot match, because an empty result suggests that nothing happened. */
 
 import { hash } from 'node:crypto';
 import type { EntryValue } from '../../../audit/entry/entry.ts';
@@ -20,7 +17,6 @@ const isPattern = (value: string): boolean => value.includes('*');
 const MAX_VALUES = 50_000;
 const MAX_RECORDED_CHARACTERS = 2048;
 
-/** @throws Failure REQUEST_INVALID */
 export function requestedDimension(name: string): Dimension {
   if (isDimension(name)) return name;
   throw new Failure(
@@ -29,7 +25,6 @@ export function requestedDimension(name: string): Dimension {
   );
 }
 
-/** @throws Failure REQUEST_INVALID */
 export function requestedFilter(message: EntryFilter__Output | null | undefined): Filter {
   let [parts, valueCount] = [0, 0];
   function read({ conditions, allOf, anyOf, noneOf, ...times }: EntryFilter__Output): Filter {
@@ -70,10 +65,7 @@ export function requestedFilter(message: EntryFilter__Output | null | undefined)
   return message ? read(message) : {};
 }
 
-/**
- * Returns the filter as JSON for the query's audit entry. A long filter is truncated and recorded with its SHA-256 in
- * hex.
- */
+/** For the query's audit entry. A long filter is truncated and recorded with its SHA-256 in hex. */
 export function recordedFilter(filter: Filter): Readonly<Record<string, EntryValue>> {
   const text = JSON.stringify(filter);
   if (text.length <= MAX_RECORDED_CHARACTERS) return { filter: text };

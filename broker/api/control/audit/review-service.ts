@@ -1,7 +1,4 @@
-/**
- * Implements the Audit RPCs for access reviews. The broker returns raw facts and leaves the expensive policy expansion
- * to the caller.
- */
+/** Implements the access review RPCs. They return raw facts and leave costly policy expansion to the caller. */
 
 import { OPERATIONS } from '../../../../policy/operations.ts';
 import type { ApprovalService } from '../../../approvals/approval-service.ts';

@@ -1,7 +1,4 @@
-/**
- * Wraps every control listener method in a cluster. The wrapper enforces the grace period, adds the cause to database
- * errors, and reports which brokers confirmed a change.
- */
+/** Wraps a cluster's control methods to enforce the grace period, explain database errors and list confirmations. */
 
 import { Failure } from '../../../common/errors/failure.ts';
 import type { Caller } from '../../../identity/caller.ts';
@@ -19,13 +16,9 @@ import { effectOf } from './method-effects.ts';
 interface ClusterMiddlewareOptions {
   readonly cluster: Pick<Cluster, 'origin' | 'obstacle' | 'unsentCount' | 'confirmed'>;
   readonly freshness: Freshness;
-  /** Returns another broker's grace period in milliseconds. */
   readonly graceOf: (peer: Peer) => number;
   readonly standing: Pick<CallerValidator, 'refuse' | 'objection'>;
-  /**
-   * Workloads also use this listener, to withdraw approval requests. Callers without a role must not learn the
-   * database's address.
-   */
+  /** Workloads use this listener too, and callers without a role must not learn the database's address. */
   readonly hasRole: (spiffeId: string, method: string) => boolean;
 }
 

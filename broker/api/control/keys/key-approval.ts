@@ -14,7 +14,6 @@ import type { CreateKeyRequest__Output } from '../../../proto/gen/lastmile/v1/Cr
 import type { ImportKeyRequest__Output } from '../../../proto/gen/lastmile/v1/ImportKeyRequest.ts';
 import type { Permission } from '../operator-methods.ts';
 
-/** The largest content, as JSON, that an approval request can show inline. */
 const MAX_SHOWN_BYTES = 16 * 1024;
 
 interface KeyRequest {
@@ -33,10 +32,7 @@ export interface KeyApprovalServices {
   readonly approvals?: (() => Pick<Approvals, 'take'> | undefined) | undefined;
 }
 
-/**
- * Returns the lifecycle rules that require approval for `method`, if any. There are several if the method's steps need
- * different approvers.
- */
+/** Returns several rules if the method's steps need different approvers. */
 export function requiredApprovalRules(
   policy: PolicySet,
   method: string,
@@ -54,11 +50,8 @@ export function requiredApprovalRules(
 }
 
 /**
- * Reserves the approval that the policy requires for this key change, or returns undefined if none is required. The
- * approval request is rebuilt on every call, so an approval matches only the parameters that were approved.
- *
- * @throws Failure APPROVAL_REQUIRED with `approval`; BUSY if approvals are unavailable; POLICY_DENIED if several rules
- * apply
+ * Returns undefined if no approval is required. Rebuilds the request, so only the approved parameters match.
+ * @throws Failure APPROVAL_REQUIRED; BUSY if approvals are unavailable; POLICY_DENIED if several rules apply
  */
 async function reserveApproval(
   { method, requester, key, wanted }: KeyRequest,

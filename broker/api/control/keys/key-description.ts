@@ -27,7 +27,6 @@ export function destructionTimes({ destructions }: KeyDescriptionServices): Read
   );
 }
 
-/** Converts a version to the `KeyVersion` proto message. */
 export async function describeVersion(
   version: KeyVersion,
   services: KeyDescriptionServices,

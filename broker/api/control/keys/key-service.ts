@@ -156,7 +156,6 @@ function formatTime(at: number): string {
   return at === 0 ? '' : new Date(at).toISOString();
 }
 
-/** The number of key names that fit in an audit entry. */
 const MAX_AUDITED_NAMES = 64;
 
 function importSource(request: ImportKeyRequest__Output): ImportKeyOptions['source'] {

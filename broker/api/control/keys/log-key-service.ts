@@ -1,7 +1,4 @@
-/**
- * Implements Admin.RotateLogKey, which starts rotating the audit log's signing key. The general rotation RPCs list,
- * pause and roll back the rotation.
- */
+/** Implements Admin.RotateLogKey. The general rotation RPCs list, pause and roll back the rotation. */
 
 import type { RotateLogKeyRequest__Output } from '../../../proto/gen/lastmile/v1/RotateLogKeyRequest.ts';
 import { type OperatorMethods, operatorOf, requireReason, truncateForAudit } from '../operator-methods.ts';

@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs for `min_decrypt_version`. Raising it is restrictive and lowering it is permissive, so they
- * are separate methods.
- */
+/** Implements the RPCs for `min_decrypt_version`: one to raise it (restrictive), one to lower it (permissive). */
 
 import type { KeyCatalog } from '../../../keys/key-catalog.ts';
 import { isDestroyedOrDestroying } from '../../../keys/key-state.ts';

@@ -20,10 +20,7 @@ interface AlgorithmChange {
   readonly algorithm: string;
   /** The operator's account of how they confirmed that verifiers accept the algorithm. */
   readonly verifiersChecked: string;
-  /**
-   * A workload's list of accepted algorithms may be false or malicious, so an operator can always override it. The
-   * override is audited.
-   */
+  /** An audited override, because a workload's list of accepted algorithms may be false or malicious. */
   readonly overruleWorkloads?: boolean;
 }
 

@@ -74,8 +74,7 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
       const { key } = batch[0]!;
       const act = { ...wanted, keys: batch.map((one) => `${one.key}@${one.version}`) };
       const add = async (): Promise<readonly string[]> => {
-        // The first key's lifecycle rule authorised the whole batch. After a policy change the other keys may fall
-        // under different rules.
+        // The first key's rule authorised the batch. After a policy change, other keys may have other rules.
         if (services.policy() !== policy)
           throw new Failure(
             'CONFLICT',
@@ -138,7 +137,6 @@ export function servePlans({ serve, change, position }: OperatorMethods, service
   }
 }
 
-/** @throws Failure REQUEST_INVALID */
 function parseSettings(
   settings: RotationPlanSettings__Output | null,
   who: { readonly by: string; readonly reason: string },
@@ -191,10 +189,7 @@ function rulesOf(key: string, policy: PolicySet): readonly string[] {
   return requiredApprovalRules(policy, START, key).map(({ rule }) => rule);
 }
 
-/**
- * Groups keys by lifecycle rule, so that one approval covers hundreds. Keys are sorted by name, so a retry produces the
- * same approval request.
- */
+/** Groups keys by lifecycle rule, one approval per batch. Sorting by name gives a retry the same request. */
 function* batches(keys: readonly KeyForecast[], policy: PolicySet): Generator<readonly Member[]> {
   const members = keys.flatMap(({ version: { name, version }, rotation }, place) =>
     rotation === undefined ? [] : { key: name, version, place, rotation },

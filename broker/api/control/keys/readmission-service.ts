@@ -1,7 +1,4 @@
-/**
- * Implements the Admin RPCs that return a token to service. Each is one short, repeatable step for the token or for one
- * key.
- */
+/** Implements the Admin RPCs that return a token to service in short, repeatable steps. */
 
 import type { AddAuditDetail } from '../../../audit/entry/audited-change.ts';
 import { lastmile } from '../../../common/command-hint.ts';
@@ -149,10 +146,7 @@ async function replenish(
   });
 }
 
-/**
- * Returns the rotation's timing. One overlap applies to all of a token's keys, but a published key gets at least its
- * cache lifetime.
- */
+/** One overlap applies to all of a token's keys, but a published key gets at least its cache lifetime. */
 function termsOf({ policy }: LifecycleServices, request: ReplenishKeyRequest__Output, isDown: boolean) {
   const { key, noWait } = request;
   const { overlapMs, keepMs } = rotationDurations(request);

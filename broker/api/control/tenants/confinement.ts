@@ -49,9 +49,7 @@ function isOwnFreeze(
     : (kind === 'rule' || kind === 'approver') && isIdOf(tenant, subject);
 }
 
-/**
- * Also applies to Freeze, because freezing again would turn the platform's freeze into one that the tenant can lift.
- */
+/** Also applies to Freeze, which would turn the platform's freeze into one that the tenant can lift. */
 function foreignFreeze(request: FreezeRequest__Output, tenant: Tenant, { freezes }: ConfinementServices) {
   if (!isOwnFreeze(request, tenant)) return 'name a key, a rule or an approver of your tenant';
   const held = freezes
@@ -74,7 +72,6 @@ function foreignTenant(request: { readonly tenant: string }, { id }: Tenant): st
   return request.tenant === '' || request.tenant === id ? undefined : `your tenant is ${id}`;
 }
 
-/** Returns a response filter that keeps only the tenant's items in the list `name`. */
 function only<Name extends string, Item>(name: Name, isOwn: (item: Item, tenant: Tenant) => boolean) {
   return (answer: Readonly<Record<Name, readonly Item[]>>, tenant: Tenant): object => ({
     ...answer,

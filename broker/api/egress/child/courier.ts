@@ -1,7 +1,4 @@
-/**
- * Entry point of the egress process, which is configured over its pipe, delivers notifications and reports their
- * outcomes.
- */
+/** Entry point of the egress process, which delivers notifications and reports the outcomes over its pipe. */
 
 import {
   connectToParent,

@@ -15,11 +15,9 @@ interface DispatcherOptions {
   /** Makes one attempt. Rejects with DeliveryError. */
   readonly deliver: (destination: Destination, notice: Notification) => Promise<void>;
   readonly outcome: (outcome: Outcome) => void;
-  /** Returns Unix time in milliseconds. */
   readonly now: () => number;
   /** Schedules `run`. It never runs if the process exits first. */
   readonly after: (ms: number, run: () => void) => void;
-  /** Returns a number from 0 to 1. */
   readonly random: () => number;
 }
 
@@ -56,12 +54,7 @@ export class Dispatcher {
     }
   }
 
-  /**
-   * Durably queues the notification for every subscribed destination.
-   *
-   * @returns the destinations that were skipped because the queue is full
-   * @throws the system error if a write fails
-   */
+  /** Queues durably for every subscriber. Returns those skipped because the queue is full. Throws if a write fails. */
   tell(notice: Notification): readonly string[] {
     const full: string[] = [];
     for (const target of this.#destinations.values()) {

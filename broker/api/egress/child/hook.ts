@@ -7,12 +7,7 @@ import { DeliveryError } from './outbound/delivery-error.ts';
 
 const PATH = 'PATH=/usr/local/bin:/usr/bin:/bin';
 
-/**
- * Makes one attempt. Runs the program with its fixed arguments and writes the notification to standard input as one
- * line of JSON. There is no shell, the environment has only PATH, and output is ignored. Exit code 0 means delivered.
- *
- * @throws DeliveryError
- */
+/** Makes one attempt: one JSON line on stdin, no shell, only PATH set. Exit 0 is success. @throws DeliveryError */
 export function runHook({ command, timeoutMs }: HookDestination, notice: Notification): Promise<void> {
   return new Promise((resolve, reject) => {
     // Node passes its permission flags, with all their paths, to children in NODE_OPTIONS. `env -i` removes them and

@@ -1,7 +1,4 @@
-/**
- * The egress service that posts the broker's encoded telemetry to an OpenTelemetry collector over OTLP/HTTP, without
- * queueing it.
- */
+/** The egress service that posts encoded telemetry to an OTLP/HTTP collector, without queueing it. */
 
 import type { Egress } from '../../../common/http/proxy.ts';
 import type { CollectorConfig, OtlpOutcome, OtlpPost } from '../otlp-protocol.ts';
@@ -14,10 +11,7 @@ import { readPartialSuccess, signalUrl } from './sinks/otlp.ts';
 
 type Poster = (request: OtlpPost, body: Buffer) => Promise<OtlpOutcome>;
 
-/**
- * @throws Error in a dry run if the collector's files are unusable. Outside a dry run, each attempt reports the error
- * instead.
- */
+/** Unusable collector files throw in a dry run. Otherwise each attempt reports the error. */
 export function otlpService(
   { collector, egress }: EgressProcessConfiguration,
   isDryRun: boolean,

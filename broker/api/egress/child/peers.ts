@@ -8,7 +8,7 @@ import { secureContextOf } from './sinks/exporter.ts';
 
 const CONNECT_LIMIT_MS = 3_000;
 
-/** Reads the TLS files now, before privileges are dropped. @returns a function that returns one line for each unreachable peer */
+/** Reads the TLS files before privileges are dropped. The check returns a line per unreachable peer. */
 export function peerCheck(configuration: EgressProcessConfiguration): () => Promise<string[]> {
   const { destinations, sinks, witnesses, collector, egress } = configuration;
   const peers = [

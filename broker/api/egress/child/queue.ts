@@ -5,7 +5,6 @@ import { isUrgent, MAX_NOTIFICATION_BYTES, type Notification, parseNotification 
 
 /** One notification for one destination. */
 export interface Delivery {
-  /** The name of the delivery's queue file. */
   readonly file: string;
   readonly destination: string;
   readonly notice: Notification;
@@ -62,11 +61,7 @@ export class Queue {
     return { deliveries: [...this.#deliveries.values()], unreadable };
   }
 
-  /**
-   * Adds a delivery, which is durable on return.
-   *
-   * @throws QueueFullError, or the system error
-   */
+  /** Durable on return. @throws QueueFullError, or the system error */
   add(destination: string, notice: Notification): Delivery {
     const room = isUrgent(notice) ? this.#maxQueued : Math.floor(this.#maxQueued * (1 - RESERVE));
     if (this.#deliveries.size >= room)
@@ -82,7 +77,6 @@ export class Queue {
     return delivery;
   }
 
-  /** Removes a delivery that succeeded or was abandoned. */
   done({ file }: Delivery): void {
     if (this.#deliveries.delete(file)) unlinkSync(file);
   }

@@ -11,11 +11,7 @@ export type Secret = Uint8Array;
 
 const MIN_SECRET_BYTES = 24;
 
-/**
- * Parses one secret per line: either `whsec_` and base64, as in Standard Webhooks, or any text of at least 24 bytes.
- *
- * @throws Error that never contains part of a secret
- */
+/** Parses one secret per line: `whsec_` and base64, or any text of at least 24 bytes. Errors quote no secret. */
 export function readSecrets(text: string): readonly Secret[] {
   const secrets = text
     .split('\n')
@@ -28,10 +24,7 @@ export function readSecrets(text: string): readonly Secret[] {
   return secrets;
 }
 
-/**
- * Returns the symmetric `webhook-signature` header of Standard Webhooks. A receiver accepts it if any signature is
- * valid.
- */
+/** Returns the `webhook-signature` header. A receiver accepts it if any signature is valid. */
 function signatures(secrets: readonly Secret[], id: string, timestampSeconds: number, body: string): string {
   return secrets
     .map((secret) =>
@@ -41,12 +34,7 @@ function signatures(secrets: readonly Secret[], id: string, timestampSeconds: nu
     .join(' ');
 }
 
-/**
- * Makes one attempt. Does not follow redirects, so a receiver cannot send the request anywhere but the configured URL.
- *
- * @param now Unix time in milliseconds. It is signed, and receivers reject old timestamps.
- * @throws DeliveryError
- */
+/** Makes one attempt and follows no redirect. `now` is Unix milliseconds and is signed. @throws DeliveryError */
 export async function postWebhook(
   destination: WebhookDestination,
   secrets: readonly Secret[],

@@ -52,7 +52,6 @@ export class Calls {
     }
   }
 
-  /** @throws SyntaxError if the response is not JSON */
   answer(id: number, payload: Buffer): void {
     this.#open.get(id)?.resolve(JSON.parse(payload.toString('utf8')));
   }

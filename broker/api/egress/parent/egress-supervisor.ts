@@ -48,7 +48,6 @@ interface FailingDestination {
   readonly destination: string;
   /** The time of the first failure since the last success, in RFC 3339. */
   readonly since: string;
-  /** The reason for the latest failure. */
   readonly why: string;
 }
 
@@ -73,22 +72,14 @@ export interface EgressProcess {
    * should retry.
    */
   tell(notice: Notification): Promise<void>;
-  /**
-   * Calls a method of an egress service. The process is untrusted, so the response may be any JSON.
-   *
-   * @throws Error with a printable message if the method failed, the process exited, or the call timed out
-   */
+  /** The response is untrusted JSON. Rejects with a printable message on failure, process exit or timeout. */
   call(method: string, request: object, options: CallOptions): Promise<unknown>;
-  /**
-   * Gives the process up to two seconds to finish in-flight deliveries, then starts a new one, which rereads the files
-   * and resumes the queue. Resolves when the old process has exited. Call `dryRunEgressProcess` first.
-   */
+  /** Allows two seconds for deliveries and resolves once the old process exits. Call `dryRunEgressProcess` first. */
   replace(configuration: EgressProcessConfiguration): Promise<void>;
   status(): EgressProcessStatus;
   stop(): Promise<void>;
 }
 
-/** Notifications held in memory while the egress process is unavailable. */
 const MAX_PENDING_NOTIFICATIONS = 4_096;
 const RESERVED_FOR_URGENT = 256;
 const MAX_PENDING_BYTES = 64 << 20;
@@ -96,21 +87,14 @@ const DRY_RUN_TIMEOUT_MS = 20_000;
 const MAX_UNREACHABLE = 128;
 
 /**
- * Starts the egress process. A notification is held until it is on disk and is resent if the process dies, so delivery
- * is at least once.
- *
- * The process is untrusted. A bad frame gets it killed, and its reports affect only the statistics shown to operators.
+ * Delivery is at least once: a notification is held until it is on disk, and resent if the process dies.
+ * The process is untrusted. A bad frame gets it killed, and its reports affect only statistics.
  */
 export function startEgressProcess(options: EgressProcessOptions): EgressProcess {
   return new SupervisedCourier(options);
 }
 
-/**
- * Dry-runs a configuration in a separate process, which reads its files and connects to its peers but delivers nothing.
- *
- * @returns one line for each unreachable peer
- * @throws Error if an egress process could not run with this configuration
- */
+/** Tries a configuration without delivering. Returns a line per unreachable peer, or throws if it cannot run. */
 export async function dryRunEgressProcess(options: EgressProcessOptions): Promise<readonly string[]> {
   const { promise, resolve, reject } = Promise.withResolvers<Buffer>();
   const child = new SupervisedChild(specOf(options), {
@@ -132,10 +116,7 @@ export async function dryRunEgressProcess(options: EgressProcessOptions): Promis
   }
 }
 
-/**
- * Also creates the queue directory. Call it again for each new set of files, because the permission flags name the
- * current targets of symbolic links.
- */
+/** Creates the queue directory too. Call it for each new set of files: permission flags name symlink targets. */
 function specOf({ root, user, queueDirectory, configuration }: EgressProcessOptions): ChildSpec {
   mkdirSync(queueDirectory, { recursive: true, mode: 0o700 });
   // Do not follow a symbolic link, which would give its target to the egress user.
@@ -167,7 +148,6 @@ class SupervisedCourier implements EgressProcess {
   #child: SupervisedChild;
   readonly #pending = new Map<number, PendingNotification>();
   readonly #calls = new Calls();
-  /** Started when the current process has exited. */
   #successor: SupervisedChild | undefined;
   #lastId = 0;
   #queued = 0;
@@ -320,7 +300,6 @@ class SupervisedCourier implements EgressProcess {
 
   #outcome(outcome: Outcome): void {
     const { destination, notice, what, attempts, why = '' } = outcome;
-    // Ignore failures of a destination that is no longer configured.
     const isWanted = this.#options.configuration.destinations.some(({ name }) => name === destination);
     if (what === 'delivered') this.#failing.delete(destination);
     else if (isWanted && what !== 'unreadable') {

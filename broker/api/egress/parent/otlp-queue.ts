@@ -37,7 +37,6 @@ export class OtlpQueue {
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
-  /** The last attempt's problem, unless the collector accepted everything. */
   #problem: { readonly why: string; readonly advice: string } | undefined;
   /** `performance.now()`. */
   #problemAt = Number.NEGATIVE_INFINITY;
@@ -164,7 +163,6 @@ export class OtlpQueue {
 
 const THEN = `then ${lastmile`config reload`}`;
 
-/** @param status undefined if there was no response */
 function hintFor(status: number | undefined): string {
   if (status === undefined)
     return `start it, or correct url (OTLP/HTTP, usually port 4318), ca or certificate in telemetry.otlp, ${THEN}`;

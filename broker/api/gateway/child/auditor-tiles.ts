@@ -1,7 +1,4 @@
-/**
- * Serves the whole audit log as static files (c2sp.org/tlog-tiles) on the control listener. Each GET becomes an
- * `Audit.ReadTile` call, so that method's roles, scopes, limits and auditing apply.
- */
+/** Serves the audit log (c2sp.org/tlog-tiles) on the control listener. Each GET is an `Audit.ReadTile` call. */
 
 import type { ServerHttp2Stream } from 'node:http2';
 import { status } from '@grpc/grpc-js';

@@ -53,10 +53,7 @@ const DEADLINE_GRACE_MS = 1_000;
 /** Once this many bytes are unread, new requests wait in the gateway's fair queue. */
 const PIPE_BYTES = 256 << 10;
 const BACKLOG_MS = 1;
-/**
- * Requests that each workload may always have in flight, regardless of load. They fit because the broker accepts twice
- * `MAX_IN_FLIGHT` and 4,096 connections.
- */
+/** In flight per workload at any load. They fit: the broker accepts twice `MAX_IN_FLIGHT` and 4,096 connections. */
 const GUARANTEED_REQUESTS = 3;
 
 interface PendingRequest {
@@ -66,10 +63,7 @@ interface PendingRequest {
   readonly deadline: number;
   /** Also `performance.now()`. Undefined if tracing is off. */
   readonly arrivedAt: number | undefined;
-  /**
-   * Cleared when the request is sent or cancelled. A cancelled payload no longer counts against any limit, so it must
-   * be freed.
-   */
+  /** Cleared when sent or cancelled, because a cancelled payload no longer counts against any limit. */
   payload: Buffer | undefined;
 }
 
@@ -101,7 +95,6 @@ export class Calls implements CallHost {
   readonly #backlog = new FairQueue<QueuedRequest>(() => 1);
   readonly #timing: Timing;
   #timer: NodeJS.Timeout | undefined;
-  /** The number of watch calls in `#waiting`. */
   #watches = 0;
   #draining = false;
 
@@ -119,9 +112,7 @@ export class Calls implements CallHost {
     this.#timing = new Timing(channel);
   }
 
-  /**
-   * Returns an interceptor that handles every call of `methods`, which is keyed by path. No registered handler runs.
-   */
+  /** Handles every call of `methods`, which is keyed by path. No registered handler runs. */
   interceptor(methods: ReadonlyMap<string, Method>): ServerInterceptor {
     return (definition, call) =>
       new ServerInterceptingCall(call, {
@@ -184,12 +175,10 @@ export class Calls implements CallHost {
     return true;
   };
 
-  /** The number of requests not yet sent to the broker. */
   get unsent(): number {
     return this.#backlog.size;
   }
 
-  /** Removes and returns a pending request. */
   #take(id: number): PendingRequest | undefined {
     const waiting = this.#waiting.take(id);
     if (waiting?.context.method.isWatch) this.#watches -= 1;
@@ -210,7 +199,6 @@ export class Calls implements CallHost {
     if (waiting?.arrivedAt !== undefined) this.#timing.departed(id);
   }
 
-  /** Handles a Failure frame. */
   fail(id: number, payload: Buffer): void {
     const waiting = this.#take(id);
     if (waiting === undefined) return;
@@ -219,8 +207,7 @@ export class Calls implements CallHost {
     const retryAfterMs = payload.readInt32BE(1);
     const why = failure(payload.readUInt8(0), message, payload.subarray(messageEnd));
     if (retryAfterMs >= 0) {
-      // Disable the retry if the delay exceeds the deadline. A standard client would wait anyway and then report only a
-      // timeout, hiding the real error.
+      // Disable a retry past the deadline. A client would wait anyway and report only a timeout.
       const isInTime = performance.now() + retryAfterMs < waiting.deadline;
       setRetryPushback(why, isInTime ? retryAfterMs : undefined);
     }
@@ -275,10 +262,7 @@ export class Calls implements CallHost {
   }
 }
 
-/**
- * Adds a length prefix. An oversized value is replaced with a malformed one, so the broker rejects it with a specific
- * error and audits that.
- */
+/** Replaces an oversized value with a malformed one, so the broker rejects it specifically and audits that. */
 function withLength(value: string): Buffer {
   const text = value.length > MAX_METADATA_BYTES ? 'too long' : value;
   const bytes = Buffer.allocUnsafe(2 + text.length);

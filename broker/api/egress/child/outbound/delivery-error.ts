@@ -5,7 +5,6 @@ import { EgressError } from '../../../../common/http/connect.ts';
 /** Why a delivery failed. The message is bounded, and quotes the receiver only through `quoteReceiver`. */
 export class DeliveryError extends Error {
   override readonly name = 'DeliveryError';
-  /** The receiver's `Retry-After`, in milliseconds. */
   readonly retryAfterMs: number | undefined;
 
   constructor(message: string, retryAfterMs?: number) {
@@ -31,10 +30,7 @@ export function retryAfter(header = '', now = Date.now()): number | undefined {
   return ms >= 0 ? Math.min(ms, MAX_RETRY_AFTER_S * 1000) : undefined;
 }
 
-/**
- * Formats a receiver's text as the end of a message: `: "text"`, or nothing. Some receivers repeat the credential that
- * they refuse, so the values of `secretHeaders` are removed.
- */
+/** Returns `: "text"` or nothing. Removes secret header values, because some receivers echo a refused credential. */
 export function quoteReceiver(text: string, secretHeaders: Readonly<Record<string, string>>): string {
   const secrets = Object.values(secretHeaders).map((value) => value.replace(/^\S+ +/, ''));
   const line = secrets

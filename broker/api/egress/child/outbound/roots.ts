@@ -2,10 +2,7 @@
 
 import { X509Certificate } from 'node:crypto';
 
-/**
- * @param whose the start of the error message
- * @throws Error if `pem` is not a list of PEM certificates
- */
+/** Throws unless `pem` is a list of PEM certificates. `whose` starts the error message. */
 export function checkRoots(pem: string, whose = 'its'): void {
   try {
     for (const one of pem.match(/^-----BEGIN CERTIFICATE-----[^-]*(-----END CERTIFICATE-----)?/gm) ?? [pem])

@@ -1,6 +1,4 @@
-/**
- * One sink's on-disk queue, a directory with a file for each batch of entries and a file for the delivered position.
- */
+/** One sink's on-disk queue: a file for each batch of entries, and one for the delivered position. */
 
 import { constants, mkdir, readdir, readFile, rename, rm, writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
@@ -61,10 +59,7 @@ export class BatchQueue {
     });
   }
 
-  /**
-   * Returns the oldest batches, up to `maxBytes` but at least one, and the position after them. Returns undefined if
-   * the queue is empty.
-   */
+  /** Returns the oldest batches, up to `maxBytes` but at least one, and the position after them. */
   peek(maxBytes: number): Promise<{ entries: string[]; position: Position } | undefined> {
     return this.#serialized(async () => {
       const bodies: Buffer[] = [];
@@ -84,7 +79,6 @@ export class BatchQueue {
     });
   }
 
-  /** Records that the batches from `peek` were delivered. */
   delivered(position: Position): Promise<void> {
     return this.#serialized(async () => {
       const done = this.#batches.splice(0, position.number - this.#position.number);
@@ -163,10 +157,7 @@ export class BatchQueue {
     }
   }
 
-  /**
-   * Uses O_DSYNC because the permission model forbids fsync. If a power failure undoes the rename, entries may be
-   * duplicated but are not lost.
-   */
+  /** The permission model forbids fsync, hence O_DSYNC. A lost rename may duplicate entries but loses none. */
   async #write(file: string, content: Buffer | string): Promise<void> {
     const { O_WRONLY, O_CREAT, O_TRUNC, O_DSYNC } = constants;
     const incoming = join(this.#directory, 'incoming');

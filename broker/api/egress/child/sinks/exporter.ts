@@ -74,7 +74,6 @@ function toLogsUrl(written: URL, send: (url: URL, body: Buffer) => Promise<Buffe
   };
 }
 
-/** Splits a batch in half, recursively, if the receiver responds with 413. */
 function splitIfTooLarge(send: Exporter): Exporter {
   return async function attempt(entries, warn): Promise<void> {
     try {

@@ -1,12 +1,8 @@
-/**
- * Formats audit entries as JSON lines, syslog messages and OTLP log records, as described in
- * docs/guides/export-audit-log.md.
- */
+/** Formats audit entries as JSON lines, syslog and OTLP. See docs/guides/export-audit-log.md. */
 
 import { hash } from 'node:crypto';
 import type { SinkConfig, SinkSource } from '../../sink-protocol.ts';
 
-/** The entry fields that are copied into headers and attributes. */
 interface Fields {
   readonly leaf: number;
   readonly time: string;
@@ -27,7 +23,6 @@ export function toSentEntry(text: string): SentEntry {
   return { text, fields: JSON.parse(text) as Fields, leafHash: hash('sha256', `\0${text}`, 'base64url') };
 }
 
-/** The prefix of every JSON line. */
 export const LINE_START = '{"origin":';
 
 /**
@@ -50,10 +45,7 @@ const SYSLOG_SEVERITY = { warning: 4, informational: 6 } as const;
 /** An upper bound on the JSON around `text` in a part. */
 const PART_OVERHEAD = 128;
 
-/**
- * Returns an octet-counted RFC 5424 message (RFC 6587, 3.4.1; RFC 5425, 4.3), or numbered parts if one message would be
- * too long.
- */
+/** Returns an octet-counted RFC 5424 message (RFC 6587, 3.4.1; RFC 5425, 4.3), in numbered parts if too long. */
 export function syslogFrames(
   entry: SentEntry,
   source: SinkSource,

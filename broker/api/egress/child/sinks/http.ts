@@ -5,7 +5,6 @@ import { type HttpRequest, request } from '../../../../common/http/http-client.t
 import { DeliveryError, quoteReceiver, retryAfter } from '../outbound/delivery-error.ts';
 import { readErrorMessage } from './otlp.ts';
 
-/** The receiver responded with a non-2xx status. */
 export class StatusError extends DeliveryError {
   readonly status: number;
 

@@ -7,10 +7,7 @@ import { LINE_START } from './formats.ts';
 const { O_RDWR, O_APPEND, O_CREAT, O_EXCL, O_DSYNC, O_NOFOLLOW, O_NONBLOCK } = constants;
 const APPEND = O_RDWR | O_APPEND | O_DSYNC | O_NOFOLLOW | O_NONBLOCK;
 
-/**
- * The lines are durable when this resolves. Reopens the file each time, so rotation needs no signal.
- * @throws DeliveryError, or the system error
- */
+/** Durable on resolve. Reopens the file each time, so rotation needs no signal. Rejects if the write fails. */
 export async function appendLines(path: string, lines: string): Promise<void> {
   await create(path);
   await using file = await open(path, APPEND);

@@ -16,20 +16,14 @@ export class Sender {
   readonly #queue: BatchQueue;
   readonly #export: Exporter;
   readonly #maxBytes: number;
-  /**
-   * The current delivery size. Drops to one batch after a failure and doubles on each success, so a slow link still
-   * makes progress.
-   */
+  /** Delivery size. Drops to one batch on failure and doubles on success, so a slow link makes progress. */
   #bytes: number;
   #sending: Promise<void> | undefined;
   #pause: NodeJS.Timeout | undefined;
   #failures = 0;
   #failure: string | undefined;
   #isFinishing = false;
-  /**
-   * Rejections since this process started. OTLP does not identify rejected records, so the leaf range covers whole
-   * requests.
-   */
+  /** Since this process started. OTLP does not identify rejected records, so the range covers whole requests. */
   #rejected: { readonly count: number; readonly firstLeaf: number } | undefined;
   #warning: string | undefined;
 
@@ -101,8 +95,7 @@ export class Sender {
     // Add jitter, because all brokers lose a receiver at the same time.
     const pauseMs =
       Math.min(this.#sink.intervalMs * 2 ** this.#failures, longestMs) * (1 - Math.random() / 2);
-    // Cap `Retry-After` for a mandatory sink, so that one proxy response cannot block key use after the receiver is
-    // back.
+    // Cap a mandatory sink's `Retry-After`, so that one proxy response cannot keep blocking key use.
     const askedMs = this.#sink.isMandatory ? Math.min(retryAfterMs, this.#sink.maxLagMs / 4) : retryAfterMs;
     [this.#failure, this.#failures, this.#bytes] = [message, this.#failures + 1, 0];
     this.#pause = setTimeout(

@@ -7,14 +7,12 @@ import { markOf, resumeAfter, type SinkLog } from './sink-log.ts';
 
 export interface FeedSources {
   readonly reader: SinkLog;
-  /** Calls `sink.put` in the egress process. */
   readonly put: (request: SinkPut, body?: Uint8Array) => Promise<unknown>;
   /** Returns Unix time in milliseconds, from the clock that timestamps audit entries. */
   readonly now: () => number;
   readonly log: Log;
 }
 
-/** SinkStatus of admin.proto. */
 export interface SinkStatus {
   readonly name: string;
   readonly format: string;
@@ -111,10 +109,7 @@ export class SinkFeed {
     return Math.max(leafIndex, this.config.firstLeaf, this.#sources.reader.prunedBefore);
   }
 
-  /**
-   * Uses the larger of two ages: by entry timestamp, which survives restarts, and by monotonic clock, which cannot be
-   * set back.
-   */
+  /** The larger of two ages: by timestamp, which survives restarts, and monotonic, which cannot be set back. */
   #lagMs(): number {
     if (this.#oldest === undefined) return 0;
     return Math.max(this.#sources.now() - this.#oldest.time, performance.now() - this.#oldest.seenAt);

@@ -5,7 +5,6 @@ import type { EntryMark } from '../../sink-protocol.ts';
 export interface SinkLog {
   /** The number of durable entries. */
   readonly size: number;
-  /** The leaf index of the first entry that has not been pruned. */
   readonly prunedBefore: number;
   getEntry(leafIndex: number): Promise<Uint8Array | undefined>;
   /** Returns one or more consecutive entries, unparsed. */

@@ -1,7 +1,4 @@
-/**
- * Manages a broker's audit sinks, including their status, the entries that retention must keep, and whether they block
- * key use.
- */
+/** Manages the audit sinks: their status, the entries that retention must keep, and whether they block key use. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { SinkConfig } from '../../sink-protocol.ts';
@@ -38,10 +35,7 @@ export class Sinks {
     if (feeds.length > 0) this.#timer = setInterval(() => this.#step(), STEP_MS).unref();
   }
 
-  /**
-   * Returns the reasons to reject a reload. A sink that became mandatory before catching up would stop key use
-   * immediately.
-   */
+  /** Returns reasons to reject a reload. A sink made mandatory before it catches up would stop key use. */
   objections(configs: readonly SinkConfig[]): readonly string[] {
     return configs.flatMap(({ name, isMandatory }) => {
       const now = this.#named(name)?.status();
