@@ -14,21 +14,14 @@ export interface AuditLogOptions {
   readonly origin: string;
   /** Path of the index database. With `:memory:`, the index is rebuilt at each start. */
   readonly indexPath: string;
-  /** Can also be set later, with `setSigner`. */
   readonly signer?: CheckpointSigner | undefined;
-  /**
-   * All keys that may have signed the stored checkpoint, including the log's earlier keys. Defaults to the signer's
-   * key. The log rejects a checkpoint that none of them signed, so an empty list rejects every checkpoint.
-   */
+  /** Keys that may have signed the stored checkpoint. Defaults to the signer's. An empty list rejects them all. */
   readonly verifierKeys?: readonly string[] | undefined;
   /** A previously signed tree, recorded outside the log. The log must be consistent with it. */
   readonly signedTree?: SignedTree | undefined;
   /** Number of entries that the previous broker process reported as durable. The log must have at least that many. */
   readonly handedOverSize?: number | undefined;
-  /**
-   * Called when the log halts. Must save `rescued`, the entries that may exist only in memory, outside the log
-   * directory.
-   */
+  /** Must save `rescued`, the entries that may exist only in memory, outside the log directory. */
   readonly onHalted?: ((failure: Error, rescued: Uint8Array) => Promise<void>) | undefined;
   /** The bytes saved by `onHalted`. The log must contain these entries or end at a point where they can be appended. */
   readonly rescued?: Uint8Array | undefined;
@@ -41,21 +34,16 @@ export interface AuditLogOptions {
 }
 
 export interface AuditLimits extends RefusalLimits {
-  /** How often new entries are published and signed. */
   readonly publishIntervalMs: number;
   /** Requests for a fresh checkpoint within this window share one signature. */
   readonly freshDelayMs: number;
   /** Pending appends are rejected after this long without progress on disk. */
   readonly writeTimeoutMs: number;
-  /** Limit on buffered entries that are not yet on disk. */
   readonly maxPendingBytes: number;
   /** Limit on durable, unpublished entries held in memory. Above it, new entries wait. */
   readonly maxUnpublishedBytes: number;
   readonly segmentBytes: number;
-  /**
-   * Disk space reserved for allowed operations. With less free space, new kinds of denial are not logged and fail with
-   * AUDIT_UNAVAILABLE.
-   */
+  /** Disk space for allowed operations. Below it, new kinds of denial fail unlogged with AUDIT_UNAVAILABLE. */
   readonly reservedBytes: number;
 }
 
@@ -79,11 +67,8 @@ export interface AuditStatus {
   readonly size: number;
   /** Number of entries in published tiles. */
   readonly treeSize: number;
-  /** Tree size of the latest checkpoint. */
   readonly checkpointSize: number;
-  /** Why entries cannot be written. */
   readonly failure: string | undefined;
-  /** Why the last attempt to publish or to sign failed. */
   readonly publishFailure: string | undefined;
   readonly hasSigner: boolean;
   readonly unpublishedBytes: number;

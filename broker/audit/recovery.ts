@@ -35,7 +35,6 @@ import { RESCUED } from './write/rescued.ts';
 import { readSegment, SEGMENTS, segmentGeneration } from './write/segment.ts';
 import { filesIn, readIfPresent, type Storage } from './write/storage.ts';
 
-/** The on-disk state of the log at startup. */
 export interface Recovered {
   readonly published: Published;
   /** Entries that exist only in write-ahead segments, in order. */
@@ -44,7 +43,6 @@ export interface Recovered {
   readonly nextGeneration: number;
   /** Bytes of torn writes at the ends of segments. They were never acknowledged. */
   readonly tornBytes: number;
-  /** The most recent entry, or undefined if the log is empty. */
   readonly lastEntry: Uint8Array | undefined;
 }
 
@@ -55,17 +53,12 @@ interface RecoveryOptions {
   readonly verifierKeys: readonly string[];
   /** A tree that must be a prefix of the log, regardless of what the log's own files claim. */
   readonly signedTree: SignedTree | undefined;
-  /** See `AuditLogOptions`. */
   readonly rescued?: Uint8Array | undefined;
   /** Set if another process is writing the log. Recovery then leaves temporary files alone. */
   readonly isReadOnly?: boolean;
 }
 
-/**
- * Reads the log's files and checks that they are consistent with each other.
- *
- * @throws TlogError if acknowledged entries are missing or modified (`AUDIT_INCONSISTENT`)
- */
+/** @throws TlogError if acknowledged entries are missing or modified (`AUDIT_INCONSISTENT`) */
 export async function recover({
   storage,
   origin,
@@ -99,8 +92,7 @@ export async function recover({
       pruned,
       pruned.recordedAt < treeSize ? await readPruneEntry(pruned, filesIn(storage)) : undefined,
     );
-    // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
-    // entries.
+    // Require a signed record, or an attacker with write access could append one to justify deletions.
     if (pruned.recordedAt >= Math.max(checkpoint?.head.treeSize ?? 0, signedTree?.treeSize ?? 0))
       throw new TlogError(
         `no checkpoint covers entry ${pruned.recordedAt}, which authenticates the file ${PRUNED}`,
@@ -276,9 +268,7 @@ async function readTail(storage: Storage, treeSize: number, rescued: Uint8Array 
   };
 }
 
-/**
- * Checks that the rescued entries are in the log. Another writer may have published different entries at those indexes.
- */
+/** Another writer may have published different entries at the rescued entries' indexes. */
 async function requireRescued(rescued: Uint8Array, log: Parameters<typeof leafHashAt>[1]): Promise<void> {
   const [batch] = readSegment(rescued).batches;
   if (batch === undefined) throw new TlogError(`${RESCUED} is damaged`);
@@ -300,11 +290,7 @@ function rowAt(leaf: number, bytes: Uint8Array): EntryRow {
   return rowOf(entry, Buffer.from(leafHash(bytes)).toString('base64url'));
 }
 
-/**
- * Updates the index to cover the published tree.
- *
- * @throws TlogError if the index has entries that are missing or different in the log, since those were acknowledged
- */
+/** @throws TlogError if indexed entries, which were acknowledged, are missing or different in the log */
 export async function catchUpIndex(
   index: LogIndex,
   { published, batches }: Recovered,
@@ -336,12 +322,8 @@ export async function catchUpIndex(
 }
 
 /**
- * Checks the checkpoint against the log's key lists, as `audit verify` does. `verifierKeys` includes retired keys,
- * which are not valid for trees after their retirement. Call this after `catchUpIndex`, because it uses the index to find
- * the lists.
- *
- * @param verifierKeys oldest first
- * @throws TlogError
+ * Checks the checkpoint against the key lists, because `verifierKeys` (oldest first) includes retired keys.
+ * Call it after `catchUpIndex`, whose index finds the lists. @throws TlogError
  */
 export async function requireUnretiredSigner(
   index: LogIndex,

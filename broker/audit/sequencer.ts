@@ -17,15 +17,10 @@ import { type Clock, sleep, systemClock } from './write/clock.ts';
 import { RefusalCounter } from './write/refusals.ts';
 import { SegmentWriter } from './write/segment-writer.ts';
 
-/** The subject of entries that the log writes about itself. */
 export const LOG_SUBJECT = 'lastmile';
 
 /**
- * Opens the log, or creates one in an empty directory.
- *
- * Also resolves if the log is inconsistent or unwritable. In that case `failure` is set and `append` rejects, but reads
- * work where possible.
- *
+ * Opens or creates the log. If it is inconsistent or unwritable, `failure` is set and only reads may work.
  * @throws AuditError if the directory cannot be read, or another broker has the log open
  */
 export async function openAuditLog(options: AuditLogOptions): Promise<Sequencer> {
@@ -191,10 +186,7 @@ export class Sequencer implements AuditLog {
     };
   }
 
-  /**
-   * See `AuditLog.append`. While writes fail, appends wait up to `writeTimeoutMs` for recovery. A rejected entry may still
-   * reach the log later; the result of its operation was then withheld.
-   */
+  /** Waits up to `writeTimeoutMs` for writes to recover. A rejected entry may still reach the log later. */
   append(draft: EntryDraft, mayWaitMs = 0): Promise<Appended> {
     return this.#append(draft, mayWaitMs).appended;
   }
@@ -209,10 +201,7 @@ export class Sequencer implements AuditLog {
     return this.#refusals.isOverQuota(subject);
   }
 
-  /**
-   * Sets or clears the signer as its token comes and goes. `others` add their signatures.
-   * @throws TlogError if a key does not belong to this log
-   */
+  /** `others` add their signatures. @throws TlogError if a key does not belong to this log */
   setSigner(signer: CheckpointSigner | undefined, ...others: readonly CheckpointSigner[]): void {
     this.#publisher.setSigners(signer === undefined ? [] : [signer, ...others]);
     this.#hasSigner = signer !== undefined;
@@ -224,18 +213,12 @@ export class Sequencer implements AuditLog {
     await this.#schedule.publish();
   }
 
-  /**
-   * Starts a new segment with the next entry, so that publishing deletes the current one. Opening the log reads every
-   * segment in full.
-   */
+  /** Lets publishing delete the current segment. Opening the log reads every segment in full. */
   endSegment(): void {
     this.#writer.endSegment();
   }
 
-  /**
-   * Puts the running log permanently into `AUDIT_INCONSISTENT`. Rejects pending appends and stops all writing and
-   * signing.
-   */
+  /** Enters `AUDIT_INCONSISTENT` permanently. Rejects pending appends and stops all writing and signing. */
   halt(finding: string): void {
     if (this.#inconsistency !== undefined || this.#isClosed) return;
     const failure = new AuditError('AUDIT_INCONSISTENT', `the audit log is inconsistent: ${finding}`);
@@ -318,10 +301,7 @@ export class Sequencer implements AuditLog {
     return { bytes, appended };
   }
 
-  /**
-   * Returns the error to reject an append with, if any. Appends wait out a transient write failure, within time and
-   * size limits.
-   */
+  /** Appends wait out a transient write failure, within time and size limits. */
   #appendError(): AuditError | undefined {
     const failure = this.failure;
     if (failure !== undefined && (failure !== this.#failure || this.#hasTimedOut)) return failure;

@@ -1,8 +1,6 @@
 /**
- * Serializes a value as canonical JSON (RFC 8785). entry-format.ts has a faster writer for entries, and tests check
- * that the two agree.
- * @throws TypeError for a value that JSON or RFC 8785 cannot represent: undefined in an array, a non-finite number, a
- * lone surrogate
+ * Serializes canonical JSON (RFC 8785). Tests check that the faster writer in entry-format.ts agrees.
+ * @throws TypeError for undefined in an array, a non-finite number or a lone surrogate
  */
 export function canonicalize(value: unknown): string {
   switch (typeof value) {

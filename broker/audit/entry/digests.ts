@@ -1,13 +1,8 @@
-/**
- * Lists the digests that identify an entry's caller. A search for a stolen X.509-SVID must also find credentials issued
- * for it.
- */
+/** Lists a caller's digests, so that a search for a stolen X.509-SVID also finds credentials issued for it. */
 
 import type { EntryDraft } from './entry.ts';
 
-/**
- * Returns `credential`, then the digest of each piece of evidence behind it, including a delegating subject's token.
- */
+/** Returns `credential`, then the digest of each piece of evidence, including a delegating subject's token. */
 export function digestsOf({ credential, attested }: Pick<EntryDraft, 'credential' | 'attested'>): string[] {
   const { evidence = [], onBehalfOf } = (attested ?? {}) as {
     readonly evidence?: readonly { readonly digest?: string }[];

@@ -12,7 +12,6 @@ import {
 } from './entry.ts';
 import type { JsonBytes } from './json-bytes.ts';
 
-/** The fields that the sequencer adds to a draft. */
 export interface SequencerFields {
   readonly leaf: number;
   /** RFC 3339, UTC, milliseconds. */
@@ -26,7 +25,6 @@ export interface SequencerFields {
   readonly view?: EntryView | undefined;
 }
 
-/** The state of a clustered broker's local replica when it wrote the entry. */
 export interface EntryView {
   /** Version of the last journal record in the replica. */
   readonly version: number;
@@ -61,10 +59,7 @@ export const BOUNDS = {
   /** 64 bytes as base64url. */
   request: 86,
   inputs: 4096,
-  /**
-   * Measured as JSON, and larger than any credential. It fits because an attested `subject` is a SPIFFE ID, which needs
-   * no escapes.
-   */
+  /** Measured as JSON; exceeds any credential. It fits because an attested `subject` needs no escapes. */
   attested: 10_240,
   /** Measured as JSON. Fits five digests, for the longest accepted chain. */
   authorities: 336,
@@ -72,12 +67,9 @@ export const BOUNDS = {
   attempts: 8,
 } as const;
 
-// Space for the truncation marker: an ellipsis, a plus sign and the byte count.
 const MARK_BYTES = 16;
 
-/**
- * Truncates `text` to at most `max` bytes. A truncated string ends in `…+N`, where N is the number of bytes removed.
- */
+/** Truncates to at most `max` bytes, ending in `…+N` where N is the number of bytes removed. */
 export function boundString(text: string, max: number): string {
   if (text.length * 3 <= max) return text;
   const bytes = Buffer.byteLength(text);
@@ -156,10 +148,7 @@ function enclose(out: JsonBytes, start: number): void {
 
 const callerTexts = new WeakMap<object, string>();
 
-/**
- * Serializes a caller field, cached per credential. It is never truncated, because limit recovery and queries depend on
- * its content.
- */
+/** Cached per credential. Never truncated, because limit recovery and queries depend on the content. */
 function callerText(value: object, field: 'attested' | 'authorities'): string {
   let text = callerTexts.get(value);
   if (text === undefined) {
@@ -171,12 +160,8 @@ function callerText(value: object, field: 'attested' | 'authorities'): string {
 }
 
 /**
- * Appends the entry to `out` as canonical JSON (RFC 8785).
- *
- * The fields are written explicitly in sorted order. This runs for every key use, and sorting and walking a generic
- * object is several times slower.
- *
- * @throws TypeError for a non-integer number, so that the operation fails closed. `out` then holds a partial entry.
+ * Appends canonical JSON (RFC 8785). Spelling out the sorted fields is several times faster than a generic walk.
+ * @throws TypeError for a non-integer number, to fail closed. `out` then holds a partial entry.
  */
 export function writeEntry(out: JsonBytes, draft: EntryDraft, place: SequencerFields): void {
   const start = out.length;
@@ -232,12 +217,7 @@ export const ENTRY_KINDS: ReadonlySet<string> = new Set<EntryKind>([
   'log',
 ]);
 
-/**
- * Parses an entry. Validates the version and the fields that position the entry in the log. Unknown fields are
- * preserved.
- *
- * @throws TlogError if the bytes are not a version 1 entry
- */
+/** Validates the version and position fields and keeps unknown ones. @throws TlogError unless version 1 */
 export function parseEntry(bytes: Uint8Array): Entry {
   if (bytes.length > MAX_ENTRY_BYTES) throw new TlogError('entry is larger than 65,535 bytes');
   let value: unknown;

@@ -13,10 +13,7 @@ export type EntryKind =
   | 'refusals'
   /** An Admin call that changed or tried to change something, or an Audit call. */
   | 'method'
-  /**
-   * The runtime manifest: digests of the build, lockfile, Node, modules, configuration and policy, and each token's
-   * serial, firmware and mode.
-   */
+  /** The runtime manifest: build, lockfile, Node, module, config and policy digests; token serial, firmware, mode. */
   | 'software-generation'
   /** A key passed or failed its self-test on a token. */
   | 'key-proof'
@@ -24,9 +21,7 @@ export type EntryKind =
   | 'policy'
   /** A token changed state, was quarantined or was unblocked, or the broker attempted a login. */
   | 'token'
-  /**
-   * An approval was requested, granted, denied or withdrawn. Its uses appear in the entries of the approved operations.
-   */
+  /** An approval was requested, granted, denied or withdrawn. Its uses appear in the approved operations' entries. */
   | 'approval'
   /** A credential was issued or denied, or raw evidence was stored. */
   | 'attestation'
@@ -53,7 +48,6 @@ export interface DigestedContent {
 export interface Attempt {
   /** Token serial. */
   readonly token: string;
-  /** The token's region, if lastmile.yaml sets one. */
   readonly region?: string | undefined;
   readonly outcome: 'ok' | 'failed' | 'mismatch';
   /** CKR name, or hex. */
@@ -73,27 +67,18 @@ export type EntryValue =
 
 export interface EntryDraft {
   readonly kind: EntryKind;
-  /**
-   * The caller's SPIFFE ID, or `lastmile` for the broker itself. Each subject has its own hash chain (`seq` and
-   * `prev`).
-   */
+  /** The caller's SPIFFE ID, or `lastmile` for the broker. Each subject has its own hash chain. */
   readonly subject: string;
-  /**
-   * Hex SHA-256 of the leaf certificate. A `refusals` entry has it only if all counted denials shared the certificate.
-   */
+  /** Hex SHA-256 of the leaf certificate. A `refusals` entry has it only if all its denials share it. */
   readonly credential?: string | undefined;
   /** Hex SHA-256 of the SubjectPublicKeyInfo of each CA in the caller's X.509-SVID chain, starting with the issuer. */
   readonly authorities?: readonly string[] | undefined;
-  /**
-   * The attestation result in the caller's credential, as policy rules saw it. See `Attested` in
-   * policy/names/attested.ts.
-   */
+  /** The attestation result as policy rules saw it. See `Attested` in policy/names/attested.ts. */
   readonly attested?:
     | { readonly evidence: readonly object[]; readonly onBehalfOf?: { readonly subject: string } | undefined }
     | undefined;
   /** Set if the broker verified the workload's proof of possession for this request. */
   readonly proof?: true | undefined;
-  /** Address and port of the peer. */
   readonly peer?: string | undefined;
   /** For example `sign` or `Admin.CreateKey`. */
   readonly operation: string;
@@ -104,7 +89,6 @@ export interface EntryDraft {
   readonly rule?: string | undefined;
   /** Policy hash. */
   readonly policy?: string | undefined;
-  /** The `Reason` for a denial or failure. */
   readonly reason?: string | undefined;
   readonly performed?: 'no' | 'unknown' | 'yes' | undefined;
   readonly input?: DigestedContent | undefined;
@@ -115,10 +99,7 @@ export interface EntryDraft {
   readonly latencyMicros?: number | undefined;
   /** The caller's idempotency key, base64url. All entries with the same key and subject describe one use. */
   readonly request?: string | undefined;
-  /**
-   * On a retry, the leaf index of the original entry, which carries the charge against limits. If `attempts` is
-   * present, the key was used again. Otherwise the broker returned the cached result.
-   */
+  /** On a retry, the leaf index of the original, charged entry. Without `attempts`, the result came from the cache. */
   readonly repeats?: number | undefined;
   readonly traceId?: string | undefined;
   /** The remaining inputs to the policy decision, so that it can be replayed. At most 4 KiB as JSON. */
@@ -150,7 +131,6 @@ export class AuditError extends Error {
   }
 }
 
-/** The part of the audit log that key use and administration depend on. */
 export interface AuditLog {
   /** The log's name, which is the first line of its checkpoints. */
   readonly origin: string;
@@ -159,10 +139,8 @@ export interface AuditLog {
   /** Why entries cannot be written, or undefined if they can. Key use stops while this is set. */
   readonly failure: AuditError | undefined;
   /**
-   * Appends an entry and resolves to its leaf index once it is durable. Only then may the caller release a result. On
-   * AuditError the caller must withhold the result.
-   *
-   * @param mayWaitMs how long the entry may wait to share a write with other entries
+   * Resolves once the entry is durable. Withhold the result until then, and on AuditError.
+   * @param mayWaitMs how long the entry may wait to share a write
    */
   append(draft: EntryDraft, mayWaitMs?: number): Promise<Appended>;
   /**

@@ -10,7 +10,6 @@ const BACKSLASH = 0x5c;
 export class JsonBytes {
   /** Replaced when the buffer grows. */
   buffer: Buffer;
-  /** Offset of the next write. */
   length = 0;
 
   constructor(capacity: number) {
@@ -33,9 +32,7 @@ export class JsonBytes {
     return this;
   }
 
-  /**
-   * Writes a safe integer. Avoids `String`, because V8 caches number strings and allocates them in its old generation.
-   */
+  /** Writes a safe integer. Avoids `String`, whose results V8 caches in its old generation. */
   integer(value: number): this {
     if (value < 0) return this.ascii('-').integer(-value);
     let digits = 1;
@@ -50,15 +47,12 @@ export class JsonBytes {
     return this;
   }
 
-  /** Writes text that is already JSON. */
   json(text: string): this {
     this.length += this.#reserve(3 * text.length).write(text, this.length);
     return this;
   }
 
-  /**
-   * Writes a quoted string if it is printable ASCII that needs no escapes. Otherwise writes nothing and returns false.
-   */
+  /** Writes a quoted string if it is printable ASCII without escapes. Otherwise writes nothing and returns false. */
   plain(text: string): boolean {
     const buffer = this.#reserve(text.length + 2);
     let at = this.length;
@@ -73,10 +67,7 @@ export class JsonBytes {
     return true;
   }
 
-  /**
-   * Writes the same bytes as `canonicalize(value)`.
-   * @throws TypeError like `canonicalize`, possibly after a partial write
-   */
+  /** Writes the same bytes as `canonicalize` and throws the same errors, possibly after a partial write. */
   value(value: unknown): this {
     if (typeof value === 'string' && this.plain(value)) return this;
     if (typeof value === 'number' && Number.isSafeInteger(value)) return this.integer(value);
@@ -106,10 +97,7 @@ export class JsonBytes {
   }
 }
 
-/**
- * Returns the keys in UTF-16 code unit order (section 3.2.3). Objects on the hot path are built in that order, which
- * skips the sort.
- */
+/** Uses UTF-16 code unit order (section 3.2.3). Hot-path objects are built in that order to skip the sort. */
 function sortedNames(value: object): string[] {
   const names = Object.keys(value);
   for (let i = 1; i < names.length; i++) if (names[i - 1]! > names[i]!) return names.sort();

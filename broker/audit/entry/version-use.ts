@@ -1,9 +1,6 @@
 /** Defines the usage totals that the audit log provides for each key version. */
 
-/**
- * Usage totals for one key version, operation, token and runtime manifest. Several records may cover the same
- * combination.
- */
+/** Totals for one key version, operation, token and runtime manifest. A combination may have several records. */
 export interface VersionUse {
   readonly key: string;
   readonly version: number;

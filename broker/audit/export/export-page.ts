@@ -35,7 +35,6 @@ interface ExportedPage {
 
 /** Time limit for each of the two steps, searching and writing. Remaining entries go on the next page. */
 const STEP_MS = 1000;
-/** How long to work before yielding to the event loop. */
 const TURN_MS = 2;
 
 /** @throws ExportError, AuditError, or the signal's reason */
@@ -59,16 +58,13 @@ async function resume({ reader }: ExportedLog, pageToken: string) {
   return { page: new PageWriter(position, reader.nodes()), until: '' };
 }
 
-/**
- * Starts the first page with the checkpoint, the key lists, and the subject's chain head at both ends of the period.
- */
+/** Starts the first page with the checkpoint, key lists and the subject's chain head at both ends of the period. */
 async function begin(
   { reader, heads }: ExportedLog,
   { subject, since, until: asked }: Period & { subject: string },
   signal: AbortSignal | undefined,
 ) {
-  // If the clock was set back, entries in the period may lie outside the commitments that a search by time would
-  // select.
+  // After a clock rollback, the period's entries may lie outside the commitments found by time.
   const outermost = async (oldestFirst: boolean) => {
     const filter = { workload: subject, since, until: asked };
     const { entries } = await firstEntries(reader.questions({ signal }), filter, { limit: 1, oldestFirst });
@@ -142,7 +138,6 @@ async function fill(
   page.position.from = rest?.from ?? before;
 }
 
-/** @param oldest the oldest commitment that has not been pruned */
 function prunedError(prunedBefore: number, oldest?: Commitment): ExportError {
   const when =
     oldest === undefined ? 'later' : `at ${new Date(Date.parse(oldest.time) + 1).toISOString()} or later`;

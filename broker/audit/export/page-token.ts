@@ -13,10 +13,7 @@ export class ExportError extends Error {
   }
 }
 
-/**
- * The cursor needs no signature because it grants no access. The broker authorizes the subject and its entries again
- * for each page.
- */
+/** Needs no signature, because the broker authorizes the subject and its entries again for each page. */
 export interface ExportCursor {
   /** Tree size of the checkpoint that the proofs are for. */
   readonly treeSize: number;
@@ -35,10 +32,7 @@ export function formatPageToken(position: ExportCursor): string {
   return Buffer.from(JSON.stringify(position)).toString('base64url');
 }
 
-/**
- * @param signedSize tree size of the latest checkpoint
- * @throws ExportError
- */
+/** `signedSize` is the tree size of the latest checkpoint. @throws ExportError */
 export function parsePageToken(token: string, signedSize: number): ExportCursor {
   let parsed: unknown;
   try {

@@ -9,14 +9,10 @@ import { encodeBase64, leafHash } from '../tlog/hash.ts';
 import type { ReadNode } from '../tlog/tile.ts';
 import type { ExportCursor } from './page-token.ts';
 
-/** Decides which content the caller may see. */
 export interface Disclosure {
   /** If false, the bundle contains only the entry's leaf hash. */
   isShown(entry: Entry): boolean;
-  /**
-   * Returns undefined if the caller may not see the attachment or it is no longer stored. The verifier then reports it
-   * as missing.
-   */
+  /** Returns undefined if the attachment is hidden from the caller or gone. The verifier reports it as missing. */
   attachment(reference: Reference, signal: AbortSignal | undefined): Promise<Uint8Array | undefined>;
 }
 
@@ -45,10 +41,7 @@ export class PageWriter {
     this.#bytes += Buffer.byteLength(line);
   }
 
-  /**
-   * Returns the `LEAF PROOF` fields. Write them before the next call, because each proof is relative to the previous
-   * one.
-   */
+  /** Returns the `LEAF PROOF` fields. Write them before the next call: each proof builds on the previous one. */
   async placeOf(leafIndex: number): Promise<string> {
     const proof = await shortProof(leafIndex, this.#provenLast, this.position.treeSize, this.#nodes);
     this.#provenLast = leafIndex;

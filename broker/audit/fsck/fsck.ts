@@ -9,7 +9,6 @@ import { filesIn, type Storage } from '../write/storage.ts';
 import { OtherFiles } from './other-files.ts';
 
 export interface FsckReport extends Pick<LogReport, 'origin' | 'entries' | 'prunedBefore' | 'findings'> {
-  /** Number of hash tiles recomputed and compared. */
   readonly tiles: number;
   /** Number of entries that exist only in write-ahead segments. */
   readonly unpublished: number;
@@ -18,14 +17,10 @@ export interface FsckReport extends Pick<LogReport, 'origin' | 'entries' | 'prun
   /** True if only hash tiles are damaged or missing, and the entries still hash to the signed root. */
   readonly isRepairable: boolean;
   readonly verdict: Verdict;
-  /** Number of findings omitted from `findings`. */
   readonly leftOut: number;
 }
 
-/**
- * Checks integrity only: it takes no key and does not verify signatures. Safe to run while the log grows.
- * @throws StorageError
- */
+/** Checks integrity but not signatures. Safe to run while the log grows. @throws StorageError */
 export async function fsck(storage: Storage, archive?: Archive): Promise<FsckReport> {
   const findings = new Findings();
   const others = new OtherFiles(storage, findings);
@@ -64,10 +59,7 @@ export async function fsck(storage: Storage, archive?: Archive): Promise<FsckRep
   };
 }
 
-/**
- * Like `fsck`, but first rebuilds the hash tiles if they are the tree's only problem. It never rewrites tiles to match
- * modified entries. The caller must hold the directory lock.
- */
+/** Rebuilds hash tiles if they are the only problem, never to match modified entries. Needs the directory lock. */
 export async function fsckAndRepair(
   storage: Storage,
   archive?: Archive,

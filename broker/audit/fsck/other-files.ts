@@ -1,7 +1,4 @@
-/**
- * Checks the files that a walk of the latest tree skips: older partial tiles, segments, snapshots, evidence and the
- * archive.
- */
+/** Checks the files that a tree walk skips: older partial tiles, segments, snapshots, evidence and the archive. */
 
 import { hash } from 'node:crypto';
 import { parseEntry } from '../entry/entry-format.ts';
@@ -65,10 +62,7 @@ export class OtherFiles {
       });
   }
 
-  /**
-   * Checks that each older partial tile is a prefix of the current tile. Skips wider tiles, which belong to an
-   * unfinished publication.
-   */
+  /** Each older partial tile must be a prefix of the current one. Wider ones belong to an unfinished publication. */
   async checkPartials(directory: string, treeSize: number): Promise<void> {
     for (const name of await this.#storage.list(directory)) {
       const path = `${directory}/${name}`;
@@ -136,10 +130,7 @@ export class OtherFiles {
     return size - treeSize;
   }
 
-  /**
-   * Checks the archive. Its oldest segments may have been deleted, but any later gap is a finding.
-   * @returns the number of intact archived entries
-   */
+  /** Returns the number of intact entries. The oldest segments may be deleted, but a later gap is a finding. */
   async checkArchive(archive: Archive, { prunedBefore }: { readonly prunedBefore: number }): Promise<number> {
     const segments = (await archive.segments()).filter((first) => first < prunedBefore);
     const begin = segments[0] ?? prunedBefore;
@@ -175,7 +166,6 @@ export class OtherFiles {
     return entries;
   }
 
-  /** Runs `check` and records a TlogError as a finding about `name`. */
   async #runCheck<T>(name: string, check: () => T | Promise<T>): Promise<T | undefined> {
     try {
       return await check();

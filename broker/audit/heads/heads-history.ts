@@ -1,7 +1,4 @@
-/**
- * Reconstructs the per-subject chain heads at any published tree size, from the nearest earlier snapshot and the
- * entries after it.
- */
+/** Reconstructs the chain heads at any published tree size from the nearest earlier snapshot and later entries. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { equalHashes, HASH_BYTES, leafHash, TlogError } from '../tlog/hash.ts';
@@ -46,12 +43,7 @@ export class HeadsHistory {
     return this.#newestSize;
   }
 
-  /**
-   * Returns the chain heads at `size`. Also writes any snapshots that are missing, for example in a log from an older
-   * release.
-   * @param size at most the published tree size
-   * @throws TlogError if required entries are missing or modified
-   */
+  /** Also writes missing snapshots. `size` must be published. @throws TlogError for missing or modified entries */
   async headsAt(size: number, signal?: AbortSignal): Promise<SubjectHeads> {
     const { heads, size: from } = await this.#nearest(size);
     for (let leaf = from, saved = from; leaf < size; ) {
@@ -90,7 +82,6 @@ export class HeadsHistory {
       if (found < size) await this.#storage.remove(snapshotPath(found));
   }
 
-  /** Returns the raw snapshot file, or undefined if there is none. */
   readSnapshot(size: number): Promise<Uint8Array | undefined> {
     return readIfPresent(this.#storage, snapshotPath(size));
   }

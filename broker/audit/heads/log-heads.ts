@@ -42,9 +42,7 @@ export class LogHeads {
   readonly #options: LogHeadsOptions;
   /** LRU cache keyed by root hash, most recently used last. */
   readonly #maps = new Map<string, HeadsMap>();
-  /**
-   * The pending commitment. Callers share it until its entry gets a leaf index, since it covers all entries up to then.
-   */
+  /** Callers share this commitment until its entry gets a leaf index, since it covers all entries up to then. */
   #next: Promise<Commitment> | undefined;
   #newest: Commitment | undefined;
   #rebuilding: Promise<unknown> = Promise.resolve();
@@ -71,10 +69,7 @@ export class LogHeads {
       .flatMap(({ subject }) => (subject.startsWith('spiffe://') ? subject : []));
   }
 
-  /**
-   * Commits periodically, even when the log is idle, so that a monitor can distinguish an idle log from a stalled one.
-   * @param intervalMs undefined to commit only on demand
-   */
+  /** Commits even when idle, so that monitors can tell idle from stalled. Undefined commits only on demand. */
   commitEvery(intervalMs: number | undefined): void {
     if (intervalMs === this.#intervalMs) return;
     // Monitors enforce the last announced interval, so announce a change immediately.
@@ -127,10 +122,7 @@ export class LogHeads {
     return (await rebuilt).prove(subject);
   }
 
-  /**
-   * Never rejects. If a crash loses the last entry in the snapshot, the snapshot no longer matches the log and is
-   * ignored.
-   */
+  /** Never rejects. If a crash loses the snapshot's last entry, the snapshot no longer matches and is ignored. */
   saveSnapshot(): Promise<void> {
     const { nextLeaf, heads } = this.#options.builder;
     return this.history.save(nextLeaf, heads.all());
@@ -183,10 +175,7 @@ export class LogHeads {
   }
 }
 
-/**
- * Hashes heads in slices, yielding in between, until one slice remains. Each slice also includes as many heads as
- * changed since the previous one, so the loop ends under any load.
- */
+/** Yields between slices. Each slice grows by the number of heads changed meanwhile, so the loop always ends. */
 async function hashInTurns(heads: SubjectHeads, signal?: AbortSignal): Promise<void> {
   for (let left = heads.unhashed - HEADS_PER_TURN; left > 0; left -= HEADS_PER_TURN) {
     signal?.throwIfAborted();

@@ -8,12 +8,8 @@ const RECORD_BYTES = HASH_BYTES + 4;
 const MIN_CAPACITY = 64 * 1024;
 
 /**
- * Entries are indexed from 0, oldest first. They stay here for about a second, long enough for V8 to promote their
- * buffers to the old generation, where megabytes would accumulate until a full collection. The backlog therefore copies
- * them into reusable buffers.
- *
- * As a result, `bundled` and `hash` return borrowed views that are valid only until the next `drop`. `entries` returns
- * a copy.
+ * Entries stay for about a second, long enough to pile up in V8's old generation, so they are copied into reusable
+ * buffers. `bundled` and `hash` return borrowed views that are valid until the next `drop`. Index 0 is the oldest.
  */
 export class Backlog {
   #body: Buffer = Buffer.allocUnsafeSlow(MIN_CAPACITY);
@@ -42,14 +38,11 @@ export class Backlog {
     }
   }
 
-  /** Returns a borrowed view. */
   hash(index: number): Uint8Array {
     return this.#records.subarray(index * RECORD_BYTES, index * RECORD_BYTES + HASH_BYTES);
   }
 
-  /**
-   * Returns a borrowed view of entries [`from`, `to`) in entry bundle encoding. The range is clamped to the backlog.
-   */
+  /** Returns entries [`from`, `to`), clamped to the backlog, in entry bundle encoding. */
   bundled(from = 0, to = this.#size): Buffer {
     return this.#body.subarray(this.#startOf(from), this.#startOf(to));
   }
@@ -66,7 +59,6 @@ export class Backlog {
     return entries;
   }
 
-  /** Removes the `count` oldest entries. */
   drop(count: number): void {
     const dropped = this.#startOf(count);
     this.#body = dropPrefix(this.#body, dropped, this.bytes);

@@ -1,7 +1,4 @@
-/**
- * Detects that the log directory was deleted, replaced by a copy, or written to by another process. Writes do not fail
- * in those cases, because an open file stays writable after it is unlinked.
- */
+/** Detects a deleted, replaced or shared log directory, where writes to open files would still succeed. */
 
 import { parseTreeHead } from '../tlog/checkpoint.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -20,10 +17,7 @@ interface DirectoryWatchOptions {
   readonly onWarning: (message: string, error: unknown) => void;
 }
 
-/**
- * Applies even if the publish interval is longer: after a deletion, entries acknowledged before the next check exist
- * only in memory.
- */
+/** Caps the publish interval here: after a deletion, entries acknowledged before the check exist only in memory. */
 const LONGEST_INTERVAL_MS = 1000;
 
 export class DirectoryWatch {
@@ -58,9 +52,7 @@ export class DirectoryWatch {
     this.#cancelTimer?.();
   }
 
-  /**
-   * @throws TlogError, after calling `onModified`, if the directory was modified; StorageError if it cannot be checked
-   */
+  /** @throws TlogError, after `onModified`, if the directory was modified; StorageError if it cannot be checked */
   async check(): Promise<void> {
     try {
       await this.#options.writer.requireOwnSegments();

@@ -6,7 +6,6 @@ import { PrunedError } from '../tlog/published.ts';
 import { splitBundle, TILE_WIDTH, tilePath } from '../tlog/tile.ts';
 
 export class PrunedPrefix {
-  /** Undefined if nothing is pruned. */
   current: Pruned | undefined;
   /** Reads an entry bundle by index. Returns undefined if the archive does not have it. */
   readArchived: (index: number) => Promise<Uint8Array | undefined> = async () => undefined;
@@ -15,16 +14,11 @@ export class PrunedPrefix {
     this.current = current;
   }
 
-  /** Entries before this leaf index are pruned. */
   get size(): number {
     return this.current?.size ?? 0;
   }
 
-  /**
-   * Reads an archived entry bundle and verifies it, because the archive is untrusted.
-   * @param leaves the bundle's level 0 tile
-   * @throws PrunedError, TlogError
-   */
+  /** Verifies the untrusted archived bundle against `leaves`, its level 0 tile. @throws PrunedError, TlogError */
   async bundle(index: number, leaves: Uint8Array): Promise<Uint8Array> {
     const bytes = await this.readArchived(index);
     if (bytes === undefined) throw new PrunedError(this.size);

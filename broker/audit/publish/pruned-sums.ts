@@ -1,7 +1,4 @@
-/**
- * Reads and merges the usage totals in the `pruned` file, which key lifecycle decisions need after the entries are
- * gone.
- */
+/** Reads and merges the usage totals in the `pruned` file, which key lifecycle decisions still need. */
 
 import type { VersionUse } from '../entry/version-use.ts';
 import type { Pruned } from '../tlog/pruned.ts';

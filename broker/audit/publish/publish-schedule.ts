@@ -1,5 +1,4 @@
-// Schedules publishing and signing: at an interval after new entries, on demand when a caller needs a checkpoint, and
-// again after a failure.
+// Schedules publishing and signing: after new entries, on demand, and again after a failure.
 
 import { messageOf } from '../../common/unknown.ts';
 import { AuditError } from '../entry/entry.ts';
@@ -40,7 +39,6 @@ export class PublishSchedule {
     this.#options = options;
   }
 
-  /** Why the last attempt to publish or to sign failed. */
   get failure(): string | undefined {
     return this.#failure;
   }

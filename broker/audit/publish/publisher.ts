@@ -24,7 +24,6 @@ import { PrunedPrefix } from './pruned-prefix.ts';
 import { type CheckpointSigner, signNote } from './signers.ts';
 
 export interface SignedCheckpoint {
-  /** The signed note. */
   readonly note: string;
   readonly treeSize: number;
 }
@@ -43,9 +42,7 @@ export interface Published {
 interface PublisherOptions {
   readonly storage: Storage;
   readonly origin: string;
-  /**
-   * Called when publication of the entries added so far starts. The next `onPublished` refers to the most recent call.
-   */
+  /** Called when a publication starts. The next `onPublished` refers to the most recent call. */
   readonly onPublishing: () => void;
   /** Called when the first `treeSize` entries are in published tiles. */
   readonly onPublished: (treeSize: number) => Promise<void>;
@@ -104,12 +101,10 @@ export class Publisher {
     return this.#options.origin;
   }
 
-  /** Number of entries in published tiles. */
   get treeSize(): number {
     return this.#edge.size;
   }
 
-  /** Entries before this leaf index are pruned. 0 if none are. */
   get prunedBefore(): number {
     return this.pruned.size;
   }
@@ -123,12 +118,10 @@ export class Publisher {
     return this.#backlog.bytes;
   }
 
-  /** Resolves the next time that waiting entries are published. */
   whenPublished(): Promise<void> {
     return this.#taken.promise;
   }
 
-  /** Number of durable entries, published or not. */
   get durableSize(): number {
     return this.treeSize + this.#backlog.size;
   }
@@ -168,10 +161,7 @@ export class Publisher {
     return this.#queued;
   }
 
-  /**
-   * Prevents further writes, because another broker process may now own the log. Resolves when work in progress has
-   * finished.
-   */
+  /** Prevents further writes, because another process may now own the log. Waits for work in progress. */
   stop(): Promise<void> {
     this.#isStopped = true;
     return this.#tail;
@@ -262,9 +252,7 @@ export class Publisher {
     await this.#removeOldPartials();
   }
 
-  /**
-   * Removes partial tiles that neither the latest tree nor the latest checkpoint needs. Leftover tiles are harmless.
-   */
+  /** Keeps the partial tiles of the latest tree and the latest checkpoint. Leftover tiles are harmless. */
   async #removeOldPartials(): Promise<void> {
     const needed = partialsOf(this.treeSize);
     for (const path of this.#partials) {
@@ -310,23 +298,16 @@ export class Publisher {
     return await requireTile({ read: (path) => readIfPresent(storage, path) }, name);
   }
 
-  /** Returns the durable, unpublished entries with leaf indexes in [`from`, `to`). */
   unpublishedEntries(from: number, to: number = this.durableSize): Uint8Array[] {
     return this.#backlog.entries(from - this.treeSize, to - this.treeSize);
   }
 
-  /**
-   * Encodes all unpublished entries as one segment (see write/rescued.ts). Even an empty segment records the log's
-   * minimum size.
-   */
+  /** See write/rescued.ts. Even an empty segment records the log's minimum size. */
   unpublishedSegment(): Uint8Array {
     return encodeBatch(this.treeSize, this.#backlog.size, [this.#backlog.bundled()]);
   }
 
-  /**
-   * Reads a published file by its C2SP path. Partial tiles are sliced from wider ones, so every width is available.
-   * @throws MissingError if the file belongs to the tree but was deleted; TlogError
-   */
+  /** Takes a C2SP path and serves partial tiles of any width. @throws MissingError for a deleted file; TlogError */
   async readPublished(path: string): Promise<Uint8Array | undefined> {
     if (path === CHECKPOINT)
       return this.#checkpoint === undefined ? undefined : Buffer.from(this.#checkpoint.note);
@@ -345,7 +326,6 @@ export class Publisher {
   }
 }
 
-/** Returns the paths of the partial tiles of a tree of this size. */
 export function partialsOf(treeSize: number): Set<string> {
   const paths = new Set<string>();
   for (let level = 0; level < 7; level++) {

@@ -23,10 +23,7 @@ export class UnsignedError extends Error {
   }
 }
 
-/**
- * Returns the signed note, with one signature line per signer.
- * @throws UnsignedError if a required signer fails, or all signers fail
- */
+/** Adds one signature line per signer. @throws UnsignedError if a required signer or every signer fails */
 export async function signNote(text: string, signers: readonly CheckpointSigner[]): Promise<string> {
   const results = await Promise.allSettled(signers.map((signer) => signatureOf(text, signer)));
   const signatures = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));

@@ -10,7 +10,6 @@ export interface Period {
   readonly until?: string | undefined;
 }
 
-/** A part of the period for which the answer lacks entries. */
 export interface Gap {
   readonly cause: 'pruned' | 'restored';
   readonly message: string;
@@ -30,11 +29,7 @@ export const WITH_DIRECTORY = 'run the same command with --directory DIR';
 /** `restore` writes its entry among the first of a new log, and retention keeps it. */
 const RESTORE_ENTRY_BEFORE = 256;
 
-/**
- * The parts of `period` that a log does not cover. An empty list means that the answer is complete for this log.
- *
- * @param include how the caller's command reads a copy of the predecessor log in `DIR`
- */
+/** Returns the parts of `period` that the log lacks. `include` tells the user how to add a predecessor in `DIR`. */
 export function gapsIn(
   { prunedBefore = 0, retainedSince, restoredAt, predecessor }: LogStart,
   { since = '', until }: Period,
@@ -88,10 +83,7 @@ async function predecessorCopy(
   return { endsAt, isFinal: isClosed && !isBackup && endsAt >= knownUntil };
 }
 
-/**
- * Returns where the log's history starts. Prefers the broker's response, which is not limited by the role's scope, to a
- * query.
- */
+/** Prefers the broker's response to a query, because the role's scope does not limit it. */
 export async function logStartOf(
   log: LogQueries,
   { start, prunedBefore }: Pick<Coverage, 'start' | 'prunedBefore'>,
@@ -105,7 +97,6 @@ export async function logStartOf(
   return { ...restored, prunedBefore, retainedSince: oldest?.entry.time ?? '' };
 }
 
-/** The start that a `log.restore` entry records; undefined for any other entry. */
 export function restoreIn({ kind, operation, time, detail }: Partial<Entry>): LogStart | undefined {
   if (kind !== 'log' || operation !== 'log.restore' || time === undefined) return undefined;
   const { predecessor, knownUntil } = (detail ?? {}) as Record<string, Record<string, unknown> | undefined>;

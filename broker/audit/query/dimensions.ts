@@ -94,10 +94,7 @@ export function isDimension(name: string): name is Dimension {
   return DIMENSIONS.includes(name) || /^claim:[^:]{1,255}:.{1,255}$/.test(name);
 }
 
-/**
- * Returns the entry's distinct values for a field. `approver` is set only for votes, because a use's approvers are in
- * other entries.
- */
+/** Returns distinct values. Only votes have `approver`, because a use's approvers are in other entries. */
 export function valuesOf(entry: EntryDraft, field: Field): string[] {
   const values = [FIELDS[field].of(entry, evidenceOf(entry))].flat();
   return [...new Set(values.filter(isValue).map(String))];
@@ -130,10 +127,7 @@ function tokensOf({ attempts, kind, subject, detail }: EntryDraft): unknown {
   return attempts.slice(-BOUNDS.attempts).map((attempt) => attempt?.token);
 }
 
-/**
- * A DSSE signature covers the envelope's encoding, so the payload digest and the statement's subjects come from
- * `facts`.
- */
+/** A DSSE signature covers the envelope's encoding, so the payload digest and subjects come from `facts`. */
 function artifactsOf({ inputs }: EntryDraft): unknown {
   const typed = inputs?.['typed'] as
     | { type?: unknown; facts?: { sha256?: unknown; subjects?: unknown } }

@@ -22,10 +22,7 @@ export type Filter = { readonly [Name in Dimension]?: Values | undefined } & {
   readonly not?: Filter | undefined;
 };
 
-/**
- * The entries that `Audit.Tail` omits. Each Tail call is audited, so its entry would otherwise wake the next call in an
- * endless loop.
- */
+/** `Audit.Tail` omits its own entries, each of which would otherwise wake the next call in an endless loop. */
 export const TAIL_CALLS_FILTER: Filter = { kind: 'method', operation: 'Audit.Tail', decision: 'allow' };
 
 export interface Condition {

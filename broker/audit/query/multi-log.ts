@@ -1,7 +1,4 @@
-/**
- * Runs one query over several brokers' logs. Leaf indexes are not comparable across logs, so results are merged by
- * time.
- */
+/** Runs one query over several logs. Merges by time, because leaf indexes are not comparable across logs. */
 
 import type { Dimension } from './dimensions.ts';
 import type { Filter } from './filter.ts';
@@ -14,7 +11,6 @@ export interface NamedLog {
   readonly isBackup?: boolean;
 }
 
-/** Returns the origins of the cluster's brokers whose logs were not queried. */
 export function unqueriedOrigins(asked: readonly string[], answers: readonly Coverage[]): readonly string[] {
   return [...new Set(answers.flatMap(({ otherOrigins = [] }) => otherOrigins)).difference(new Set(asked))];
 }

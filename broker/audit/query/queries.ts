@@ -1,6 +1,4 @@
-/**
- * Defines the audit log query interface, which is the same inside the broker, over its API and on a copy of the log.
- */
+/** Defines the audit log query interface, shared by the broker, its API and copies of the log. */
 
 import type { Entry } from '../entry/entry-format.ts';
 import type { Dimension } from './dimensions.ts';
@@ -33,7 +31,6 @@ export interface PageRequest extends LeafRange {
 
 /** Where the history in a log starts. Absent, zero and empty members do not apply. Times are RFC 3339. */
 export interface LogStart {
-  /** Entries before this leaf index were pruned. */
   readonly prunedBefore?: number;
   /** Time of the entry at `prunedBefore`. */
   readonly retainedSince?: string;
@@ -45,17 +42,13 @@ export interface LogStart {
   readonly knownUntil?: string;
 }
 
-/** Describes which part of the log a result covers. */
 export interface Coverage {
   readonly logSize: number;
   /** Entries before this leaf index are pruned and never appear in results. */
   readonly prunedBefore: number;
   /** True if the caller's role can see only part of the log. */
   readonly scoped: boolean;
-  /**
-   * Origins of the cluster's other brokers, whose logs this result does not cover. Absent if there are none, or for a
-   * copy.
-   */
+  /** Origins of the cluster's other logs, which this result does not cover. Absent for a copy. */
   readonly otherOrigins?: readonly string[];
   /** Set only in a broker's response. Read it through `logStartOf`. */
   readonly start?: LogStart;
@@ -76,10 +69,7 @@ export interface Group {
   /** One value per requested dimension, or `''` for none. An entry with several values counts in the group of each. */
   readonly values: readonly string[];
   count: number;
-  /**
-   * The earliest and latest entry time (RFC 3339). If the clock was set back, these may not belong to `firstLeaf` and
-   * `lastLeaf`.
-   */
+  /** RFC 3339. After a clock rollback, these times may not belong to `firstLeaf` and `lastLeaf`. */
   firstAt: string;
   lastAt: string;
   firstLeaf: number;
@@ -97,10 +87,7 @@ export interface PartialCounts extends Counts {
   readonly rest: LeafRange | undefined;
 }
 
-/**
- * Each response is limited in size and time. `allEntries`, `firstEntries` and `countAll` paginate to get a complete
- * result.
- */
+/** Responses are limited in size and time. `allEntries`, `firstEntries` and `countAll` paginate. */
 export interface LogQueries {
   page(filter: Filter, request?: PageRequest): Promise<Page>;
   count(filter: Filter, by: readonly Dimension[], range?: LeafRange): Promise<PartialCounts>;
@@ -119,7 +106,6 @@ export async function* allPages(
   }
 }
 
-/** Yields every matching entry, holding one page in memory at a time. */
 export async function* allEntries(
   log: LogQueries,
   filter: Filter,
@@ -128,7 +114,6 @@ export async function* allEntries(
   for await (const { entries } of allPages(log, filter, request)) yield* entries;
 }
 
-/** Paginates until it has `limit` entries or there are no more matches. */
 export async function firstEntries(
   log: LogQueries,
   filter: Filter,

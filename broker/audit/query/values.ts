@@ -1,6 +1,4 @@
-/**
- * Validates filter values for each dimension. A malformed value is rejected, because it would silently match nothing.
- */
+/** Validates filter values for each dimension, because a malformed value would silently match nothing. */
 
 import { isKeyName } from '../../../policy/names/key-name.ts';
 import { peerAddress } from '../../../policy/names/peer-address.ts';
@@ -42,7 +40,6 @@ const FORMS: { readonly [Name in Dimension]?: Form } = {
   output: BASE64URL,
 };
 
-/** Returns an error message if `value` is not valid for the dimension, otherwise undefined. */
 export function checkDimensionValue(dimension: Dimension, value: string): string | undefined {
   const form = FORMS[dimension];
   if (value === '' || form === undefined || form[0](value)) return undefined;

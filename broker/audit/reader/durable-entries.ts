@@ -12,9 +12,7 @@ import { TILE_WIDTH } from '../tlog/tile.ts';
 export interface EntryFilter extends Filter {
   /** 1 to 1000. Defaults to 50. */
   readonly limit?: number | undefined;
-  /** Only entries before this leaf index. */
   readonly before?: number | undefined;
-  /** Selects the entries that the caller may see. The query skips all others silently. */
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
 }
 

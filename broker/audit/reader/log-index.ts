@@ -24,9 +24,7 @@ const SCHEMA = `
   INSERT OR IGNORE INTO state VALUES (1, 0, '');
   PRAGMA user_version = ${INDEX_FORMAT};`;
 
-/**
- * Rows indexed per batch. A batch takes well under a millisecond, and its objects are freed in V8's young generation.
- */
+/** A batch takes well under a millisecond, and its objects are freed in V8's young generation. */
 const ROWS_AT_A_TIME = 128;
 
 /** The index is a cache, not a source of truth. If it is deleted, the broker rebuilds it from the log. */
@@ -35,7 +33,6 @@ export class LogIndex {
   readonly #db: DatabaseSync;
   #size: number;
   #lastHash: string;
-  /** Rows received but not yet indexed. */
   #pending: EntryRow[] = [];
   #last: EntryRow | undefined;
   /** Totals for the rows received since the last `mark`. */
@@ -45,10 +42,7 @@ export class LogIndex {
   readonly #putUse: StatementSync;
   readonly #putState: StatementSync;
 
-  /**
-   * @param path `:memory:` for an index that is rebuilt at each start
-   * @throws Error if another process has the index open
-   */
+  /** A `:memory:` index is rebuilt at each start. @throws Error if another process has the index open */
   constructor(path: string, onWarning: (message: string, error: unknown) => void = () => undefined) {
     this.#db = openDatabase(path);
     const state = this.#db.prepare('SELECT size, last_hash FROM state').get();
@@ -80,16 +74,12 @@ export class LogIndex {
     return [...saved, ...(this.#marked?.uses.of(key) ?? []), ...this.#open.of(key)];
   }
 
-  /** Receives the next durable entries. */
   take(rows: readonly EntryRow[]): void {
     for (const row of rows) this.#pending.push(row);
     if (this.#pending.length >= ROWS_AT_A_TIME) this.#indexPending();
   }
 
-  /**
-   * Limits the next `save` to the entries received so far. An index that is ahead of the published tree would be
-   * rebuilt at startup.
-   */
+  /** Limits the next `save` to the entries so far. An index ahead of the published tree is rebuilt at startup. */
   mark(): void {
     this.#indexPending();
     if (this.#last === undefined) return;

@@ -20,14 +20,10 @@ import type { LogIndex } from './log-index.ts';
 // About 250,000 entries, which take a second or two. Each event loop turn processes at most one bundle.
 const MAX_BUNDLES_PER_PAGE = 1000;
 
-/** The source of witness cosignatures. */
 interface Cosigning {
   /** The latest checkpoint that a quorum of witnesses has cosigned. */
   readonly witnessed: SignedCheckpoint | undefined;
-  /**
-   * Waits for a cosigned checkpoint covering `size` entries, which must already be signed. Returns undefined on
-   * timeout.
-   */
+  /** Waits for cosignatures on `size` entries, which must already be signed. Returns undefined on timeout. */
   covering(size: number): Promise<SignedCheckpoint | undefined>;
 }
 
@@ -46,12 +42,10 @@ export class LogReader implements VersionUses {
     this.#schedule = schedule;
   }
 
-  /** The log's name, which is the first line of its checkpoints. */
   get origin(): string {
     return this.#publisher.origin;
   }
 
-  /** Entries before this leaf index are pruned. 0 if none are. */
   get prunedBefore(): number {
     return this.#publisher.prunedBefore;
   }
@@ -61,10 +55,7 @@ export class LogReader implements VersionUses {
     return this.#publisher.durableSize;
   }
 
-  /**
-   * Returns the latest checkpoint, or undefined if none was ever signed. With `fresh`, it covers all entries that were
-   * durable at the call.
-   */
+  /** With `fresh`, covers all entries that were durable at the call. Undefined if none was ever signed. */
   async getCheckpoint({ fresh = false } = {}): Promise<SignedCheckpoint | undefined> {
     if (fresh && this.size > 0) return await this.#schedule.checkpointCovering(this.size);
     return this.#publisher.checkpoint;
@@ -75,10 +66,8 @@ export class LogReader implements VersionUses {
   }
 
   /**
-   * Returns a checkpoint that covers at least `size` durable entries. It has a quorum of cosignatures if the log has
-   * witnesses and they respond in time. Otherwise it has only the log's signature, and the verifier's policy decides
-   * whether to accept it.
-   *
+   * Covers at least `size` entries. Lacks cosignatures if witnesses do not respond in time; the verifier's policy
+   * decides.
    * @throws AuditError if the checkpoint cannot be signed
    */
   async witnessedCheckpoint(size: number = this.size): Promise<SignedCheckpoint> {
@@ -92,7 +81,6 @@ export class LogReader implements VersionUses {
     return this.#keyLists;
   }
 
-  /** Reloads the key lists from the log's entries. */
   async loadKeyLists(): Promise<readonly string[]> {
     const lists: string[] = [];
     let before: number | undefined;
@@ -117,10 +105,7 @@ export class LogReader implements VersionUses {
     return bundle[leafIndex % TILE_WIDTH];
   }
 
-  /**
-   * Returns a c2sp.org/tlog-proof@v1 for the entry against a signed checkpoint, or undefined if the entry does not
-   * exist yet.
-   */
+  /** Returns a c2sp.org/tlog-proof@v1, or undefined if the entry does not exist yet. */
   async getReceipt(leafIndex: number): Promise<string | undefined> {
     if (!this.#has(leafIndex)) return undefined;
     const { note, treeSize } = await this.witnessedCheckpoint(leafIndex + 1);
@@ -152,17 +137,13 @@ export class LogReader implements VersionUses {
     };
   }
 
-  /**
-   * Reads a tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by path. Returns undefined if there is no
-   * such file.
-   */
+  /** Reads a tile, an entry bundle, `checkpoint`, `witnessed` or `treehead` by path. */
   async readPublished(path: string): Promise<Uint8Array | undefined> {
     const witnessed = this.#cosigning?.witnessed;
     if (path === WITNESSED) return witnessed && Buffer.from(witnessed.note);
     return await mapMissingError(this.#publisher.readPublished(path));
   }
 
-  /** Returns the query interface over all durable entries. */
   questions(options: SearchOptions = {}): LogQueries {
     const search = this.#search(options);
     return {
@@ -171,12 +152,10 @@ export class LogReader implements VersionUses {
     };
   }
 
-  /** See `SearchIndex.rebuild`. */
   rebuildIndex(from: number, isOver: () => boolean): Promise<number | undefined> {
     return mapMissingError(this.#index.search.rebuild(durableEntries(this.#publisher), from, isOver));
   }
 
-  /** See `SearchIndex.purgePruned`. */
   purgePruned(): Promise<void> {
     return mapMissingError(this.#index.search.purgePruned(durableEntries(this.#publisher)));
   }
@@ -222,23 +201,16 @@ export class LogReader implements VersionUses {
     return encodeBase64(this.#publisher.pendingRootAt(size));
   }
 
-  /**
-   * Sets the totals of the logs that this one replaced in a restore. They are treated like the totals of pruned
-   * entries.
-   */
+  /** Sets the totals of the logs that a restore replaced. They count like those of pruned entries. */
   inherit(sums: PrunedSums): void {
     this.#inherited = sums;
   }
 
-  /** Returns the key version's ciphertext total for pruned entries, or undefined if there is none. */
   prunedCiphertexts(key: string, version: number): PrunedSums['ciphertexts'][string] | undefined {
     return joinSums(this.#inherited, sumsOf(this.#publisher.pruned.current)).ciphertexts[`${key}@${version}`];
   }
 
-  /**
-   * Returns the raw bytes of durable entries from `leafIndex`, as many as one read provides. Exporters use it to avoid
-   * parsing.
-   */
+  /** Returns as many durable entries as one read provides, unparsed for the exporters. */
   async entryBytesFrom(leafIndex: number): Promise<readonly Uint8Array[]> {
     if (leafIndex >= this.#publisher.treeSize) return this.#publisher.unpublishedEntries(leafIndex);
     const bundle = await mapMissingError(this.#publisher.readEntries(Math.floor(leafIndex / TILE_WIDTH)));

@@ -6,13 +6,9 @@ import type { EntryRow } from '../write/batch.ts';
 type Sum = { -readonly [Field in keyof VersionUse]: VersionUse[Field] };
 
 export class UseSums {
-  /**
-   * Totals by key name. This runs for every key use, and scanning a key's few totals is cheaper than building a
-   * composite string key.
-   */
+  /** By key name. On every key use, scanning a key's few totals is cheaper than building a composite string key. */
   readonly #sums = new Map<string, Sum[]>();
 
-  /** @param earlier initial totals */
   constructor(earlier: readonly VersionUse[] = []) {
     for (const [key, sums] of Map.groupBy(earlier, (sum) => sum.key))
       this.#sums.set(

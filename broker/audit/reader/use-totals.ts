@@ -21,7 +21,6 @@ interface UseQuery {
   readonly version: number;
   /** RFC 3339, UTC, milliseconds. Undefined counts all uses. */
   readonly since: string | undefined;
-  /** Only entries before this leaf index. */
   readonly before: number | undefined;
   /** The scope of the caller's role. */
   readonly isVisible: (entry: Entry) => boolean;
@@ -82,9 +81,7 @@ export async function useTotals(
   return { totals: [...totals.values()], continueBefore };
 }
 
-/**
- * Re-encryption involves two versions: `version` encrypts and `inputs.pinned` decrypts. A denial has only the latter.
- */
+/** In re-encryption, `version` encrypts and `inputs.pinned` decrypts. A denial has only the latter. */
 function isOfVersion(entry: Entry, version: number): boolean {
   return entry.version === version || entry.inputs?.['pinned'] === version;
 }

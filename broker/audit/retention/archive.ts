@@ -1,6 +1,4 @@
-/**
- * Manages the archive directory, which holds pruned entries in sealed segments (see docs/reference/audit-formats.md).
- */
+/** Manages the archive, which holds pruned entries in sealed segments (docs/reference/audit-formats.md). */
 
 import { bundlePath } from '../publish/pruned-prefix.ts';
 import { TlogError } from '../tlog/hash.ts';
@@ -21,7 +19,6 @@ export interface Seal {
   readonly to: string;
 }
 
-/** Returns the path of a file in the segment that starts at leaf index `first`. */
 export function archivePath(first: number, path: string): string {
   return `${String(first).padStart(16, '0')}/${path}`;
 }
@@ -62,10 +59,7 @@ export class Archive {
     return { first, end: Number(end), from, to };
   }
 
-  /**
-   * Reads are serialized, so that a hung network mount cannot occupy all the I/O threads that the log needs for
-   * writing.
-   */
+  /** Serialized, so that a hung network mount cannot occupy all the I/O threads that the log needs. */
   readBundle(index: number): Promise<Uint8Array | undefined> {
     const read = () => readIfPresent(this.storage, archivePath(this.#lastSegment, bundlePath(index)));
     const found = this.#reading.then(async () => {
@@ -78,10 +72,7 @@ export class Archive {
     return found;
   }
 
-  /**
-   * Claims the archive for this log. Call it before each round of writes.
-   * @throws Error if the directory belongs to another log or cannot hold an archive
-   */
+  /** Call before each round of writes. Throws if the directory belongs to another log or cannot hold an archive. */
   async claim(origin: string, requireRunning: () => void): Promise<void> {
     // Never create the directory. If its volume is not mounted, the archive would fill the underlying disk.
     if ((await this.storage.identify('.')) === undefined)
@@ -96,10 +87,7 @@ export class Archive {
     await this.put(ORIGIN, Buffer.from(`${origin}\n`));
   }
 
-  /**
-   * Like `put`, but never overwrites different content. After a rollback of the log, that file is the only copy of the
-   * lost entries.
-   */
+  /** Never overwrites different content, which after a log rollback is the only copy of the lost entries. */
   async putOnce(path: string, bytes: Uint8Array): Promise<void> {
     const found = await readIfPresent(this.storage, path);
     if (found !== undefined && Buffer.compare(found, bytes) !== 0)

@@ -7,10 +7,7 @@ import { KEY_LIST_OPERATION } from '../tlog/key-list.ts';
 import { type Pruned, prunedBody } from '../tlog/pruned.ts';
 import { rowOf } from '../write/batch.ts';
 
-/**
- * The kinds and operations that are retained permanently, because verifiers, later entries or broker startup depend on
- * them.
- */
+/** Verifiers, later entries or broker startup depend on these kinds and operations. */
 const NEVER_PRUNED: ReadonlySet<string> = new Set([
   `log ${KEY_LIST_OPERATION}`,
   'log log.key',
@@ -39,8 +36,7 @@ export class PrunedSummary {
 
   add(entry: Entry, bytes: Uint8Array): void {
     const { kind, operation, decision, key, version, output, time } = entry;
-    // A rejected policy changed nothing. A `deny` in `log.witnesses` is kept, because it records a witness's rejection
-    // that still applies.
+    // A rejected policy changed nothing, but a `deny` in `log.witnesses` records a rejection that still applies.
     const isKept = (decision === 'allow' || kind === 'log') && NEVER_PRUNED.has(`${kind} ${operation}`);
     // Copy the bytes, because a view would retain its whole entry bundle.
     if (this.#noteLogin(entry) || isKept) this.#entries.push(Uint8Array.from(bytes));
@@ -59,10 +55,7 @@ export class PrunedSummary {
     return { uses: this.#uses.all(), ciphertexts: Object.fromEntries(this.#ciphertexts) };
   }
 
-  /**
-   * True for a login that binds a token name to a new serial. The broker recovers serials from such entries if its
-   * state lacks them.
-   */
+  /** True if the login binds a token name to a new serial. The broker recovers lost serials from such entries. */
   #noteLogin({ kind, operation, detail = {} }: Entry): boolean {
     if (
       kind !== 'token' ||

@@ -20,10 +20,7 @@ interface Restored {
 }
 
 /**
- * Restores one segment at a time, each returning the log to its state before that segment was pruned. The caller must
- * hold the directory lock.
- *
- * @param since RFC 3339; stops at the first segment whose entries are all older
+ * Undoes pruning a segment at a time, until one is entirely before `since` (RFC 3339). Needs the directory lock.
  * @throws TlogError if the archived entries do not match the tree; MissingError; StorageError
  */
 export async function restoreArchived(storage: Storage, archive: Archive, since = ''): Promise<Restored> {
@@ -66,10 +63,7 @@ async function archived(archive: Archive, first: number, path: string): Promise<
   return { path, bytes };
 }
 
-/**
- * Returns the files that let the log start at `size`: the chain head snapshot, then the `pruned` file.
- * @throws TlogError
- */
+/** Returns the chain head snapshot and `pruned` file that let the log start at `size`. @throws TlogError */
 export async function readSegmentStartFiles(
   log: PublishedLog,
   archive: Archive,

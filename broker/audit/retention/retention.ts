@@ -1,7 +1,4 @@
-/**
- * Moves old entries to the archive and audits the move. Hash tiles stay in the log (see
- * docs/guides/audit-retention.md).
- */
+/** Archives old entries and audits the move. Hash tiles stay in the log (docs/guides/audit-retention.md). */
 
 import { hash } from 'node:crypto';
 import { messageOf } from '../../common/unknown.ts';
@@ -152,10 +149,7 @@ export class Retention {
     return true;
   }
 
-  /**
-   * Archives the entry bundles that are signed, not held, and older than `firstDay`. Returns undefined if there are
-   * none.
-   */
+  /** Archives the entry bundles that are signed, not held, and older than `firstDay`, if there are any. */
   async #archiveBundles(
     archive: Archive,
     firstDay: string,
@@ -166,8 +160,7 @@ export class Retention {
       ...(await this.#holds?.()),
     });
     const first = publisher.prunedBefore;
-    // After entries were restored, later segments already exist. Stop at the next one, since readers assume that
-    // segments do not overlap.
+    // After a restore, later segments exist. Stop at the next, since segments must not overlap.
     const next = (await archive.segments()).find((begin) => begin > first) ?? Number.POSITIVE_INFINITY;
     const most = Math.min(publisher.treeSize, next, first + BUNDLES_PER_SEGMENT * TILE_WIDTH);
     let remains: PrunedSummary | undefined;
@@ -223,10 +216,7 @@ export class Retention {
     this.#swept = end;
   }
 
-  /**
-   * Archives old evidence files. They are named by day and written in sequence, so all files before the first one that
-   * a retained entry names can move.
-   */
+  /** Evidence files are written in day order, so all before the first that a retained entry names can move. */
   async #moveEvidence(archive: Archive, firstDay: string): Promise<void> {
     const { log, storage } = this.#options;
     const old = (await storage.list(EVIDENCE)).filter((name) => /^\d/.test(name) && name < firstDay);

@@ -35,10 +35,7 @@ export function parseTreeHead(text: string): TreeHead {
   return { origin, treeSize: parseCount(size), rootHash };
 }
 
-/**
- * Verifies a signed checkpoint and returns its tree head.
- * @throws TlogError if none of the keys signed it, or its origin differs from the key's name
- */
+/** @throws TlogError if none of the keys signed it, or its origin differs from the key's name */
 export function verifyCheckpoint(note: string, keys: readonly VerifierKey[]): TreeHead {
   const parsed = parseNote(note);
   const [key] = verifyNote(parsed, keys);

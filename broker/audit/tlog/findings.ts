@@ -45,10 +45,7 @@ export interface Finding {
 /** The limit is per kind, so that many findings of one kind cannot crowd out the others. */
 const MAX_SHOWN_PER_KIND = 20;
 
-/**
- * Counts every finding, but lists only the first few of each kind. A verdict must use `has`, never the truncated
- * `shown`: a malicious log can put any number of harmless findings before a serious one.
- */
+/** Base verdicts on `has`, not the truncated `shown`: a malicious log can bury a serious finding in harmless ones. */
 export class Findings {
   readonly #counts = new Map<FindingKind, number>();
   readonly #shown: Finding[] = [];
@@ -70,7 +67,6 @@ export class Findings {
     return this.#shown.toSorted((a, b) => order.indexOf(a.severity) - order.indexOf(b.severity));
   }
 
-  /** The number of findings of each kind omitted from `shown`. */
   get leftOut(): Partial<Record<FindingKind, number>> {
     return Object.fromEntries(
       [...this.#counts]

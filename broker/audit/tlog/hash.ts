@@ -2,7 +2,6 @@
 
 import { hash } from 'node:crypto';
 
-/** Length of a SHA-256 hash. */
 export const HASH_BYTES = 32;
 
 /** Log data is malformed or fails verification. */
@@ -10,7 +9,6 @@ export class TlogError extends Error {
   override readonly name: string = 'TlogError';
 }
 
-/** The root hash of the empty tree, which is the SHA-256 of the empty string. */
 export const EMPTY_ROOT: Uint8Array = hash('sha256', new Uint8Array(0), 'buffer');
 
 // Scratch buffers. Reuse is safe because they never leave this module and all its code is synchronous.
@@ -18,10 +16,7 @@ let leaf = new Uint8Array(0);
 const node = new Uint8Array(1 + 2 * HASH_BYTES);
 node[0] = 1;
 
-/**
- * Goes through a string so that the result comes from Buffer's pool. A separate allocation would cost more than the
- * hash.
- */
+/** Goes through a string to use Buffer's pool, because a separate allocation costs more than the hash. */
 function sha256(bytes: Uint8Array): Buffer {
   return Buffer.from(hash('sha256', bytes, 'binary'), 'latin1');
 }
@@ -40,15 +35,11 @@ export function nodeHash(left: Uint8Array, right: Uint8Array): Uint8Array {
   return sha256(node);
 }
 
-/**
- * Returns the root hash over adjacent subtrees of equal size. Only the last may be smaller.
- * @throws TlogError for an empty list
- */
+/** Returns the root over adjacent equal subtrees, of which the last may be smaller. @throws TlogError if empty */
 export function combine(subtrees: readonly Uint8Array[]): Uint8Array {
   const [first] = subtrees;
   if (first === undefined) throw new TlogError('no subtree to combine');
-  // Pairing level by level and promoting an odd last node is equivalent to RFC 9162's split at the largest power of
-  // two.
+  // Pairing by level and promoting an odd last node equals RFC 9162's split at the largest power of two.
   let level = subtrees;
   while (level.length > 1) {
     const next: Uint8Array[] = [];

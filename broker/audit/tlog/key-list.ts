@@ -8,15 +8,9 @@ import { decodeBase64, encodeBase64, equalHashes, parseCount, TlogError } from '
 import { formatVerifierKey, parseNote, parseVerifierKey, type VerifierKey, verifyNote } from './note.ts';
 
 export interface KeyList extends Pick<TreeHead, 'treeSize' | 'rootHash'> {
-  /**
-   * The log's verifier key from this tree onwards. A list signed by a different key is a handover and must retire that
-   * key.
-   */
+  /** The verifier key from this tree onwards. If another key signs, the list is a handover and must retire it. */
   readonly key: string;
-  /**
-   * The key that also signs during a rotation's overlap. It is not trusted yet, because the rotation may be rolled
-   * back.
-   */
+  /** Also signs during a rotation's overlap, but is not trusted yet because the rotation may be rolled back. */
   readonly next?: string | undefined;
   /** Verifier keys that are not valid for any tree larger than this one. */
   readonly retired: readonly string[];
@@ -28,7 +22,6 @@ const MARK = Buffer.from(`"operation":"${KEY_LIST_OPERATION}"`);
 // The second line is not a number, so a list can never be parsed as a checkpoint, whatever the origin.
 const TEXT = /^lastmile-log-keys-v1\ntree (\S+) (\S+)\nkey (\S+)\n(?:next (\S+)\n)?((?:retired \S+\n)*)$/;
 
-/** Returns the text to sign. */
 export function formatKeyList({ treeSize, rootHash, key, next, retired }: KeyList): string {
   const lines = [`key ${key}\n`, next ? `next ${next}\n` : '', ...retired.map((vkey) => `retired ${vkey}\n`)];
   return `lastmile-log-keys-v1\ntree ${treeSize} ${encodeBase64(rootHash)}\n${lines.join('')}`;
@@ -77,22 +70,15 @@ export function splitKeyLists(extra: Uint8Array = new Uint8Array()): readonly st
 
 /** The keys that a verifier trusts: its pinned keys, updated by the key lists that it has followed. */
 export class TrustedKeys {
-  /**
-   * Maps a verifier key to the largest tree size that it may sign: Infinity until it is retired, or -1 if it was never
-   * trusted.
-   */
+  /** The largest tree that each key may sign: Infinity until it is retired, or -1 if it was never trusted. */
   readonly #limits = new Map<string, number>();
 
-  /**
-   * @param lists oldest first
-   * @throws TlogError like `follow`
-   */
+  /** `lists` are oldest first. @throws TlogError like `follow` */
   constructor(pinned: readonly VerifierKey[], lists: readonly string[] = []) {
     for (const key of pinned) this.#limit(formatVerifierKey(key), Infinity);
     for (const list of lists) this.follow(list);
   }
 
-  /** The keys that are not retired. */
   get current(): readonly VerifierKey[] {
     return [...this.#limits].flatMap(([vkey, limit]) => (limit === Infinity ? parseVerifierKey(vkey) : []));
   }
@@ -119,10 +105,7 @@ export class TrustedKeys {
     return list;
   }
 
-  /**
-   * Trusts a key that signed its own retirement in this list, for trees up to the list's size. The list must come from
-   * a verified log.
-   */
+  /** Trusts a key that signed its own retirement, up to the list's size. The list must come from a verified log. */
   addEarlier(note: string): void {
     const { retired, treeSize } = parseKeyList(note);
     for (const vkey of retired)

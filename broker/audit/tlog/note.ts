@@ -3,7 +3,6 @@
 import { createPublicKey, hash, verify } from 'node:crypto';
 import { decodeBase64, encodeBase64, equalHashes, TlogError } from './hash.ts';
 
-/** The public key of a log or a witness. */
 export interface VerifierKey {
   readonly name: string;
   /** First four bytes of SHA-256(name, 0x0A, type, public key). */
@@ -127,10 +126,7 @@ export function verifySignature(text: string, key: VerifierKey, signature: Uint8
   return signature.length === 64 && verify(null, Buffer.from(text), spki, signature);
 }
 
-/**
- * Returns those of `keys` that signed the note. Ignores signatures from unknown keys.
- * @throws TlogError if a signature from one of `keys` is invalid, or none of them signed
- */
+/** Returns the `keys` that signed, ignoring others. @throws TlogError if none did or their signature is invalid */
 export function verifyNote(note: Note, keys: readonly VerifierKey[]): VerifierKey[] {
   const verified: VerifierKey[] = [];
   for (const { name, noteKeyId, signature } of note.signatures) {

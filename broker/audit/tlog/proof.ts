@@ -96,10 +96,7 @@ export function verifyInclusion(
   return sn === 0 && equalHashes(r, root);
 }
 
-/**
- * Verifies a consistency proof (RFC 9162, section 2.1.4.2). Every tree is consistent with the empty tree, given an
- * empty proof and the empty root.
- */
+/** See RFC 9162, section 2.1.4.2. Any tree is consistent with the empty tree, given an empty proof and root. */
 export function verifyConsistency(
   fromSize: number,
   toSize: number,

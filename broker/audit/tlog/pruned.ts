@@ -1,7 +1,4 @@
-/**
- * Formats and verifies the `pruned` file, which says where a log's entries start and summarizes earlier ones (see
- * docs/reference/audit-formats.md).
- */
+/** The `pruned` file says where a log's entries start and summarizes earlier ones (docs/reference/audit-formats.md). */
 
 import { hash } from 'node:crypto';
 import { parseCount, TlogError } from './hash.ts';
@@ -12,9 +9,7 @@ export const PRUNED = 'pruned';
 export const PRUNE_OPERATION = 'log.prune';
 const HEADER = 'lastmile-pruned-v1';
 
-/**
- * The file's content. It is unauthenticated until `verifyPruneEntry` matches it to an entry that a checkpoint covers.
- */
+/** Unauthenticated until `verifyPruneEntry` matches it to an entry that a checkpoint covers. */
 export interface Pruned {
   /** Entries before this leaf index are pruned. A multiple of 256. */
   readonly size: number;
@@ -26,7 +21,6 @@ export interface Pruned {
   readonly sums: string;
   /** The permanently retained entries by leaf index, oldest first. */
   readonly entries: ReadonlyMap<number, Uint8Array>;
-  /** The whole file. */
   readonly bytes: Uint8Array;
 }
 
@@ -39,7 +33,6 @@ export function formatPruned(size: number, recordedAt: number, body: Uint8Array)
   return Buffer.concat([Buffer.from(`${HEADER} ${size} ${recordedAt}\n`), body]);
 }
 
-/** @throws TlogError */
 export function parsePruned(bytes: Uint8Array): Pruned {
   const [first = '', sums = '', ...lines] = Buffer.from(bytes).toString().split('\n');
   const malformed = new TlogError(`the file ${PRUNED} is malformed`);
@@ -60,10 +53,7 @@ export function parsePruned(bytes: Uint8Array): Pruned {
   return { size, recordedAt, digest: hash('sha256', bytes.subarray(first.length + 1)), sums, entries, bytes };
 }
 
-/**
- * Returns undefined if nothing is pruned. If the log may be growing, call this before reading the checkpoint.
- * @throws TlogError
- */
+/** Call this before reading the checkpoint of a growing log. @throws TlogError */
 export async function readPruned({ read }: Pick<PublishedLog, 'read'>): Promise<Pruned | undefined> {
   const bytes = await read(PRUNED);
   return bytes && parsePruned(bytes);
@@ -84,10 +74,7 @@ export async function readPruneEntry({ recordedAt }: Pruned, log: PublishedLog):
   return splitBundle(await requireTile(log, { level: 'entries', index, width })).at(-1)!;
 }
 
-/**
- * @param entry the entry at `recordedAt`
- * @throws TlogError unless it is the log's own `log.prune` entry for exactly this file
- */
+/** @throws TlogError unless `entry`, read at `recordedAt`, is the log's own `log.prune` for exactly this file */
 export function verifyPruneEntry({ size, recordedAt, digest }: Pruned, entry: Uint8Array | undefined): void {
   const { subject, kind, operation, detail } = fieldsOf(entry);
   const isRecord = subject === 'lastmile' && kind === 'log' && operation === PRUNE_OPERATION;

@@ -3,16 +3,12 @@
 import { HASH_BYTES, TlogError } from './hash.ts';
 import { bundlePrefix, splitBundle, TILE_WIDTH, type TileName, tilePath } from './tile.ts';
 
-/** Reads a published file by path. Returns undefined if it does not exist. */
 export type ReadPublished = (path: string) => Promise<Uint8Array | undefined>;
 
 /** A log's published files, from a broker, a live directory or a copy. */
 export interface PublishedLog {
   readonly read: ReadPublished;
-  /**
-   * Lists a directory, or returns nothing if it is missing. Not needed for a source that serves partial tiles of any
-   * width.
-   */
+  /** A missing directory lists as empty. Not needed for a source that serves partial tiles of any width. */
   readonly list?: ((directory: string) => Promise<readonly string[]>) | undefined;
 }
 
@@ -78,10 +74,7 @@ async function* widthsFor(log: PublishedLog, name: TileName): AsyncGenerator<num
   }
 }
 
-/**
- * Slices a narrower tile from a wider one. The wider file must have its exact length, because trailing bytes are
- * unauthenticated.
- */
+/** The wider file must have its exact length, because trailing bytes are unauthenticated. */
 function sliceTile(bytes: Uint8Array, found: TileName, width: number): Uint8Array {
   const path = tilePath(found);
   if (found.level === 'entries') {

@@ -91,9 +91,7 @@ export type ReadTile = (level: number, index: number) => Promise<Uint8Array>;
 /** Reads the hash of the `index`-th complete subtree of 2^level leaves. */
 export type ReadNode = (level: number, index: number) => Promise<Uint8Array>;
 
-/**
- * Returns a node reader backed by tiles. Its tile cache is unbounded, so create one per proof instead of keeping it.
- */
+/** The tile cache is unbounded, so create one reader per proof instead of keeping it. */
 export function nodesFromTiles(readTile: ReadTile): ReadNode {
   const tiles = new Map<string, Promise<Uint8Array>>();
   return async (level, index) => {

@@ -47,10 +47,7 @@ export function parseTlogProof(text: string): TlogProof {
   };
 }
 
-/**
- * Verifies that `entry` is in a log signed by one of `keys`, and returns the verified tree head.
- * @throws TlogError naming the step that failed
- */
+/** Verifies that `entry` is in a log signed by one of `keys`. @throws TlogError naming the failed step */
 export function verifyTlogProof(proof: TlogProof, entry: Uint8Array, keys: readonly VerifierKey[]): TreeHead {
   return verifyTlogProofOfLeaf(proof, leafHash(entry), keys);
 }

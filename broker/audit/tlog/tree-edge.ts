@@ -10,10 +10,7 @@ export interface HashTile {
   readonly bytes: Uint8Array;
 }
 
-/**
- * Holds the partial tile of each level, which is enough to append leaves and compute the root without the rest of the
- * tree.
- */
+/** Each level's partial tile is enough to append leaves and compute the root. */
 export class TreeEdge {
   #size = 0;
   /** The partial tile of each level, in a buffer with capacity for 256 hashes. */
@@ -47,7 +44,6 @@ export class TreeEdge {
     return TreeEdge.from(this.#size, this.#levels);
   }
 
-  /** Appends a leaf hash and calls `onFullTile` for each tile that it completes. */
   append(leaf: Uint8Array, onFullTile: (tile: HashTile) => void): void {
     this.#size++;
     this.#push(0, leaf, onFullTile);
@@ -71,7 +67,6 @@ export class TreeEdge {
     this.#push(level + 1, combine(hashesIn(bytes, TILE_WIDTH)), onFullTile);
   }
 
-  /** Returns the partial tiles to publish for the current tree size. */
   partialTiles(): HashTile[] {
     const tiles: HashTile[] = [];
     for (const [level, width] of this.#widths.entries()) {
@@ -82,7 +77,6 @@ export class TreeEdge {
     return tiles;
   }
 
-  /** Returns the tile's bytes if it is the partial tile of its level, otherwise undefined. */
   unfinishedTile(level: number, index: number): Uint8Array | undefined {
     const width = this.#widths[level];
     if (width === undefined || tileWidth(this.#size, level, index) !== width || width === 0) return undefined;

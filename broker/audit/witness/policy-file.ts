@@ -34,10 +34,7 @@ export function readWitnessPolicyFile(path: string): WitnessPolicyFile {
   return { ...policy, path, sha256: hash('sha256', bytes) };
 }
 
-/**
- * Requires TLS or loopback. A witness's rejection is unsigned and can halt the broker, so the connection must
- * authenticate it.
- */
+/** Requires TLS or loopback, because a witness's rejection is unsigned and can halt the broker. */
 function isSubmissionPrefix(text: string): boolean {
   const url = URL.parse(text);
   if (url === null || url.href !== url.origin + url.pathname) return false;

@@ -16,10 +16,7 @@ interface ProvableLog {
   getProof(of: { fromSize: number }, treeSize: number): Promise<{ hashes: Uint8Array[] }>;
 }
 
-/**
- * `objected`: the witness has seen a tree that is inconsistent with this log. `ahead`: only a newer checkpoint can show
- * consistency.
- */
+/** `objected`: the witness has seen an inconsistent tree. `ahead`: only a newer checkpoint can show consistency. */
 export type Outcome =
   | ({ readonly kind: 'cosigned' } & Cosignature)
   | { readonly kind: 'objected' | 'ahead' | 'failed'; readonly why: string };

@@ -1,7 +1,4 @@
-/**
- * Submits checkpoints to the policy's witnesses, stores those that a quorum cosigns, and halts the log if witnesses
- * find it inconsistent.
- */
+/** Submits checkpoints to witnesses, stores those that a quorum cosigns, and halts a log that they reject. */
 
 import type { SignedCheckpoint } from '../publish/publisher.ts';
 import type { Sequencer } from '../sequencer.ts';
@@ -20,10 +17,7 @@ import { WitnessedFile } from './witnessed-file.ts';
 /** Minimum delay between rounds, however many checkpoints workloads request. */
 const PAUSE_MS = 200;
 const RETRY_MS = 5_000;
-/**
- * An idle log is cosigned again at this interval. That refreshes its timestamp and detects a clone of this broker
- * running elsewhere.
- */
+/** Cosigning an idle log again refreshes its timestamp and detects a clone of this broker running elsewhere. */
 const REFRESH_MS = 60_000;
 /** How long a receipt request waits for a quorum. Shorter than an RPC deadline. */
 const QUORUM_WAIT_MS = 3_000;
@@ -63,10 +57,7 @@ export interface WitnessStatus {
   readonly problem: string;
 }
 
-/**
- * A round submits one checkpoint to all witnesses. It ends at the quorum or the last response, so a slow witness delays
- * it only if the quorum needs that witness. Key use never waits for a round.
- */
+/** A round sends one checkpoint to all witnesses and ends at the quorum or last response. Key use never waits. */
 export class WitnessRounds {
   readonly #options: WitnessRoundsOptions;
   readonly #file: WitnessedFile;
@@ -74,7 +65,6 @@ export class WitnessRounds {
   #round: Round | undefined;
   #running: Promise<void> | undefined;
   #queued: Promise<void> | undefined;
-  /** Resolves when the next round may start. */
   #ready: Promise<void>;
   #cancelTimer: (() => void) | undefined;
   #lacksQuorum = false;
@@ -101,7 +91,6 @@ export class WitnessRounds {
     return this.#file.checkpoint;
   }
 
-  /** True if the last round ended without a quorum. */
   get lacksQuorum(): boolean {
     return this.#lacksQuorum;
   }
@@ -132,10 +121,7 @@ export class WitnessRounds {
     return this.#queued;
   }
 
-  /**
-   * Returns a witnessed checkpoint covering `size` entries, which must already be signed. Does not wait if the last
-   * round had no quorum.
-   */
+  /** `size` entries must already be signed. Does not wait if the last round had no quorum. */
   async covering(size: number): Promise<SignedCheckpoint | undefined> {
     const known = await this.#usable(size);
     if (known !== undefined || this.#lacksQuorum || this.#isClosed) return known;

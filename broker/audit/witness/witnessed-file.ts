@@ -28,7 +28,6 @@ export class WitnessedFile {
     return this.#checkpoint;
   }
 
-  /** Resolves when pending writes have finished. */
   get written(): Promise<void> {
     return this.#written;
   }
@@ -52,10 +51,7 @@ export class WitnessedFile {
     }
   }
 
-  /**
-   * Stores the checkpoint unless its tree is smaller than the current one. Never rejects, because witnesses can cosign
-   * again.
-   */
+  /** Ignores a tree smaller than the current one. Never rejects, because witnesses can cosign again. */
   keep(checkpoint: SignedCheckpoint): Promise<void> {
     if (checkpoint.treeSize < (this.#checkpoint?.treeSize ?? 0)) return this.#written;
     this.#checkpoint = checkpoint;

@@ -54,11 +54,7 @@ export interface Batch {
 const SALT_BYTES = 16;
 const FIRST_CAPACITY = 256 * 1024;
 
-/**
- * Assigns leaf indexes and buffers entries until the next write.
- *
- * An added entry is never removed and its index is never reused. A batch whose write fails is written again unchanged.
- */
+/** Assigns leaf indexes and buffers entries. None is removed or renumbered, and a failed batch is rewritten as is. */
 export class BatchBuilder {
   #nextLeaf: number;
   /** The chain heads over all sequenced entries. Only the builder updates them. */
@@ -86,10 +82,7 @@ export class BatchBuilder {
     return this.#out.length;
   }
 
-  /**
-   * @returns the entry's size in the log, in bytes
-   * @throws TypeError if the draft cannot be encoded; the builder is then unchanged
-   */
+  /** Returns the entry's size in the log. @throws TypeError, leaving the builder unchanged, if encoding fails */
   add(
     draft: EntryDraft,
     timeMs: number,
@@ -144,15 +137,11 @@ export class BatchBuilder {
     return batch;
   }
 
-  /** Removes and returns the pending appends of the unsealed entries. */
   takeWaiters(): Waiter[] {
     return this.#waiters.splice(0);
   }
 
-  /**
-   * Writes the entry after two bytes reserved for its length, or writes nothing on error.
-   * @returns the entry's length
-   */
+  /** Writes the entry after its two length bytes, or nothing on error. Returns the entry's length. */
   #write(draft: EntryDraft, place: SequencerFields): number {
     const at = this.#out.length;
     try {

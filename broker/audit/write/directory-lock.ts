@@ -8,9 +8,7 @@ export const LOCK = 'lock';
 const SQLITE_BUSY = 5;
 
 /**
- * Locks the empty file `lock` until the result is disposed. This process must not read that file meanwhile, because
- * closing any descriptor for it releases the lock.
- *
+ * Locks the file `lock` until disposed. Do not open that file meanwhile: closing any descriptor releases the lock.
  * @throws AuditError if another process holds the lock, or locking fails
  */
 export function lockDirectory(directory: string): Disposable {

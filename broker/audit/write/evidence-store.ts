@@ -26,10 +26,7 @@ export class EvidenceStore {
   readonly #kept = new Map<string, Promise<void>>();
   readonly #append = groupCommit((lines: readonly string[]) => this.#write(lines));
   #open: { readonly path: string; readonly file: AppendFile; bytes: number } | undefined;
-  /**
-   * The current UTC day. Retention works by day, so each day gets its own files and entries, even for evidence seen
-   * before.
-   */
+  /** UTC. Retention works by day, so each day gets its own files and entries, even for evidence seen before. */
   #day = today();
 
   constructor(storage: Storage, audit: Pick<AuditLog, 'append'>) {
@@ -70,7 +67,6 @@ export class EvidenceStore {
     );
   }
 
-  /** Closes the current file. */
   async close(): Promise<void> {
     const open = this.#open;
     this.#open = undefined;

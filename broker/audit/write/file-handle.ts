@@ -3,7 +3,6 @@
 import { InputFileError } from '../../common/text/decode.ts';
 import { StorageError, type StorageReason } from './storage.ts';
 
-/** The subset of a writable `FileHandle` that the log uses. */
 export interface Handle {
   write(
     bytes: Uint8Array,
@@ -41,7 +40,6 @@ const REASONS: Readonly<Record<string, StorageReason>> = {
   EDQUOT: 'no-space',
 };
 
-/** Awaits `work` and converts a system error to StorageError. */
 export async function withStorageErrors<T>(path: string, work: Promise<T>): Promise<T> {
   try {
     return await work;

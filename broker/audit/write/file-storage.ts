@@ -11,11 +11,7 @@ import { type AppendFile, type DurableFile, type Storage, StorageError } from '.
 const MAX_NOTE_FILE_BYTES = 1 << 20;
 const MAX_LOG_FILE_BYTES = 256 << 20;
 
-/**
- * Reads a file from a log or a copy.
- * @param path relative to the log directory
- * @throws InputFileError if the file exceeds its size limit
- */
+/** `path` is relative to the log directory. @throws InputFileError if the file exceeds its size limit */
 export function readLogFile(file: string, path: string): Promise<Buffer> {
   return readBytes(
     file,

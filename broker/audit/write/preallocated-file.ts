@@ -17,23 +17,17 @@ const ZEROS = new Uint8Array(RESERVE_BYTES);
  */
 export class PreallocatedFile implements DurableFile {
   readonly #path: string;
-  /** The O_DSYNC handle. */
   readonly #appends: Handle;
   readonly #zeros: Handle;
-  /** Offset of the next append. */
   #end = 0;
   /** The file is allocated on disk up to this offset. */
   #reserved = 0;
   #isAppending = false;
   #reserving: Promise<void> | undefined;
-  /** Set when the disk is too full to preallocate. */
   #isDiskFull = false;
   #failure: Error | undefined;
 
-  /**
-   * @param appends a handle opened with O_DSYNC
-   * @param zeros a handle for the same file, opened without O_DSYNC
-   */
+  /** Takes two handles for one file: `appends` opened with O_DSYNC, and `zeros` without. */
   constructor(path: string, appends: Handle, zeros: Handle) {
     this.#path = path;
     this.#appends = appends;

@@ -8,9 +8,7 @@ export interface RefusalLimits {
   readonly windowMs: number;
   /** Maximum distinct kinds (operation, key and reason) counted at once per subject. Further kinds share one count. */
   readonly kindsPerSubject: number;
-  /**
-   * Maximum subjects tracked at once. Denials for further subjects fail with AUDIT_UNAVAILABLE until a subject expires.
-   */
+  /** Denials for further subjects fail with AUDIT_UNAVAILABLE until a tracked subject expires. */
   readonly maxSubjects: number;
   /** Log bytes that one subject's denials may use per hour. */
   readonly quotaBytesPerHour: number;
@@ -27,10 +25,7 @@ interface RefusalCounterOptions {
 }
 
 const HOUR_MS = 3_600_000;
-/**
- * Maximum extra kinds per subject that differ only by certificate. This keeps a fleet of denied replicas from
- * exhausting its quota.
- */
+/** Kinds per subject that differ only by certificate. The cap keeps denied replicas from exhausting the quota. */
 const MAX_EXTRA_CREDENTIALS = 4;
 const OTHER = '+';
 
@@ -68,7 +63,6 @@ export class RefusalCounter {
     this.#options = options;
   }
 
-  /** Number of denials counted in open windows. */
   get openCount(): number {
     let sum = 0;
     for (const { kinds } of this.#subjects.values()) for (const kind of kinds.values()) sum += kind.count;
@@ -112,16 +106,12 @@ export class RefusalCounter {
     }
   }
 
-  /**
-   * Returns the name of the counter for this denial. A subject over its limit of kinds or bytes gets `*` for every new
-   * kind.
-   */
+  /** A subject over its limit of kinds or bytes gets the counter `*` for every new kind. */
   #nameOf(draft: EntryDraft, kinds: ReadonlyMap<string, Kind>, hasRoom: boolean): string {
     const name = kindOf(draft);
     const alike = kinds.get(name);
     if (alike === undefined) return hasRoom ? name : '*';
-    // Count other certificates separately. A thief's denials look like the owner's, and investigators search by
-    // certificate.
+    // Count other certificates separately, because only the certificate tells a thief from the owner.
     if (alike.draft.credential === draft.credential) return name;
     const own = `${OTHER}${draft.credential}${name}`;
     if (kinds.has(own)) return own;

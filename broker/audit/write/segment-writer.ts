@@ -16,9 +16,7 @@ interface SegmentWriterOptions {
   readonly clock: Clock;
   /** Must exceed the generation of every existing segment. */
   readonly firstGeneration: number;
-  /** A new segment starts once the current one exceeds this size. */
   readonly segmentBytes: number;
-  /** `onStalled` is called after this long without progress. */
   readonly writeTimeoutMs: number;
   /** Returns the entries added since the last call. */
   readonly take: () => Batch | undefined;
@@ -123,8 +121,7 @@ export class SegmentWriter {
     // Another broker process may own the log by now.
     if (this.#isStopped) return;
     if (highest >= this.#generation) {
-      // Create an empty segment with a higher generation, so that the other writer halts too. Its log may lack entries
-      // acknowledged here.
+      // An empty segment of a higher generation halts the other writer too, whose log may lack our entries.
       const sign = storage.create(segmentPath(0, highest + GENERATIONS_AHEAD)).then((file) => file.close());
       await this.#attempt('cannot tell the other writer to stop', sign);
       throw new TlogError('another process writes its directory despite the lock');
@@ -135,7 +132,6 @@ export class SegmentWriter {
       );
   }
 
-  /** Makes the next batch start a new segment. */
   endSegment(): void {
     if (this.#current !== undefined) this.#current.bytes = Number.POSITIVE_INFINITY;
   }
@@ -184,8 +180,7 @@ export class SegmentWriter {
   }
 
   async #write(batches: readonly Batch[]): Promise<void> {
-    // Encode everything as one batch under one hash. After a power loss the write is then all or nothing, even if the
-    // disk reordered its blocks.
+    // One batch under one hash is all or nothing after a power loss, even if the disk reorders blocks.
     const bytes = encodeBatch(
       batches[0]!.firstLeaf,
       batches.reduce((sum, { rows }) => sum + rows.length, 0),

@@ -20,10 +20,7 @@ const BATCH_HEADER_BYTES = FIXED_BYTES + HASH_BYTES;
 
 export const SEGMENTS = 'segments';
 
-/**
- * Returns a path such as `segments/0000000000001234-00000007`: the first leaf index, then an increasing generation
- * number.
- */
+/** Returns a path such as `segments/0000000000001234-00000007`: first leaf index, then generation. */
 export function segmentPath(firstLeaf: number, generation: number): string {
   return `${SEGMENTS}/${String(firstLeaf).padStart(16, '0')}-${String(generation).padStart(8, '0')}`;
 }

@@ -64,7 +64,6 @@ export function filesIn(storage: Storage): {
   return { read: (path) => readIfPresent(storage, path), list: (path) => storage.list(path) };
 }
 
-/** Returns the file's bytes, or undefined if it does not exist. */
 export async function readIfPresent(storage: Storage, path: string): Promise<Uint8Array | undefined> {
   try {
     return await storage.read(path);

@@ -1,6 +1,4 @@
-/**
- * Stores full index blocks in SQLite, with a term list that lets queries skip blocks (see docs/concepts/audit-log.md).
- */
+/** Stores full index blocks in SQLite, with terms that let queries skip blocks (docs/concepts/audit-log.md). */
 
 import type { DatabaseSync, StatementSync } from 'node:sqlite';
 import { crc32 } from 'node:zlib';
@@ -10,10 +8,7 @@ import { ALL_FIRST, BLOCK_ROWS, type Block, type BlockBuilder, type Column, EMPT
 export const INDEX_FORMAT = 5;
 /** Blocks per partition. Terms are listed per partition, so a recurring value is written only once. */
 export const PARTITION_BLOCKS = 32;
-/**
- * A column with more distinct values gets no terms and is always scanned. Its terms would cost more than the rest of
- * the block.
- */
+/** A column with more distinct values is always scanned, because its terms would outweigh the block. */
 const MAX_LISTED_VALUES = 1024;
 const UNLISTED = '';
 

@@ -22,7 +22,6 @@ export const EMPTY_COLUMN: Column = { codes: new Uint32Array(BLOCK_ROWS), values
 /** Shared, read-only codes for a stored column whose rows all have the same single value, which is the common case. */
 export const ALL_FIRST: Uint32Array = new Uint32Array(BLOCK_ROWS).fill(1);
 
-/** True if all rows are known to have the same code. */
 export function isConstant({ codes }: Column): boolean {
   return codes === ALL_FIRST || codes === EMPTY_COLUMN.codes;
 }
@@ -77,11 +76,7 @@ export class ColumnBuilder implements Column {
     this.#bound = bound;
   }
 
-  /**
-   * Adds a value to a row. Ignores anything except a number or a non-empty string.
-   *
-   * @param hint rows with the same hint probably have the same value, so a comparison can often replace a hash lookup
-   */
+  /** Ignores all but numbers and non-empty strings. Rows with the same `hint` probably share a value. */
   add(row: number, value: unknown, hint = 0): void {
     if (!isValue(value)) return;
     const parent = this.codes[row]!;
@@ -156,8 +151,7 @@ export class BlockBuilder implements Block {
     for (const { of, column } of this.#fields) {
       const value = of(entry, evidence);
       if (value === undefined) continue;
-      // A workload usually repeats its credential, key, rule and address, so it makes a good hint. Its column is filled
-      // first.
+      // A workload usually repeats its credential, key, rule and address. Its column is filled first.
       const hint = this.#workloads[row];
       if (Array.isArray(value)) for (const one of value) column.add(row, one, hint);
       else column.add(row, value, hint);
@@ -170,7 +164,6 @@ export class BlockBuilder implements Block {
     }
   }
 
-  /** Adds an empty row for a pruned entry. */
   skip(): void {
     this.#times[this.#rows++] = Number.NaN;
   }

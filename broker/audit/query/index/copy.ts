@@ -19,9 +19,7 @@ export interface OpenCopy extends Disposable {
 }
 
 /**
- * Opens the copy. Clears an existing index that was built from a different or longer log.
- *
- * @param path the index file, or undefined for an anonymous SQLite temporary file that disappears with the process
+ * Clears an index built from a different or longer log. Without `path`, the index is a temporary file.
  * @throws ForeignDatabaseError, TlogError or an SQLite error
  */
 export async function openCopy(

@@ -31,8 +31,7 @@ function childOf(node: Node, value: string): Node {
     node.children ??= new Map();
     node.last = node.children.get(value) ?? node.children.getOrInsert(value, nodeOf([...node.values, value]));
   }
-  // Assign even if the strings are equal. Comparing identical strings is faster than comparing equal ones from
-  // different blocks.
+  // Assign even if equal, because identical strings compare faster than equal ones from other blocks.
   node.lastValue = value;
   return node.last!;
 }
@@ -63,7 +62,6 @@ function renumber(ids: Float64Array): number {
 }
 
 export class GroupCounter {
-  /** Bytes left in the response for more groups. */
   #remainingBytes: number;
   readonly #root = nodeOf([]);
   readonly #sums: Sum[] = [];
@@ -102,7 +100,6 @@ export class GroupCounter {
     }));
   }
 
-  /** Appends to `found` the totals under `node` that the row belongs to. */
   #collect(node: Node, columns: readonly Column[], row: number, found: Sum[]): Sum[] {
     let at = node;
     for (let level = node.values.length; level < columns.length; level++) {

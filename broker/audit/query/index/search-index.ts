@@ -12,13 +12,11 @@ import type { BlockStore } from './block-store.ts';
 /** Reads entries from a running broker's log or from a copy. */
 export interface EntrySource {
   size(): number;
-  /** Entries before this leaf index may be pruned. */
   prunedBefore(): number;
   /** Returns the bundle's entries up to `size()`, with undefined in place of pruned ones. @throws TlogError */
   readBundle(index: number): Promise<readonly (Uint8Array | undefined)[]>;
 }
 
-/** @throws TlogError */
 export function entryAt(leaf: number, bytes: Uint8Array): Entry {
   const entry = parseEntry(bytes);
   if (entry.leaf !== leaf) throw new TlogError(`entry ${leaf} claims to be entry ${entry.leaf}`);
@@ -28,10 +26,7 @@ export function entryAt(leaf: number, bytes: Uint8Array): Entry {
 export class SearchIndex {
   readonly store: BlockStore;
   readonly #onWarning: (message: string, error: unknown) => void;
-  /**
-   * Partial blocks by number. The writer and concurrent queries share each builder, and the first to have the next
-   * entry adds it.
-   */
+  /** Partial blocks by number. The writer and queries share each builder, and the first with the next entry adds it. */
   readonly #unfinished = new Map<number, BlockBuilder>();
   #isFailing = false;
 
@@ -73,10 +68,7 @@ export class SearchIndex {
   }
 
   /**
-   * Rebuilds full blocks from leaf index `from` until `isOver` returns true. Each block is replaced atomically, so
-   * queries can continue.
-   *
-   * @returns the leaf index to resume from, or undefined at the end of the log
+   * Replaces full blocks atomically, so queries can continue. Returns the leaf index to resume from, if any.
    * @throws TlogError or an SQLite error
    */
   async rebuild(

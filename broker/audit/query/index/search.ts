@@ -34,9 +34,7 @@ export interface SearchOptions {
 interface SearchPageRequest extends PageRequest {
   /** A predicate that needs the full entry. Do not combine it with `withTotal`. */
   readonly isVisible?: ((entry: Entry) => boolean) | undefined;
-  /** Maximum number of entry bundles to read for one page. */
   readonly maxBundles?: number | undefined;
-  /** The page ends once its entries reach this size. */
   readonly maxBytes?: number | undefined;
 }
 
@@ -50,10 +48,7 @@ interface Selection {
 
 /** Half of a gateway frame, because the last entry or group may exceed this limit. */
 const MAX_ANSWER_BYTES = 1024 * 1024;
-/**
- * How many more blocks to count once a page is full. The limit keeps the first page's latency independent of the log's
- * size.
- */
+/** Blocks to count after a page is full. The limit keeps latency independent of the log's size. */
 const COUNTED_BLOCKS = 64;
 const TURN_MS = 2;
 const MAX_CACHE_ENTRIES = 16_384;

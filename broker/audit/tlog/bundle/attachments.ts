@@ -19,10 +19,7 @@ export class Attachments {
     evidence: new Map<string, true>(),
     cited: new Map<string, EntryJson>(),
   };
-  /**
-   * `TYPE NAME` of each attachment since the last entry. The next entry must refer to all of them, so that no content
-   * is unauthenticated.
-   */
+  /** `TYPE NAME` of attachments since the last entry. The next entry must cite them all to authenticate them. */
   readonly #unclaimed = new Set<string>();
 
   addContent(type: 'policy' | 'evidence', name: string, base64: string): void {

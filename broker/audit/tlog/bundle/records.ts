@@ -5,7 +5,6 @@ import { decodeBase64, encodeBase64, HASH_BYTES, TlogError } from '../hash.ts';
 
 const FIRST_LINE = 'lastmile-audit-bundle v1\n';
 
-/** The part of a bundle that failed verification. */
 export type BundlePart =
   | 'file'
   | 'origins'
@@ -75,7 +74,6 @@ export function formatHashes(hashes: readonly Uint8Array[]): string {
   return hashes.length === 0 ? '-' : encodeBase64(Buffer.concat(hashes));
 }
 
-/** @throws TlogError */
 export function parseHashes(field: string): Uint8Array[] {
   if (field === '-') return [];
   const bytes = decodeBase64(field);
@@ -89,7 +87,6 @@ export function encodeText(text: string): string {
   return Buffer.from(text).toString('base64');
 }
 
-/** @throws TlogError */
 export function decodeText(field: string): string {
   return utf8(decodeBase64(field));
 }
@@ -145,7 +142,6 @@ export class RecordReader {
       Symbol.asyncIterator in chunks ? chunks[Symbol.asyncIterator]() : chunks[Symbol.iterator]();
   }
 
-  /** Returns the type of the next record. */
   async peek(): Promise<string> {
     if (this.#next !== undefined) return this.#next.type;
     const pieces: Buffer[] = [];

@@ -8,8 +8,8 @@ export type EntryJson = Readonly<Record<string, unknown>>;
 export type AttachmentType = 'policy' | 'evidence' | 'cited';
 
 /**
- * How many recent attachments of each type an exporter does not repeat. A verifier keeps twice as many, because one
- * entry's attachments may evict each other.
+ * Recent attachments that an exporter does not repeat. Verifiers keep twice as many, as one entry's may evict each
+ * other.
  */
 export const RECENT: Readonly<Record<AttachmentType, number>> = { policy: 4, evidence: 256, cited: 256 };
 
@@ -26,7 +26,6 @@ export function membersOf(value: unknown): EntryJson {
 
 const listOf = (value: unknown): readonly unknown[] => (Array.isArray(value) ? value : []);
 
-/** Returns the approval that the entry used, or undefined if it used none. */
 export function approvalOf({ inputs, detail }: EntryJson): EntryJson | undefined {
   const approval = membersOf(membersOf(inputs)['approval'] ?? membersOf(detail)['approval']);
   return typeof approval['id'] === 'string' ? approval : undefined;

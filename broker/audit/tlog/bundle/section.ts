@@ -1,7 +1,4 @@
-/**
- * Verifies one log's section of a bundle: the subject's hash chain between two proven heads, and the entries'
- * attachments.
- */
+/** Verifies one log's section of a bundle: the subject's chain between two proven heads, and its attachments. */
 
 import type { TreeHead } from '../checkpoint.ts';
 import { decodeBase64, HASH_BYTES, leafHash, parseCount } from '../hash.ts';
@@ -32,21 +29,16 @@ export interface EntryChecks {
    * @throws BundleError if the approval does not cover the use
    */
   checkApproval(use: BundledEntry, attachments: Pick<Attachments, 'cited' | 'policy'>): Promise<boolean>;
-  /**
-   * Called for each entry in the period once its inclusion is proven. Completeness is known only at the end of the
-   * section.
-   */
+  /** Called once an entry in the period is proven included. Completeness is known only at the section's end. */
   onEntry?(entry: BundledEntry): void;
 }
 
-/** Counts of the subject's entries. */
 interface SectionCounts {
   inPeriod: number;
   /** Entries between a period boundary and the nearest `log.heads`, which are needed to verify the chain. */
   outsidePeriod: number;
   /** Entries present only as a leaf hash. */
   withheld: number;
-  /** Entries whose approval was verified. */
   approved: number;
   /** Approved entries whose approval was requested at another broker. Absent if 0. */
   askedElsewhere?: number;

@@ -11,10 +11,7 @@ import type { ReadNode } from '../tile.ts';
 
 const siblingOf = (index: number): number => (index % 2 === 0 ? index + 1 : index - 1);
 
-/**
- * Returns the proof, lowest hash first.
- * @param previous leaf index of the previous proof, or undefined for a full proof
- */
+/** Returns the proof, lowest hash first. Without `previous`, the last proof's leaf index, it is a full proof. */
 export async function shortProof(
   leafIndex: number,
   previous: number | undefined,

@@ -11,11 +11,7 @@ import { BundleError, checkBundlePart, decodeText, parseHashes, type RecordReade
 
 export interface SignedTree extends TreeHead, Pick<QuorumResult, 'isWitnessed' | 'cosigners'> {}
 
-/**
- * @param keysOf returns the pinned keys for an origin
- * @param to the end of the bundle's period
- * @throws BundleError
- */
+/** `keysOf` returns an origin's pinned keys, and `to` is the end of the bundle's period. @throws BundleError */
 export async function readSignedTree(
   records: RecordReader,
   keysOf: (origin: string) => readonly VerifierKey[],
@@ -50,8 +46,7 @@ export async function readSignedTree(
   const witnessing = checkBundlePart('cosignature', () => checkWitnesses(note, policy));
   const { isMet, isWitnessed, cosigners } = witnessing;
   if (!isMet) throw new BundleError('cosignature', `no quorum: ${describeQuorumResult(witnessing)}`);
-  // Require cosignatures from after the period. Otherwise a future-dated `log.heads` could close it before its entries
-  // are written.
+  // Require cosignatures from after the period, or a future-dated `log.heads` could close it early.
   const timely = cosigners.filter(({ time }) => Date.parse(time) + CLOCK_SKEW_MS >= Date.parse(to));
   if (isWitnessed && !isQuorum(policy.quorum, (witness) => timely.some(({ name }) => name === witness.name)))
     throw new BundleError('period', 'the witnesses cosigned before the period was over');

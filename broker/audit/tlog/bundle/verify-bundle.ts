@@ -1,7 +1,4 @@
-/**
- * Verifies an audit bundle in one pass, with memory use independent of its entry count (see
- * docs/reference/bundle-format.md).
- */
+/** Verifies a bundle in one pass, with memory independent of its entry count (docs/reference/bundle-format.md). */
 
 import { encodeBase64 } from '../hash.ts';
 import { logsServing, type OriginList, verifyOriginList } from '../heads/origins.ts';
@@ -37,10 +34,7 @@ export interface BundledLog extends Omit<SignedTree, 'rootHash'>, SectionReport 
 export interface ProvenBundle extends Claim {
   readonly verdict: 'sound' | 'incomplete';
   readonly logs: readonly BundledLog[];
-  /**
-   * Set if a list of origins was verified. `missing` names the logs that are listed for the period but absent from the
-   * bundle.
-   */
+  /** Set if a list of origins was verified. `missing` names the period's logs that the bundle lacks. */
   readonly origins: (Omit<OriginList, 'logs'> & { readonly missing: readonly string[] }) | undefined;
 }
 

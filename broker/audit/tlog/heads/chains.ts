@@ -1,7 +1,4 @@
-/**
- * Verifies each subject's hash chain: consecutive sequence numbers, correct `prev` hashes, and heads that match
- * `log.heads`.
- */
+/** Verifies each subject's hash chain: sequence numbers, `prev` hashes, and the heads in `log.heads`. */
 
 import type { Findings } from '../findings.ts';
 import { isCount, TlogError } from '../hash.ts';
@@ -10,7 +7,6 @@ import type { SubjectHead } from './heads-map.ts';
 import { parseSnapshot } from './snapshot.ts';
 import { SubjectHeads } from './subject-heads.ts';
 
-/** The fields that position an entry in the log and in its subject's chain. */
 interface EntryFields {
   readonly leaf: number;
   readonly seq: number;
@@ -39,7 +35,6 @@ export class Chains {
     return this.#heads.subjects;
   }
 
-  /** True if the entry just before this leaf index was skipped. */
   isAfterGap(leafIndex: number): boolean {
     return leafIndex > 0 && this.#lastUnread === leafIndex - 1;
   }
@@ -49,10 +44,7 @@ export class Chains {
     this.#lastUnread = end - 1;
   }
 
-  /**
-   * Resumes from a snapshot. Later entries and commitments are checked against it.
-   * @throws TlogError if it is damaged
-   */
+  /** Later entries and commitments are checked against the snapshot. @throws TlogError if it is damaged */
   resume(size: number, snapshot: Uint8Array): void {
     const heads = new SubjectHeads();
     for (const line of parseSnapshot(size, snapshot)) for (const head of line) heads.set(head);

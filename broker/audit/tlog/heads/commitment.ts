@@ -4,10 +4,7 @@ import { isCount, TlogError } from '../hash.ts';
 import { isBase64urlHash } from './heads-map.ts';
 
 export const HEADS_OPERATION = 'log.heads';
-/**
- * Deadline for the first commitment after `log.open`. It is fixed, because a monitor learns the interval only from that
- * commitment.
- */
+/** Measured from `log.open`. It is fixed, because a monitor learns the interval only from that commitment. */
 export const FIRST_COMMITMENT_WITHIN_MS = 300_000;
 /** The allowed clock skew between a broker and a witness, monitor or auditor. */
 export const CLOCK_SKEW_MS = 300_000;
@@ -24,11 +21,7 @@ export interface Commitment {
   readonly intervalMs: number | undefined;
 }
 
-/**
- * @param entry parsed JSON
- * @returns undefined if the entry is not a `log.heads`
- * @throws TlogError for a malformed `log.heads`
- */
+/** Returns undefined unless the parsed entry is a `log.heads`. @throws TlogError for a malformed one */
 export function commitmentOf(entry: object): Commitment | undefined {
   const { kind, operation, subject, leaf, time, detail } = entry as Record<string, unknown>;
   if (kind !== 'log' || operation !== HEADS_OPERATION || subject !== 'lastmile') return undefined;

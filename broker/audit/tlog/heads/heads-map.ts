@@ -1,7 +1,4 @@
-/**
- * Implements the Merkle map from subject to chain head, with inclusion and non-inclusion proofs (see
- * docs/reference/audit-formats.md).
- */
+/** The Merkle map from subject to chain head, with (non-)inclusion proofs (docs/reference/audit-formats.md). */
 
 import { hash } from 'node:crypto';
 import { HASH_BYTES, isCount, TlogError } from '../hash.ts';
@@ -11,7 +8,6 @@ interface Head {
   readonly seq: number;
   /** Its leaf hash, base64url. */
   readonly head: string;
-  /** Its leaf index. */
   readonly leaf: number;
 }
 
@@ -105,12 +101,7 @@ export class HeadsMap {
   }
 }
 
-/**
- * @param root the map's root hash, base64url
- * @param proof a `HeadProof` parsed from untrusted JSON
- * @returns the subject's head, or undefined if the proof shows that it has none
- * @throws TlogError if the proof is malformed or does not match the root
- */
+/** Checks an untrusted proof against a base64url root. Returns undefined if it proves absence. @throws TlogError */
 export function verifyHeadProof(root: string, subject: string, proof: unknown): Head | undefined {
   const { siblings, head, other } = membersOf(proof, 'siblings', 'head', 'other');
   if (!Array.isArray(siblings) || siblings.length > KEY_BITS || (head !== undefined && other !== undefined))

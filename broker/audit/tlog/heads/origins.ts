@@ -1,7 +1,4 @@
-/**
- * Formats and verifies the signed list of origins, so that a verifier need not trust a broker to name all logs (see
- * docs/reference/audit-formats.md).
- */
+/** The signed list of origins, so that verifiers need not trust a broker to name all logs (audit-formats.md). */
 
 import { TlogError } from '../hash.ts';
 import { parseNote, parseVerifierKey, type VerifierKey, verifyNote } from '../note.ts';
@@ -37,10 +34,7 @@ export function formatOriginList({ issued, expires, logs }: OriginList): string 
   return text;
 }
 
-/**
- * Verifies and parses a signed list. The caller must check its expiry against the period of interest.
- * @throws TlogError if none of the keys signed the note, or it is not a list of origins
- */
+/** The caller must check the expiry. @throws TlogError unless it is a list of origins signed by one of `keys` */
 export function verifyOriginList(note: string, keys: readonly VerifierKey[]): OriginList {
   const parsed = parseNote(note);
   verifyNote(parsed, keys);

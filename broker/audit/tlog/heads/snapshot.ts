@@ -1,7 +1,4 @@
-/**
- * Formats and parses snapshots of all chain heads at one tree size, which let a reader start without the earlier
- * entries.
- */
+/** Formats and parses snapshots of all chain heads, which let a reader start without the earlier entries. */
 
 import { createHash, hash } from 'node:crypto';
 import { isCount, TlogError } from '../hash.ts';
@@ -37,10 +34,7 @@ export function* formatSnapshot(size: number, heads: readonly SubjectHead[]): Ge
   yield Buffer.from(`${checksum.digest('hex')}\n`);
 }
 
-/**
- * Yields the heads one line at a time. They are valid only if the generator finishes without throwing.
- * @throws TlogError if the file is damaged, or its chains do not add up to `size` entries
- */
+/** The heads are valid only if the generator finishes. @throws TlogError if damaged or not totalling `size` */
 export function* parseSnapshot(size: number, file: Uint8Array): Generator<SubjectHead[]> {
   const bytes = Buffer.from(file.buffer, file.byteOffset, file.length);
   const body = bytes.subarray(0, -CHECKSUM_BYTES);

@@ -2,9 +2,7 @@
 
 import { TlogError } from '../hash.ts';
 
-/**
- * These alarms record past events and stay until an operator acknowledges them. Other alarms clear with their cause.
- */
+/** These record past events and stay until an operator acknowledges them. Other alarms clear with their cause. */
 const PERSISTENT_KINDS = ['omission', 'misdated', 'fork', 'roll-back'] as const;
 const MAX_PER_KIND = 20;
 
@@ -26,10 +24,7 @@ export function isPersistentAlarm({ kind }: Alarm): boolean {
   return (PERSISTENT_KINDS as readonly string[]).includes(kind);
 }
 
-/**
- * Omission and misdating alarms are also compared by message. The monitor finds each only once, so a harmless one must
- * not mask the next.
- */
+/** Omission and misdating alarms are found only once, so compare messages too, or a harmless one masks the next. */
 export function isSameAlarm(one: Alarm, other: Alarm): boolean {
   const isPassed = one.kind === 'omission' || one.kind === 'misdated';
   return one.kind === other.kind && (!isPassed || one.message === other.message);

@@ -14,7 +14,6 @@ export class EntryTimes {
   #steps = 0;
   #largest = { ms: 0, text: '' };
 
-  /** @param latest the value of `latest` from the previous check */
   constructor(latest: string) {
     this.#latest = latest;
   }
@@ -37,7 +36,6 @@ export class EntryTimes {
     this.#latest = time;
   }
 
-  /** Describes the backward jumps, or is undefined if there were none. */
   get backwardJumps(): string | undefined {
     if (this.#steps === 0) return undefined;
     return `the time goes back ${this.#steps === 1 ? '' : `${this.#steps} times, furthest `}${this.#largest.text}`;

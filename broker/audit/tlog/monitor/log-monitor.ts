@@ -19,7 +19,6 @@ export interface MonitorOptions {
   /** The pinned keys, from which the monitor follows the log's key lists. */
   readonly keys: readonly VerifierKey[];
   readonly witnessPolicy?: WitnessPolicy | undefined;
-  /** This log's record in the list of origins. */
   readonly listed?:
     | { readonly from?: string | undefined; readonly until?: string | undefined; readonly expires: string }
     | undefined;
@@ -46,7 +45,6 @@ export interface MonitorSummary {
   /** Entries that were pruned before the monitor could read them. */
   readonly unread: number;
   readonly subjects: number;
-  /** Number of verified `log.heads` entries. */
   readonly commitments: number;
   /** Number of entries that a quorum of witnesses has cosigned. */
   readonly witnessed: number;
@@ -116,8 +114,7 @@ export class LogMonitor {
     // Read this first, so that it is never newer than the checkpoint.
     const witnessed = witnessPolicy && (await textOf(log, 'witnessed'));
     const found = [await alarmOf(this.#follow(log))];
-    // If the new tree failed verification, its tiles cannot be used to check the witnessed tree. Keep the existing
-    // alarm.
+    // Keep the existing alarm, because a tree that failed verification cannot check the witnessed tree.
     if (found[0] !== undefined) found.push(this.#alarms.find(({ kind }) => kind === 'unwitnessed'));
     else if (witnessPolicy?.quorum !== undefined)
       found.push(
@@ -167,10 +164,7 @@ export class LogMonitor {
     this.#raiseEntryAlarms(known, findings);
   }
 
-  /**
-   * Raises alarms for the entries read since `known`. Within a kind, the more serious alarm comes last so that it is
-   * kept.
-   */
+  /** Within a kind, the more serious alarm comes last so that it is kept. */
   #raiseEntryAlarms(known: RecomputedLog, findings: Findings): void {
     const { facts, times } = this.#recomputed;
     const raise = (kind: Alarm['kind'], message: string): void =>
@@ -305,10 +299,7 @@ async function textOf(log: PublishedLog, path: string): Promise<string | undefin
   return bytes && Buffer.from(bytes).toString();
 }
 
-/**
- * True if `beginning` is a prefix of `tree`.
- * @throws TlogError if the tiles do not match `tree`, and so prove nothing
- */
+/** True if `beginning` is a prefix of `tree`. @throws TlogError if the tiles do not match `tree` */
 async function beginsWith(log: PublishedLog, tree: Tree, beginning: Tree): Promise<boolean> {
   const { treeSize: size, rootHash } = beginning;
   if (size >= tree.treeSize) return size === tree.treeSize && equalHashes(rootHash, tree.rootHash);

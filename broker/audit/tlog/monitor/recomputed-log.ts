@@ -1,7 +1,4 @@
-/**
- * Holds the state that a monitor computes from a log's entries. It is enough to resume from, and does not grow with the
- * entry count.
- */
+/** Holds a monitor's resumable state, computed from a log's entries. It does not grow with their number. */
 
 import type { Findings } from '../findings.ts';
 import { decodeBase64, encodeBase64, leafHash } from '../hash.ts';
@@ -37,7 +34,6 @@ export interface RecomputedState {
   readonly facts: Facts;
 }
 
-/** Number of files to prefetch. */
 const PREFETCH_FILES = 8;
 const dropTile = (): void => undefined;
 
@@ -71,8 +67,7 @@ export class RecomputedLog {
   }
 
   /**
-   * Returns a copy that has also read the entries up to `size`. Trust it and the findings only if its root matches a
-   * signed checkpoint.
+   * Returns a copy. Trust it and the findings only if its root matches a signed checkpoint.
    * @throws MissingError, TlogError
    */
   async extendedTo(size: number, log: PublishedLog, findings: Findings): Promise<RecomputedLog> {

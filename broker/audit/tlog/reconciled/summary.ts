@@ -14,18 +14,12 @@ import {
 const MARK = Buffer.from(`"operation":"${RECORD_OPERATION}`);
 const SHOWN_FINDINGS = 20;
 
-/**
- * Reports the broker's own claims. They cannot be verified independently, because the log does not contain the token's
- * raw count.
- */
+/** Reports the broker's own claims, which cannot be verified because the log lacks the token's raw count. */
 export class ReconciliationSummary {
   #entries = 0;
   /** The token, key and kind of each finding whose entry was seen. */
   readonly #entered = new Set<string>();
-  /**
-   * Findings that are open in the latest record but whose entry was not seen, because it is pruned or precedes the
-   * period.
-   */
+  /** Open findings whose entry was not seen, because it is pruned or precedes the period. */
   #earlier: string[] = [];
   readonly #shown: string[] = [];
   /** Maps a token's serial to a description of its latest record. */

@@ -44,7 +44,6 @@ export class LogWalk {
     readonly log: WalkedLog;
     readonly pruned: Pruned | undefined;
     readonly findings: Findings;
-    /** The tree heads that must be prefixes of the log. */
     readonly held: readonly ClaimedPrefix[];
     /** The size that the log claims to have. */
     readonly treeSize: number;

@@ -15,10 +15,7 @@ import { type ClaimedPrefix, LogWalk, type WalkedLog } from './log-walk.ts';
 import { readWitnessedTree, reportWitnessedTree, type WitnessReport } from './witnessed-tree.ts';
 
 export interface VerifyLogOptions extends WalkedLog {
-  /**
-   * The log's C2SP verifier keys, from which its key lists are followed. Without any, signatures are not checked and
-   * the report says so.
-   */
+  /** The pinned C2SP keys. Without any, signatures are not checked and the report says so. */
   readonly verifierKeys?: readonly string[] | undefined;
   /**
    * Verifier keys that the log used before and then lost. They are trusted only for kept checkpoints, because an
@@ -35,15 +32,11 @@ export interface VerifyLogOptions extends WalkedLog {
 }
 
 interface KeptCheckpoint {
-  /** The name used in findings. */
   readonly name: string;
   readonly note: string;
 }
 
-/**
- * `changed`: some data failed verification. `incomplete`: the data present is valid but some is missing, as in an
- * unfinished copy or one taken while the log grew.
- */
+/** `changed`: some data failed verification. `incomplete`: it is valid but some is missing, as in a partial copy. */
 export type Verdict = 'sound' | 'incomplete' | 'changed';
 
 export interface LogReport extends WitnessReport {
@@ -52,44 +45,30 @@ export interface LogReport extends WitnessReport {
   readonly treeSize: number;
   /** Before this leaf index, only hashes were checked. */
   readonly prunedBefore: number;
-  /** Entries read and checked. */
   readonly entries: number;
-  /** Subjects whose chains were checked. */
   readonly subjects: number;
-  /** The verified `log.heads` entries. */
   readonly commitments: LogWalk['commitments'];
-  /** Entries covered by the signed checkpoint. */
   readonly checkpointSize: number;
   /** Root hash at that size, base64. */
   readonly rootHash: string;
   readonly isSignatureVerified: boolean;
-  /**
-   * The verifier keys to pin from now on: the given keys, updated by the log's key lists. Empty unless the verdict is
-   * `sound`.
-   */
+  /** The keys to pin from now on, after following the key lists. Empty unless the verdict is `sound`. */
   readonly currentKeys: readonly string[];
   /** The kept checkpoints that the log is consistent with. The entries that they cover are unchanged. */
   readonly kept: readonly { readonly name: string; readonly treeSize: number }[];
   /** Based on all findings, including those omitted from `findings`. */
   readonly verdict: Verdict;
   readonly isSound: boolean;
-  /**
-   * Unaudited key use that reconciliation reported. It does not affect the verdict, which concerns only the log's
-   * integrity.
-   */
+  /** Unaudited key use that reconciliation reported. The verdict covers only integrity and ignores this. */
   readonly reconciliation: { readonly findings: number; readonly lines: readonly string[] };
   /** The first findings of each kind, for display. */
   readonly findings: readonly Finding[];
-  /** The number of omitted findings of each kind. */
   readonly leftOut: Partial<Record<FindingKind, number>>;
 }
 
 /**
- * Recomputes a log from its entries and checks the tiles, the tree head, the signed checkpoint and each subject's hash
- * chain.
- *
- * It needs no broker: `read` may read a directory, even while the log grows. Durable entries that are not yet published
- * are not checked.
+ * Recomputes a log from its published entries and checks the tiles, tree head, checkpoint and subject chains.
+ * It needs no broker and works while the log grows.
  */
 export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const { verifierKeys = [], earlierKeys = [], keptCheckpoints = [], onEntry, ...log } = options;
@@ -105,8 +84,7 @@ export async function verifyLog(options: VerifyLogOptions): Promise<LogReport> {
   const origin = (head ?? signed.head)?.origin;
   if (signed.head !== undefined && signed.head.origin !== origin)
     findings.add('other-log', 'the checkpoint and the tree head belong to different logs');
-  // Require a signature over the record. Otherwise an attacker with write access could append one to justify deleting
-  // entries.
+  // Require a signed record, or an attacker with write access could append one to justify deletions.
   if (pruned !== undefined && pruned.recordedAt >= (signed.head?.treeSize ?? 0)) {
     findings.add(
       'missing-checkpoint',
@@ -241,7 +219,6 @@ function parseKeys(verifierKeys: readonly string[], findings: Findings): readonl
   });
 }
 
-/** Runs `step`. On TlogError, records a finding about `name` and returns undefined. */
 function attempt<T>(findings: Findings, kind: FindingKind, name: string, step: () => T): T | undefined {
   try {
     return step();
@@ -252,10 +229,7 @@ function attempt<T>(findings: Findings, kind: FindingKind, name: string, step: (
   }
 }
 
-/**
- * Applies a key list and checks that its tree is a prefix of this log, so that the new key continues the old key's
- * history.
- */
+/** The list's tree must be a prefix of this log, so that the new key continues the old key's history. */
 async function followList(
   note: string,
   trusted: TrustedKeys,

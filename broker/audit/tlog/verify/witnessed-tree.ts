@@ -13,7 +13,6 @@ import type { ClaimedPrefix } from './log-walk.ts';
 export interface WitnessReport {
   /** True if a quorum cosigned. Without one, verification cannot detect a rewrite by the holder of the log key. */
   readonly witnessed: boolean;
-  /** Number of entries that the quorum cosigned. */
   readonly witnessedSize: number;
   readonly cosigners: QuorumResult['cosigners'];
 }
@@ -26,10 +25,7 @@ interface WitnessedTree {
 
 const UNPROVEN = 'a rewrite by the holder of the log key cannot be detected';
 
-/**
- * Returns the tree that a quorum cosigned. If there is none, records a finding and returns undefined. Call this before
- * reading `checkpoint`, so that the checkpoint of a growing log is never the older of the two.
- */
+/** Records a finding if there is no quorum. Call it before reading `checkpoint`, which must not be the older. */
 export async function readWitnessedTree(
   { read }: PublishedLog,
   policy: WitnessPolicy | undefined,
@@ -64,10 +60,7 @@ export async function readWitnessedTree(
   }
 }
 
-/**
- * Call this after the walk. The witnessed tree needs no log signature of its own, because the signed checkpoint covers
- * the same entries.
- */
+/** Call after the walk. The signed checkpoint covers the same entries, so this tree needs no log signature. */
 export function reportWitnessedTree(
   tree: WitnessedTree | undefined,
   log: { readonly origin: string | undefined; readonly treeSize: number },

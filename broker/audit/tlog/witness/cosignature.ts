@@ -1,7 +1,4 @@
-/**
- * Verifies Ed25519 cosignatures (c2sp.org/tlog-cosignature), by which a witness attests that a checkpoint is consistent
- * with all earlier ones it saw.
- */
+/** Verifies Ed25519 cosignatures (c2sp.org/tlog-cosignature), by which witnesses attest to consistency. */
 
 import { equalHashes, TlogError } from '../hash.ts';
 import { type parseNote, type VerifierKey, verifySignature } from '../note.ts';
@@ -21,10 +18,7 @@ const TIME_BYTES = 8;
 /** The end of the year 9999, the latest time that RFC 3339 can express. */
 const MAX_SECONDS = 253_402_300_799n;
 
-/**
- * Returns the witness's verified cosignature, or undefined if no signature line names its key.
- * @throws TlogError if a line names its key but does not verify
- */
+/** Returns undefined if no signature line names the key. @throws TlogError if one does but is invalid */
 export function findCosignature({ text, signatures }: Note, key: VerifierKey): Cosignature | undefined {
   const lines = signatures.filter(
     ({ name, noteKeyId }) => name === key.name && equalHashes(noteKeyId, key.noteKeyId),

@@ -7,21 +7,14 @@ import type { Quorum, Witness, WitnessPolicy } from './policy.ts';
 export interface QuorumResult {
   /** True if the policy accepts the checkpoint. Always true for `quorum none`. */
   readonly isMet: boolean;
-  /**
-   * True if a quorum cosigned, so that the log key's holder cannot rewrite this history. Always false for `quorum
-   * none`.
-   */
+  /** True if a quorum cosigned, so the log key's holder cannot rewrite this history. False for `quorum none`. */
   readonly isWitnessed: boolean;
   /** `name` is the witness's name in the policy, and `time` is its timestamp (RFC 3339). */
   readonly cosigners: readonly { readonly name: string; readonly time: string }[];
-  /** The policy's witnesses that did not cosign. */
   readonly missing: readonly string[];
 }
 
-/**
- * Checks only cosignatures, and ignores unknown keys. Use `verifyCheckpoint` for the log's own signature.
- * @throws TlogError if the note is malformed, or a known witness's cosignature is invalid
- */
+/** Ignores unknown keys and the log's own signature. @throws TlogError for a bad note or an invalid cosignature */
 export function checkWitnesses(checkpoint: string, { witnesses, quorum }: WitnessPolicy): QuorumResult {
   const note = parseNote(checkpoint);
   const cosigners = witnesses.flatMap(({ name, key }) => {
