@@ -33,7 +33,6 @@ import { serveWorkers, type WorkerServices } from './control/worker-service.ts';
 import type { Handler } from './wire/handler.ts';
 import type { TrailSource } from './wire/trail-page.ts';
 
-/** All dependencies of Admin and Audit. Each area declares its own subset. */
 export interface OperatorServices
   extends OperatorMethodsServices,
     KeyServices,
@@ -46,14 +45,12 @@ export interface OperatorServices
   readonly reader: AuditServices['reader'] & QueryableLog;
   readonly catalog: KeyServices['catalog'];
   readonly freezes: FreezeServices['freezes'];
-  /** Returns the log origins of the cluster's other brokers. */
   readonly otherOrigins?: () => readonly string[];
   readonly destructions: DestructionServices['destructions'];
   readonly sharedUses?: DestructionServices['sharedUses'];
   readonly certificates: CertificateServices['certificates'];
   /** Returns a GetStatusResponse without `clock`, `tokens` and `freezes`, which are added here. */
   readonly status: () => Promise<object>;
-  /** The name of the key that signs the audit log. */
   readonly logKeyName: string;
   readonly plans: PlanServices['plans'];
   readonly policies: () => PolicyVersions;
@@ -69,10 +66,7 @@ export interface OperatorServices
   readonly control?: BrokerControl | undefined;
 }
 
-/**
- * Returns the Admin and Audit handlers. Access is denied unless the policy's `roles` allow it, and a denied caller
- * learns nothing else. Every change and every read of audit entries is audited before the response.
- */
+/** Only the policy's `roles` grant access. Changes and reads of entries are audited before the response. */
 export function operatorHandlers(services: OperatorServices): ReadonlyMap<string, Handler> {
   const handlers = new Map<string, Handler>();
   const methods = operatorMethods(services, handlers);

@@ -28,7 +28,6 @@ interface CallerFields {
   proof?: true;
 }
 
-/** Returns the audit entry fields that identify the caller and how it authenticated. */
 export function callerFields({ identity: { spiffeId, credential }, peer, isProven }: Caller): CallerFields {
   const fields: CallerFields = { subject: spiffeId.id, credential: credential.sha256, peer };
   if (credential.authorityKeys !== undefined) fields.authorities = credential.authorityKeys;

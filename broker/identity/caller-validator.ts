@@ -1,7 +1,4 @@
-/**
- * Revalidates the caller on every request. While a connection is open, its certificate can expire, the trust bundle can
- * change or a freeze can begin.
- */
+/** Revalidates the caller on every request. A connection can outlive its certificate, trust bundle or a freeze. */
 
 import { parseSpiffeId } from '../../policy/names/spiffe-id.ts';
 import { auditFailure } from '../audit/entry/audit-failure.ts';
@@ -78,9 +75,7 @@ export class CallerValidator {
   readonly #isDigestFrozen = (digest: string): boolean =>
     this.#options.freezes.isFrozen('credential', digest);
 
-  /**
-   * True if a freeze covers any of the credential's evidence, an issuer of that evidence, or the subject it acts for.
-   */
+  /** True if a freeze covers the credential's evidence, an issuer of it, or the subject that it acts for. */
   #hasFrozenEvidence(credential: Caller['identity']['credential']): boolean {
     if (credential.type !== 'issued') return false;
     const { freezes } = this.#options;
@@ -97,10 +92,7 @@ export class CallerValidator {
     );
   }
 
-  /**
-   * Validates the caller of an operation that uses no key. A denial is audited before it is thrown.
-   * @throws Failure
-   */
+  /** For operations that use no key. A denial is audited before it is thrown. @throws Failure */
   async identify(caller: Caller, call: Timed, operation: string): Promise<void> {
     const failure = this.objection(caller);
     if (failure === undefined) return;

@@ -1,6 +1,4 @@
-/**
- * Describes a caller and its connection. The broker itself verifies the identity, at connection time or per request.
- */
+/** Describes a caller and its connection. The broker verifies the identity on connection or per request. */
 
 import type { WorkloadIdentity } from './identity.ts';
 
@@ -9,9 +7,7 @@ interface Connection {
   readonly peer: string;
   /** DER of the client certificate. Absent for simulated callers, as in `policy explain`. */
   readonly certificate?: Uint8Array | undefined;
-  /**
-   * The self-reported client version, such as `lastmile-client/0.1.0`. Shown to operators and never used in decisions.
-   */
+  /** Self-reported, such as `lastmile-client/0.1.0`. Shown to operators and never used in decisions. */
   client?: string;
   /** Set permanently when a reloaded trust bundle no longer validates the client certificate. */
   isDistrusted?: true;
@@ -28,20 +24,14 @@ export interface Caller extends Connection {
   readonly seal?: (plaintext: Uint8Array) => Promise<string>;
 }
 
-/**
- * A connection with a self-signed certificate. It has no identity, so it cannot be passed to a handler that takes a
- * `Caller`.
- */
+/** A connection with a self-signed certificate. It has no identity, so it is not a `Caller`. */
 interface UnauthenticatedPeer extends Connection {
   readonly identity?: undefined;
 }
 
 export type ConnectedPeer = Caller | UnauthenticatedPeer;
 
-/**
- * The audit subject for unauthenticated peers. They all share it, and with it one audit log quota and one slot in each
- * queue.
- */
+/** All unauthenticated peers share this audit subject, its quota and one slot in each queue. */
 export const UNAUTHENTICATED = 'unauthenticated';
 
 /** Returns the name under which the caller is queued, counted and audited. */

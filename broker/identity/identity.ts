@@ -51,25 +51,16 @@ interface X509SvidCredential {
   readonly notBefore: number;
   /** Hex SHA-256 of the DER of the trust bundle authority that anchors the chain. */
   readonly authority: string;
-  /**
-   * Hex SHA-256 of the SubjectPublicKeyInfo of each CA in the path, issuer first. Identifies keys because a stolen CA
-   * key outlives a certificate renewal.
-   */
+  /** Hex SHA-256 of each CA's SubjectPublicKeyInfo, issuer first. A stolen CA key outlives its certificate. */
   readonly authorityKeys?: readonly string[];
 }
 
 /** A credential issued by `Attestation.Attest` and presented with a request. */
 interface IssuedCredential {
   readonly type: 'issued';
-  /**
-   * Hex SHA-256 of the key, SPIFFE ID and subject. It is stable across renewals, so renewing cannot evade a freeze or a
-   * search.
-   */
+  /** Hex SHA-256 of the key, SPIFFE ID and subject. It is stable, so renewing cannot evade a freeze or search. */
   readonly sha256: string;
-  /**
-   * Other digests that a freeze can match: the credential's text, its client certificate, and `sha256` computed without
-   * a subject.
-   */
+  /** Other digests that a freeze can match: the text, the client certificate, and `sha256` without a subject. */
   readonly aliases?: readonly string[];
   /** Milliseconds since the epoch. */
   readonly notAfter: number;

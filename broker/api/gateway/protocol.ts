@@ -91,7 +91,6 @@ export const GatewayFrame = {
   Departed: 34,
 } as const;
 
-/** The listening sockets that a gateway inherits. */
 export interface InheritedSockets {
   /** Bound sockets: first for `host` and `port`, then for the pages. The gateway has no other sockets. */
   readonly descriptors: readonly number[];
@@ -99,10 +98,7 @@ export interface InheritedSockets {
   readonly isWaiting: boolean;
 }
 
-/**
- * Returns the first product of a `user-agent` (RFC 9110, section 10.1.5), limited to 64 safe characters, or an empty
- * string.
- */
+/** Returns the first product (RFC 9110, section 10.1.5), limited to 64 safe characters, or an empty string. */
 export function clientOf(userAgent = ''): string {
   return /^[\w.+/-]{1,64}/.exec(userAgent)?.[0] ?? '';
 }
@@ -135,7 +131,6 @@ export function httpsOrigin(name: string, port: number): string {
   return `https://${httpsAuthority(name, port)}`;
 }
 
-/** Returns the authority as it appears in the `Host` header. */
 export function httpsAuthority(name: string, port: number): string {
   return port === 443 ? name : `${name}:${port}`;
 }
@@ -156,10 +151,7 @@ export interface GatewayConfiguration {
   readonly maxRequestsPerWorkload: number;
   /** The maximum deadline, and the default for callers that set none. */
   readonly maxDeadlineMs: number;
-  /**
-   * `attestation.self_signed`: lets a client with a self-signed certificate connect in order to attest. Never applies
-   * to the control gateway.
-   */
+  /** `attestation.self_signed`: admits self-signed clients so that they can attest. Never for the control gateway. */
   readonly allowsSelfSigned?: boolean | undefined;
   /** `listen.balancers`: the addresses trusted to name the client in a PROXY header. Only for the workload gateway. */
   readonly balancers?: readonly string[] | undefined;
@@ -214,31 +206,24 @@ export function logFileHeaders(
   };
 }
 
-/** The HTTP statuses that the publication gateway returns and counts. */
 export const PUBLICATION_HTTP_STATUSES = ['200', '304', '400', '404', '405', '421', '503'] as const;
 export type PublicationHttpStatus = (typeof PUBLICATION_HTTP_STATUSES)[number];
 
-/** The reasons for which a gateway rejects a call without the broker. */
 export const SHED_REASONS = ['BUSY', 'REQUEST_INVALID', 'DEADLINE_EXCEEDED'] as const;
 export type ShedReason = (typeof SHED_REASONS)[number];
 
-/** The bytes before the message in a Failure frame. */
 export const FAILURE_HEADER_BYTES = 7;
 
-/** The bytes before the protobuf message in a Request frame. */
 export const REQUEST_HEADER_BYTES = 9;
 
 /** Version 00 is 55 bytes. One more byte shows whether a later version continues with a valid separator. */
 export const MAX_TRACEPARENT_BYTES = 56;
-/** The prefix of a `TIMED` Request frame. */
 export const ARRIVAL_BYTES: number = 8 + 1 + MAX_TRACEPARENT_BYTES;
-/** The size of one record in a Departed frame. */
 export const DEPARTURE_BYTES = 12;
 
 /** The limit for each of `lastmile-credential` and `lastmile-proof`. */
 export const MAX_METADATA_BYTES = 8192;
 
-/** The maximum number of bytes before a request's protobuf message. */
 export const MAX_REQUEST_PREFIX_BYTES: number =
   ARRIVAL_BYTES + REQUEST_HEADER_BYTES + 2 * (2 + MAX_METADATA_BYTES);
 
@@ -264,7 +249,6 @@ export const REFUSALS = [
 ] as const;
 export type Refusal = (typeof REFUSALS)[number];
 
-/** A connection that was refused because of its certificate, as reported by the gateway. */
 export interface RefusedPeer {
   readonly reason: Refusal;
   readonly why: string;

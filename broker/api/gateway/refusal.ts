@@ -6,10 +6,7 @@ import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts
 import type { IdentityError, IdentityReason } from '../../identity/identity.ts';
 import type { Refusal, RefusedPeer } from './protocol.ts';
 
-/**
- * A reason to count the refusal under, and an explanation for the operational log. The client sees only its own TLS
- * library's error.
- */
+/** For metrics and the operational log. The client sees only its own TLS library's error. */
 export interface Verdict {
   readonly reason: Refusal;
   /** Undefined if there is nothing that an operator could fix. */
@@ -48,14 +45,10 @@ const REFUSAL_BY_OPENSSL_CODE: Readonly<Record<string, Refusal>> = {
   UNHANDLED_CRITICAL_EXTENSION: 'not-an-x509-svid',
 };
 
-/**
- * If our own check accepts the chain, these errors mean that OpenSSL confused two certificates with the same subject.
- */
+/** If our own check accepts the chain, OpenSSL confused two certificates with the same subject. */
 const SAME_SUBJECT_ERRORS = /SELF_SIGNED|CERT_SIGNATURE_FAILURE/;
 
-/**
- * Classifies OpenSSL's result for the chain, or returns `other` if it found no error. See `verdictOfTls` for `ours`.
- */
+/** Returns `other` if OpenSSL found no error in the chain. See `verdictOfTls` for `ours`. */
 export function verdictOfOpenSsl(socket: TLSSocket, ours?: IdentityError | 'accepted'): Verdict {
   // On the server side this is OpenSSL's code, not an Error.
   const code = socket.authorizationError as unknown;
@@ -86,11 +79,7 @@ const REFUSAL_BY_TLS_CODE: Readonly<Record<string, Refusal>> = {
 const SERVER_CERTIFICATE_ALERT =
   /_ALERT_(BAD_CERTIFICATE|UNSUPPORTED_CERTIFICATE|CERTIFICATE_\w+|UNKNOWN_CA)$/;
 
-/**
- * Classifies a handshake that OpenSSL or Node aborted.
- *
- * @param ours the result of our own check of the client's chain, which names the violated rule in more detail
- */
+/** Classifies an aborted handshake. `ours` is our own check of the chain, which names the rule more precisely. */
 export function verdictOfTls(
   error: NodeJS.ErrnoException,
   socket: TLSSocket,

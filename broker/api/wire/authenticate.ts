@@ -9,20 +9,13 @@ import type { IncomingRequest } from './handler.ts';
 
 export interface AuthenticationServices {
   readonly credentials?: {
-    /**
-     * If `boundKey` is set, the credential is valid only with a proof signed by that key.
-     * @throws Failure CREDENTIAL_*
-     */
+    /** With `boundKey`, the credential is valid only with a proof signed by that key. @throws Failure CREDENTIAL_* */
     open(
       text: string,
       connected: ConnectedPeer,
     ): { readonly identity: Caller['identity']; readonly boundKey: KeyObject | undefined };
   };
-  /**
-   * Verifies `request.proof` with the workload's `key` and returns the caller with `isProven` set. Called when the
-   * request is dequeued, so one workload's proofs are checked in arrival order.
-   * @throws Failure PROOF_*
-   */
+  /** Called on dequeue, so that a workload's proofs are verified in arrival order. @throws Failure PROOF_* */
   readonly prove?: (caller: Caller, key: KeyObject, request: IncomingRequest, method: Method) => Caller;
 }
 
@@ -56,10 +49,7 @@ export function authenticate(
   return prove(caller, shown.boundKey ?? clientCertificateOf(connected).publicKey, request, method);
 }
 
-/**
- * Returns the name under which a request is queued until its proof is verified. A credential counts only on a
- * connection that holds its key, so a thief cannot fill the victim's queue.
- */
+/** A credential counts only on a connection that holds its key, so a thief cannot fill the victim's queue. */
 export function queueNameBeforeProof(
   { credentials }: AuthenticationServices,
   connected: ConnectedPeer,

@@ -14,18 +14,15 @@ export interface IncomingRequest {
   readonly payload: Uint8Array;
   /** The `lastmile-credential` metadata. A stream message inherits its stream's value. */
   readonly credential?: string | undefined;
-  /** The metadata `lastmile-proof`. */
   readonly proof?: string | undefined;
 }
 
-/** Returns the memory that a pending request holds, in bytes. */
 export function bytesOf({ payload, credential = '', proof = '' }: IncomingRequest): number {
   return payload.length + credential.length + proof.length;
 }
 
 export type Handler = (caller: Caller, call: Call, payload: Uint8Array) => Promise<Uint8Array>;
 
-/** One handler for each KeyUse method. */
 export type KeyUseHandlers = Readonly<Record<Exclude<KeyUseMethod, 'SignStream'>, Handler>> & {
   /** Handles one stream message. An error becomes a normal response that carries the caller's request id. */
   readonly signStream: (

@@ -18,12 +18,8 @@ const request = codec<object, { readonly service: string }>('grpc.health.v1.Heal
 const response = codec<{ readonly status: number }, object>('grpc.health.v1.HealthCheckResponse');
 
 /**
- * Handles grpc.health.v1 `Check`. It reveals nothing about keys, needs no role, and is not audited, because frequent
- * probes would dominate the audit log.
- *
- * @param notServing the reasons why key use is stopped, as `status` reports them
- * @returns the response followed by the reasons for the gateway's trailer, or undefined for an unknown service
- * @throws Unreadable
+ * Handles grpc.health.v1 `Check`, which reveals no keys, needs no role and is too frequent to audit. Returns the
+ * response and then the reasons for the gateway's trailer, or undefined for an unknown service. @throws Unreadable
  */
 export function checkHealth(notServing: readonly string[], payload: Uint8Array): Uint8Array | undefined {
   let service: string;
@@ -37,10 +33,7 @@ export function checkHealth(notServing: readonly string[], payload: Uint8Array):
   return Buffer.concat([response.encode({ status: NOT_SERVING }), Buffer.from(summarize(notServing))]);
 }
 
-/**
- * Drops the details after a colon or semicolon. Any workload can call this, and paths and upstream errors are only for
- * operators.
- */
+/** Drops details after a colon or semicolon, because paths and upstream errors are only for operators. */
 function summarize(notServing: readonly string[]): string {
   const heads = notServing.map((reason) => reason.replace(/[:;].*/s, ''));
   return heads

@@ -1,7 +1,4 @@
-/**
- * Buffers requests during an upgrade, while the new broker's gateways are accepting but the old broker still owns the
- * audit log.
- */
+/** Buffers requests during an upgrade, while the new gateways accept but the old broker still owns the audit log. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import type { ConnectedPeer } from '../../identity/caller.ts';

@@ -2,21 +2,15 @@
 
 import type { Method } from '../../proto/methods.ts';
 
-/** Limits on the memory held by pending requests, per workload and in total. */
 const MAX_BYTES_PER_WORKLOAD = 32 << 20;
 const MAX_BYTES = 256 << 20;
-/**
- * This much of the total is reserved for callers that hold little, so a few workloads cannot lock out the others or the
- * operator who would freeze them.
- */
+/** Reserved for callers that hold little, so a few workloads cannot lock out the others or an operator. */
 const RESERVED_BYTES = 32 << 20;
 const SMALL_USER_BYTES = 1 << 20;
 
-/** A workload's pending requests. */
 interface Usage {
   bytes: number;
   requests: number;
-  /** How many of `requests` are watch calls. */
   watches: number;
 }
 

@@ -15,10 +15,7 @@ const KINDS: Partial<Record<Method['service'], EntryKind>> = {
   Attestation: 'attestation',
 };
 
-/**
- * Audits the denial and resolves to the failure to return. The entry's subject is the authenticated peer, never the
- * identity in a rejected credential, so a thief cannot exhaust the victim's audit log quota.
- */
+/** The subject is the peer, never a rejected credential's identity, so a thief cannot use up the victim's quota. */
 export async function recordRefusal(
   { audit, log }: { readonly audit: AuditLog; readonly log?: Log },
   method: Method,
@@ -42,8 +39,7 @@ export async function recordRefusal(
       performed: 'no',
       ...(failure instanceof Unreadable ? {} : { detail: { ...failure.metadata, why: failure.message } }),
     });
-    // Log only the first occurrence. The audit log merely counts repeats, so they cannot flood the operational log
-    // either.
+    // Log only the first occurrence, like the audit log, so that repeats cannot flood the operational log.
     if (first !== undefined && !(failure instanceof Unreadable)) {
       const { reason, message: why, metadata } = failure;
       log?.('warn', `${method.name} is refused`, {
@@ -60,7 +56,6 @@ export async function recordRefusal(
   }
 }
 
-/** Converts any thrown value to the failure that the caller sees. */
 export function failureOf(error: unknown): Failure {
   if (!(error instanceof AuditError)) return asFailure(error);
   if (error.reason === 'CONFLICT') return new Failure(error.reason, error.message, { cause: error });

@@ -6,9 +6,7 @@ import { FairQueue } from '../../common/fair-queue.ts';
 const REQUESTS_PER_TICK = 32;
 /** Per workload. Successful key uses are not counted, because they have their own limits and cost. */
 const REFUSALS_PER_SECOND = 500;
-/** Denials allowed in a burst before throttling starts. */
 const BURST = 2_000;
-/** Idle workloads are pruned once more than this many are tracked. */
 const PRUNE_THRESHOLD = 1_024;
 
 /**
@@ -23,9 +21,7 @@ export class RequestScheduler {
   #begun = 0;
   #isScheduled = false;
 
-  /**
-   * Runs `begin` immediately or queues it fairly. `begin` must not throw, and returns false if it had nothing to do.
-   */
+  /** Runs `begin` now or queues it fairly. It must not throw, and returns false if it had nothing to do. */
   add(workload: string, begin: () => unknown): void {
     if (this.#waiting.size > 0 || this.#begun === REQUESTS_PER_TICK) this.#waiting.push(workload, begin);
     else {
@@ -35,7 +31,6 @@ export class RequestScheduler {
     this.#schedule();
   }
 
-  /** The number of workloads with throttling state. */
   get remembered(): number {
     return this.#due.size;
   }
@@ -49,10 +44,7 @@ export class RequestScheduler {
     return Math.max(0, due - now);
   }
 
-  /**
-   * Refunds a delayed denial that was cancelled. Otherwise a client that never waits could build up hours of delay for
-   * the next one.
-   */
+  /** Refunds a cancelled denial, or a client that never waits could build up hours of delay for the next one. */
   refundRefusal(workload: string): void {
     const due = this.#due.get(workload);
     if (due !== undefined) this.#due.set(workload, due - 1_000 / REFUSALS_PER_SECOND);

@@ -38,22 +38,15 @@ interface RouterOptions extends AuthenticationServices {
   readonly onAuthenticated?: (connection: number, spiffeId: string) => void;
   /** The Admin and Audit handlers, by gRPC path. */
   readonly operators: ReadonlyMap<string, Handler>;
-  /** In a cluster, wraps each handler in `operators`. */
   readonly clusterMiddleware?: ((method: Method, handler: Handler) => Handler) | undefined;
   readonly audit: AuditLog;
   readonly log?: Log;
   readonly tracer?: Tracer;
-  /**
-   * Must close the connection: its workload is flooding the audit log with denials, or it is still calling after its
-   * last credential expired.
-   */
+  /** Must close the connection, which floods the audit log with denials or keeps calling with an expired credential. */
   readonly onOverQuota: (connection: number) => void;
   readonly onInternalError: (method: string, error: unknown) => void;
   readonly notServing: () => readonly string[];
-  /**
-   * Called when any request or stream message ends, except health checks. `reason` is the failure returned to the
-   * caller, or undefined on success.
-   */
+  /** Called when a request or stream message ends, except health checks. `reason` is undefined on success. */
   readonly onEnd?: (method: Method, reason: Reason | undefined, milliseconds: number) => void;
 }
 
@@ -66,23 +59,16 @@ const UNMETERED_METHODS: ReadonlySet<string> = new Set([
   'GetIdentity',
   'GetTrail',
 ]);
-/**
- * A watch that waited this long is not a flood. Its response is not throttled, so thousands of replicas are notified
- * promptly.
- */
+/** A watch that waited this long is not throttled, so that thousands of replicas are notified promptly. */
 const LONG_WATCH_MS = 10_000;
 
-/**
- * The result of authentication. `caller` is absent if the method needs none, or if authentication failed with
- * `refusal`.
- */
+/** `caller` is absent if the method needs none, or if authentication failed with `refusal`. */
 interface Authentication {
   readonly connected: ConnectedPeer;
   readonly caller?: Caller;
   readonly refusal?: Failure;
 }
 
-/** A request that has no response yet. */
 interface OpenRequest {
   /** `performance.now()`. */
   readonly since: number;
@@ -329,10 +315,7 @@ export class Router {
     );
   }
 
-  /**
-   * Returns the throttling delay. A caller with only one request in flight, not counting watches, is not flooding and
-   * gets none.
-   */
+  /** A caller with only one request in flight, not counting watches, is not flooding and gets no delay. */
   #throttleDelay(spiffeId: string, { isWatch }: Method): number {
     const { requests, watches } = this.#workloads.of(spiffeId);
     return (isWatch ? requests : requests - watches) > 1
@@ -340,10 +323,7 @@ export class Router {
       : 0;
   }
 
-  /**
-   * May throw or reject. Not `async`, because each async function on the request path holds about half a kilobyte until
-   * it completes.
-   */
+  /** May throw or reject. Not `async`, which would hold about half a kilobyte per request. */
   #dispatch(
     method: Method,
     { connected, caller, refusal }: Authentication,

@@ -6,10 +6,7 @@ import type { Status } from '../../proto/gen/google/rpc/Status.ts';
 import type { Reason } from '../../proto/reasons.ts';
 import { retryAfterMs } from '../../proto/retry-delay.ts';
 
-/**
- * The only mapping from reasons to gRPC codes. Only identity failures produce UNAUTHENTICATED, only the policy produces
- * PERMISSION_DENIED, and UNKNOWN would be a bug.
- */
+/** Only identity failures are UNAUTHENTICATED, only policy denials are PERMISSION_DENIED, and UNKNOWN is a bug. */
 const CODES: Readonly<Record<Reason, number>> = {
   SVID_MISSING: 16,
   SVID_INVALID: 16,
@@ -74,13 +71,9 @@ export function codeOf(reason: Reason): number {
   return CODES[reason];
 }
 
-/**
- * Returns a google.rpc.Status with ErrorInfo{reason, domain: "lastmile", metadata: {performed, …}}, plus RetryInfo if
- * the call may be retried.
- */
+/** Adds ErrorInfo{reason, domain: "lastmile", metadata: {performed, …}}, and RetryInfo if a retry is allowed. */
 export function wireStatus(failure: Failure): WireStatus {
-  // Revealing whether a token was called would reveal why the ciphertext was rejected. Only the audit entry records
-  // that.
+  // Whether a token was called would reveal why the ciphertext was rejected, so it is only audited.
   const performed = failure.reason === 'CIPHERTEXT_REJECTED' ? 'unknown' : failure.performed;
   const { reason, message, metadata } = failure;
   const info = errorInfo.encode({ reason, domain: 'lastmile', metadata: { ...metadata, performed } });

@@ -16,7 +16,6 @@ export interface TrailSource {
   readonly verifierKeys: () => readonly string[];
 }
 
-/** @throws Failure REQUEST_INVALID */
 export function parseTrailRequest(
   subject: string,
   { since, until, pageToken }: GetTrailRequest__Output,
@@ -36,7 +35,6 @@ export function parseTrailRequest(
   };
 }
 
-/** Returns the `detail` of the entry that audits this read. */
 export function trailReadDetail(question: ExportQuery) {
   const workload = question.subject;
   return 'pageToken' in question

@@ -10,7 +10,6 @@ import { canonicalEncoder } from '../../proto/canonical.ts';
 /** Fields left out of the request digest, because they do not affect the operation. */
 const EXCLUDED_FIELDS = ['requestId', 'waitForApproval'] as const;
 
-/** A decoded request with an optional idempotency key. */
 interface IdempotentRequest {
   readonly requestId: Uint8Array;
 }
@@ -23,10 +22,7 @@ export type IdempotentRunner = <T extends object>(
   run: () => Promise<T>,
 ) => Promise<T>;
 
-/**
- * Returns a factory that takes a method name. `secret` keys the digest, so that a request's content cannot be guessed
- * from it.
- */
+/** `secret` keys the request digest, so that a request's content cannot be guessed from it. */
 export function idempotentRunners(
   answers: ResponseCache,
   secret: Uint8Array,
@@ -36,8 +32,7 @@ export function idempotentRunners(
     const method = `KeyUse.${name}`;
     const prefix = Buffer.concat([secret, Buffer.from(`${method}\0`)]);
     return (caller, call, request, run) => {
-      // A request on behalf of another subject is a different request. It shares neither the first response nor its
-      // reservations.
+      // A request for another subject shares neither the first response nor its reservations.
       const subject = actsFor(caller.identity);
       const start =
         subject === undefined ? prefix : Buffer.concat([secret, Buffer.from(`${method} ${subject}\0`)]);

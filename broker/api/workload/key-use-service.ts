@@ -28,7 +28,6 @@ import type { KeyUse } from './key-use.ts';
 import { idempotentOperation, operationHandler } from './operation-handler.ts';
 import { type TypedSources, typedHandlers } from './typed-handlers.ts';
 
-/** The parts of the audit log that GetReceipt needs. */
 interface ReceiptSource {
   readonly origin: string;
   getReceipt(leafIndex: number): Promise<string | undefined>;

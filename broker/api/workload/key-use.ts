@@ -28,9 +28,7 @@ export interface KeyUseOptions
   readonly onIssued: OnIssued;
   /** The durable idempotency records, and the secret for request digests. */
   readonly requests: IdempotencyStores;
-  /**
-   * Decides whether to verify a signature from a key with `verify: sampled`. Defaults to an unpredictable one in 64.
-   */
+  /** Selects the signatures to verify under `verify: sampled`. Defaults to an unpredictable one in 64. */
   readonly isSampled?: (() => boolean) | undefined;
 }
 

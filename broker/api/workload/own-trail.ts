@@ -1,7 +1,4 @@
-/**
- * Implements KeyUse.GetTrail, with which a workload reads its own audit entries. It needs no rule, so it is
- * rate-limited.
- */
+/** Implements KeyUse.GetTrail, a workload's own audit entries. It needs no rule, so it is rate-limited. */
 
 import type { AuditLog, EntryDraft } from '../../audit/entry/entry.ts';
 import { Failure } from '../../common/errors/failure.ts';

@@ -19,7 +19,6 @@ import type { KeyUse } from './key-use.ts';
 import { operationHandler } from './operation-handler.ts';
 
 export interface TypedSources {
-  /** Returns the active policy's certificate profile with this id. */
   readonly profileOf: (id: string) => CertificateProfile | undefined;
   /** Returns the rules' default for `nbf` when the request does not set it. */
   readonly notBeforeOf: (spiffeId: string, key: string, subject?: string) => JwtNotBefore;
@@ -31,7 +30,6 @@ export interface TypedKeyUse extends Pick<KeyUse, 'once'> {
   readonly typedSigning: Pick<KeyUse['typedSigning'], 'sign' | 'refuse' | 'mayRequest'>;
 }
 
-/** Each handler builds a typed request and passes it to the key use pipeline. */
 export function typedHandlers(
   keyUse: TypedKeyUse,
   sources: TypedSources,
@@ -75,8 +73,7 @@ export function typedHandlers(
             return found !== undefined && isProfileFor(found, key) ? found : undefined;
           };
           const made = activeProfile();
-          // Rules check only the request's facts. The certificate profile supplies the rest, and may change while this
-          // request waits.
+          // Rules check only the request. The certificate profile supplies the rest and may change meanwhile.
           const stands = (publicKeys: readonly Uint8Array[]): boolean =>
             isProfileEquivalent(publicKeys, made, activeProfile());
           const at = (moment: number): TypedRequest => ({

@@ -1,6 +1,4 @@
-/**
- * Polls one trust domain's bundle endpoint (SPIFFE_Federation.md, section 5) and caches the latest bundle in a file.
- */
+/** Polls one trust domain's bundle endpoint (SPIFFE_Federation.md, section 5) and caches the bundle in a file. */
 
 import { existsSync } from 'node:fs';
 import { mkdir, readFile } from 'node:fs/promises';
@@ -34,7 +32,6 @@ interface EndpointOptions {
 }
 
 const LIMITS = { maxBytes: 1 << 20, timeoutMs: 5_000 };
-/** `spiffe_refresh_hint` is clamped to this range. */
 const REFRESH_MS = { least: 30_000, withoutHint: 300_000, most: 3_600_000 };
 const FIRST_RETRY_MS = 2_000;
 /** Minimum interval between fetches triggered by JWT-SVIDs with an unknown key. */
@@ -66,10 +63,7 @@ export class BundleEndpoint {
     return this.#options.file;
   }
 
-  /**
-   * Loads the cached bundle, if there is one.
-   * @throws Error if the cache file exists but is unusable
-   */
+  /** Loads the cached bundle, if any. @throws Error if the cache file is unusable */
   async recall(): Promise<void> {
     if (!existsSync(this.file)) return;
     this.#cachedText = await readFile(this.file, 'utf8');
@@ -77,10 +71,7 @@ export class BundleEndpoint {
     this.#startupBundle = this.bundle;
   }
 
-  /**
-   * True if the startup bundle is older than the audited one: it has a lower sequence number or a since-removed
-   * authority.
-   */
+  /** True if the startup bundle has a lower sequence number than the audited one, or a since-removed authority. */
   isBehind({ sequence = -1n, authorities }: BundleSummary): boolean {
     return (
       (this.#startupBundle.sequence ?? -1n) < sequence ||
@@ -107,9 +98,7 @@ export class BundleEndpoint {
     return this.#running;
   }
 
-  /**
-   * Refreshes the bundle after a JWT-SVID matched no known key. Only the request that triggers the fetch waits for it.
-   */
+  /** Refreshes after a JWT-SVID matched no known key. Only the request that triggers the fetch waits for it. */
   async missed(): Promise<void> {
     if (this.#missPause !== undefined) return;
     this.#missPause = setTimeout(() => {

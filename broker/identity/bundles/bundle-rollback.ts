@@ -17,7 +17,6 @@ export function authoritiesOf({ roots, jwtAuthorities }: SpiffeBundle): readonly
 /** The audited part of a bundle. The next bundle is checked against this alone. */
 export interface BundleSummary {
   readonly sequence: bigint | undefined;
-  /** The result of `authoritiesOf`. */
   readonly authorities: readonly string[];
 }
 
@@ -25,7 +24,6 @@ export function summaryOf(bundle: SpiffeBundle): BundleSummary {
   return { sequence: bundle.sequence, authorities: authoritiesOf(bundle) };
 }
 
-/** Returns the bundle with only the authorities that the summary lists. */
 export function restrictToSummary(bundle: SpiffeBundle, { authorities }: BundleSummary): SpiffeBundle {
   const isKept = (one: X509Certificate | JwtAuthority) => authorities.includes(digestOf(one));
   return {
@@ -62,11 +60,7 @@ export class RetiredAuthorities {
   /** Maps each authority's digest to whether it is retired, in first-seen order. */
   readonly #seen = new Map<string, boolean>();
 
-  /**
-   * Filters out retired authorities.
-   * @param report called if `offered` contains a retired authority
-   * @returns the remaining authorities, or undefined if all were retired, which means that the whole bundle is stale
-   */
+  /** Filters out and reports retired authorities. Returns undefined if all are retired, as in a stale bundle. */
   admit<T extends X509Certificate | JwtAuthority>(
     offered: readonly T[],
     report: (why: string) => void,

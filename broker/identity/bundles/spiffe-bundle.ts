@@ -11,7 +11,6 @@ export type JwtAuthority = Readonly<Record<string, string>> & { readonly kid: st
 
 export interface SpiffeBundle extends TrustBundle {
   readonly jwtAuthorities: readonly JwtAuthority[];
-  /** `spiffe_sequence`. */
   readonly sequence?: bigint | undefined;
   /** `spiffe_refresh_hint`, in milliseconds. */
   readonly refreshHintMs?: number | undefined;
@@ -26,23 +25,14 @@ const MAX_JWT_AUTHORITIES = 64;
 const MAX_SKIPPED_LISTED = 16;
 /** Fits an 8192-bit RSA key with a long `kid`. */
 const MAX_JWK_LENGTH = 2048;
-/**
- * Federated bundles are parsed on the broker's event loop, which a megabyte of tiny values would block for most of a
- * second.
- */
+/** Federated bundles are parsed on the event loop, which a megabyte of tiny values would block for nearly 1 s. */
 const MAX_VALUES = 4096;
 
-/** Returns a bundle that trusts no authority. */
 export function emptyBundle(trustDomain: string): SpiffeBundle {
   return { trustDomain, roots: [], jwtAuthorities: [] };
 }
 
-/**
- * Limits a bundle's size. All trust domains' authorities go to a child process in one frame, so no federated bundle may
- * fill it.
- * @param isOwnFile true for `trust_bundle`, which has a higher limit
- * @throws IdentityError
- */
+/** All bundles share one frame, so none may fill it. `trust_bundle` has a higher limit. @throws IdentityError */
 export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle {
   const kib = isOwnFile ? 192 : 56;
   if (bundle.roots.join('').length + JSON.stringify(bundle.jwtAuthorities).length <= kib * 1024)
@@ -51,10 +41,8 @@ export function checkSize(bundle: SpiffeBundle, isOwnFile = false): SpiffeBundle
 }
 
 /**
- * Parses a PEM or JWK Set bundle, detecting the format from the first character. Rejects a key with several
- * certificates: it violates X509-SVID.md, section 6.1, and the file's author would wrongly assume that all of them are
- * trusted.
- * @throws IdentityError
+ * Parses PEM or a JWK Set. Rejects a key with several certificates (X509-SVID.md, section 6.1), whose author would
+ * wrongly assume that all are trusted. @throws IdentityError
  */
 export function readBundleFile(trustDomain: string, text: string): SpiffeBundle {
   if (!text.trimStart().startsWith('{'))
@@ -67,10 +55,8 @@ export function readBundleFile(trustDomain: string, text: string): SpiffeBundle 
 }
 
 /**
- * Parses a JWK Set bundle, skipping keys with an unknown `kty` or `use`. A bundle without usable keys is valid and
- * trusts nothing.
- * @param defaultUse applied to keys without `use`, because the Workload API's JWT bundles are plain JWK Sets
- * @throws IdentityError
+ * Skips keys with an unknown `kty` or `use`; a bundle with none left is valid and trusts nothing. `defaultUse` is for
+ * the Workload API's JWT bundles, which are plain JWK Sets. @throws IdentityError
  */
 export function readSpiffeBundle(trustDomain: string, text: string, defaultUse?: 'jwt-svid'): SpiffeBundle {
   const document = parse(text);

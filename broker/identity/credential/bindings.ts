@@ -11,20 +11,14 @@ import type {
 } from '../../state/tables/bearer-rows.ts';
 import type { Appraisal } from '../verifier/appraiser.ts';
 
-/**
- * Atomically binds all bearer tokens in `appraisals`. The bindings are durable once the promise resolves.
- * @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE
- */
+/** Binds all tokens atomically and durably. @throws Failure EVIDENCE_REPLAYED, AUDIT_UNAVAILABLE, STATE_UNAVAILABLE */
 export type BindBearerTokens = (
   appraisals: readonly Appraisal[],
   workload: string,
   jkt: string,
 ) => Promise<Exclude<BearerBindResult, { refused: object }>>;
 
-/**
- * @param isShared true in a cluster, where a permanently bound token can be presented again without querying the
- * database
- */
+/** In a cluster (`isShared`), a permanently bound token can be presented again without querying the database. */
 export function createBearerBinder(
   store: BearerStore,
   now: () => number,
@@ -62,10 +56,7 @@ export function createBearerBinder(
   };
 }
 
-/**
- * Returns the rows if every token is permanently bound to its holder. Such rows never change, so a local replica cannot
- * be stale.
- */
+/** Returns the rows if all are permanently bound to this holder. They never change, so no replica is stale. */
 async function permanentBindings(
   store: BearerStore,
   claims: readonly BearerClaim[],

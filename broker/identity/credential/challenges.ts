@@ -6,10 +6,7 @@ import type { ConnectedPeer } from '../caller.ts';
 
 const LIFETIME_MS = 60_000;
 
-/**
- * Counts a connection's unused challenges. Challenges point here so that they do not keep a closed connection in
- * memory.
- */
+/** Counts a connection's unused challenges, which point here so as not to keep a closed connection in memory. */
 interface Owner {
   open: number;
 }
@@ -27,11 +24,7 @@ export class Challenges {
     this.#limits = most;
   }
 
-  /**
-   * Issues a challenge. At the global limit it evicts the oldest, since legitimate clients use theirs within
-   * milliseconds.
-   * @throws Failure BUSY
-   */
+  /** At the global limit, evicts the oldest: real clients use theirs within milliseconds. @throws Failure BUSY */
   issue(connected: ConnectedPeer): Buffer {
     const now = this.#now();
     const owner = this.#owners.get(connected) ?? { open: 0 };
@@ -48,10 +41,7 @@ export class Challenges {
     return challenge;
   }
 
-  /**
-   * Consumes the challenge, whether or not the attestation then succeeds.
-   * @throws Failure EVIDENCE_CHALLENGE_INVALID
-   */
+  /** Consumes the challenge even if the attestation then fails. @throws Failure EVIDENCE_CHALLENGE_INVALID */
   take(connected: ConnectedPeer, challenge: Uint8Array): void {
     const name = challenge.length === 32 ? Buffer.from(challenge).toString('hex') : '';
     const found = this.#open.get(name);

@@ -36,9 +36,7 @@ export interface CredentialContent {
   readonly aliases: readonly string[];
   /** The thumbprint (RFC 7638) of that certificate's key. */
   readonly jkt: string;
-  /**
-   * Base64 SubjectPublicKeyInfo. If set, the credential is valid on any connection, given a proof signed with this key.
-   */
+  /** Base64 SubjectPublicKeyInfo. If set, the credential is valid on any connection with a proof by this key. */
   readonly key: string | undefined;
   /** The `authority` of the X.509-SVID in the evidence, if any. */
   readonly authority: string | undefined;
@@ -81,7 +79,6 @@ export class Credentials {
   #secret: Buffer = randomBytes(32);
   /** Keyed by bearer token digest, least recently rebound first. */
   #rebound = new Map<string, Rebound>();
-  /** The latest expiry of any issued credential. */
   #latestExpiry = 0;
 
   constructor(options: CredentialsOptions) {
@@ -122,10 +119,7 @@ export class Credentials {
     };
   }
 
-  /**
-   * Verifies a credential. `CallerValidator` checks freezes and revocation separately, and again just before a key is used.
-   * @throws Failure CREDENTIAL_*
-   */
+  /** `CallerValidator` checks freezes and revocation, again just before key use. @throws Failure CREDENTIAL_* */
   open(text: string, connected: ConnectedPeer): ParsedCredential {
     const opened = this.#cache.get(text) ?? this.#read(text);
     const { spiffeId, credential } = opened.identity;
@@ -192,10 +186,7 @@ export class Credentials {
     return undefined;
   }
 
-  /**
-   * Verifies the MAC before parsing. The MAC is compared as text, because an alternative encoding would evade a freeze
-   * by digest.
-   */
+  /** Verifies the MAC before parsing, and as text, because another encoding would evade a freeze by digest. */
   #read(text: string): ParsedCredential {
     const body = text.slice(0, -MAC_LENGTH);
     const mac = Buffer.from(text.slice(-MAC_LENGTH));

@@ -37,10 +37,7 @@ interface ExchangeOptions {
   readonly credentials: Credentials;
   readonly bind: BindBearerTokens;
   readonly standing: Pick<CallerValidator, 'objection'>;
-  /**
-   * Both use the active policy. `hasRole` is true for an operator, auditor or approver; `hasRule` for a workload named
-   * in an allow rule.
-   */
+  /** True for an operator, auditor or approver. `hasRule` is true for a workload named in an allow rule. */
   readonly hasRole: (spiffeId: string) => boolean;
   readonly hasRule: (caller: Caller) => boolean;
   readonly evidence: { keep(workload: string, kind: string, bytes: Uint8Array): Promise<void> };
@@ -81,8 +78,7 @@ export class CredentialExchange {
         'EVIDENCE_WRONG_HOLDER',
         `${spiffeId} is an operator, auditor or approver: these roles must use their X.509-SVID and cannot get a credential`,
       );
-    // Issue now to detect a freeze or an oversized credential before any token is consumed. Rebindable tokens cause a
-    // reissue below.
+    // Issue now to detect a freeze or oversize before consuming tokens. Rebindable ones cause a reissue below.
     let issued = credentials.issue(content);
     this.#requireValidCaller(connected, issued.identity);
     this.#pace.check(spiffeId, performance.now());
@@ -207,10 +203,7 @@ export class CredentialExchange {
   }
 }
 
-/**
- * Verifies that `key_signature` proves possession of the client certificate's key, and returns the key's thumbprint.
- * @throws Failure
- */
+/** Verifies `key_signature` with the client certificate's key and returns its thumbprint. @throws Failure */
 function verifyKeyPossession(connected: ConnectedPeer, request: AttestRequest__Output): string {
   if (request.evidence.length > MAX_EVIDENCE)
     throw new Failure('EVIDENCE_INVALID', `at most ${MAX_EVIDENCE} pieces of evidence are appraised`);

@@ -13,10 +13,7 @@ interface Holder {
 
 const holders = new WeakMap<Uint8Array, Holder>();
 
-/**
- * Parses the client certificate lazily, once per connection.
- * @throws Failure
- */
+/** Parses lazily, once per connection. @throws Failure */
 export function clientCertificateOf({ certificate: der }: ConnectedPeer): Holder {
   if (der === undefined) throw new Failure('SVID_MISSING', 'the connection has no client certificate');
   let holder = holders.get(der);

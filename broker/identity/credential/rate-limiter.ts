@@ -1,7 +1,4 @@
-/**
- * Rate-limits credential issuance per SPIFFE ID. Each credential adds an audit entry, and valid evidence must not be
- * enough to fill the log.
- */
+/** Rate-limits credentials per SPIFFE ID, so that valid evidence is not enough to fill the audit log. */
 
 import { Failure } from '../../common/errors/failure.ts';
 
@@ -28,10 +25,7 @@ export class IssuanceRateLimiter {
       );
   }
 
-  /**
-   * Charges for one credential. Separate from `check` so that an attacker's rejected attempts do not use the victim's
-   * allowance.
-   */
+  /** Separate from `check`, so that an attacker's rejected attempts do not use the victim's allowance. */
   count(spiffeId: string, isNamed: boolean, now: number): void {
     const due = Math.max(this.#due.get(spiffeId) ?? now, now);
     this.#due.set(spiffeId, due + INTERVAL_MS[isNamed ? 'named' : 'unnamed']);

@@ -1,7 +1,4 @@
-/**
- * Revokes this broker's credentials for a bearer token when another broker in the cluster rebinds the token to a new
- * key.
- */
+/** Revokes this broker's credentials for a bearer token when another broker rebinds the token to a new key. */
 
 import type { Cluster } from '../../state/cluster/cluster.ts';
 import { BearerRows, type BearerStore } from '../../state/tables/bearer-rows.ts';

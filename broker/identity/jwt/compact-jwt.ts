@@ -1,6 +1,4 @@
-/**
- * Parses an untrusted JWT strictly, following RFC 8725 and JWT-SVID.md (section 2). It does not verify the signature.
- */
+/** Parses an untrusted JWT strictly (RFC 8725; JWT-SVID.md, section 2), without verifying the signature. */
 
 import { Failure } from '../../common/errors/failure.ts';
 import { JWS_ALGORITHMS } from './jwks.ts';
@@ -44,10 +42,7 @@ export function quoted(value: unknown): string {
     .replace(/[^ -~]/g, '?');
 }
 
-/**
- * Parses a JWT. Call `checkHeader` afterwards, once the issuer is known.
- * @throws Failure EVIDENCE_INVALID
- */
+/** Call `checkHeader` afterwards, once the issuer is known. @throws Failure EVIDENCE_INVALID */
 export function readJwt(text: string, kind: keyof typeof HEADERS): CompactJwt {
   const parts = text.split('.', 4);
   const decoded = parts.map((part) => Buffer.from(part, 'base64url'));

@@ -13,7 +13,6 @@ export interface IssuerKey {
 }
 
 export interface SkippedKey {
-  /** Names the key and the reason. */
   readonly message: string;
   /** True for an encryption key, which many issuers publish beside their signing keys. */
   readonly isExpected: boolean;
@@ -37,11 +36,7 @@ export const JWS_ALGORITHMS: ReadonlyMap<unknown, readonly string[]> = new Map([
   ['Ed25519', ['Ed25519', 'EdDSA']],
 ]);
 
-/**
- * Returns the usable signature keys and skips the rest (RFC 7517, section 5). The result may be empty.
- * @param onSkipped called for each skipped key
- * @throws Error if the input is not a JWK Set
- */
+/** Returns the usable signature keys, if any, and skips the rest (RFC 7517, section 5). Throws if not a JWK Set. */
 export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => void): readonly IssuerKey[] {
   if (bytes.length > MAX_JWKS_BYTES) throw new Error(`the JWK Set is larger than ${MAX_JWKS_BYTES} bytes`);
   const document = readJsonDocument(bytes, 'the JWK Set', 'the keys');
@@ -59,11 +54,7 @@ export function readJwks(bytes: Uint8Array, onSkipped?: (key: SkippedKey) => voi
   });
 }
 
-/**
- * Parses a JSON object in any text encoding that editors and servers use. Returns an empty object for other JSON
- * values.
- * @throws Error
- */
+/** Accepts any common text encoding. Returns `{}` for JSON that is not an object. @throws Error */
 export function readJsonDocument(bytes: Uint8Array, name: string, what: string): JsonObject {
   const text = Buffer.from(decodeText(bytes, name, 'refuse'));
   const document = parseStrictJson(text, { what, maxDepth: 8, integers: false });
@@ -77,7 +68,6 @@ export function withoutEmptyMembers<T>(jwk: Readonly<Record<string, T>>): Record
   return Object.fromEntries(Object.entries(jwk).filter(([, value]) => !isEmpty(value)));
 }
 
-/** Names a key by its `kid`, or else by its position in `keys`. */
 export function describeSkipped(
   { kid }: Readonly<Record<string, unknown>>,
   index: number,
@@ -87,7 +77,6 @@ export function describeSkipped(
   return `key ${name} is skipped: ${why}`;
 }
 
-/** Like `readKey`, but returns undefined for a rejected key. */
 export function issuerKey(written: JsonObject): IssuerKey | undefined {
   const key = readKey(written);
   return typeof key === 'string' ? undefined : key;

@@ -4,17 +4,11 @@ import { Failure } from '../../common/errors/failure.ts';
 import { invalid, quoted } from './compact-jwt.ts';
 import { isJsonObject, type JsonObject, type JsonValue } from './strict-json.ts';
 
-/**
- * How far the issuer's clock may run ahead. `exp` gets no leeway, because a bearer token's binding is only kept until
- * `exp`.
- */
+/** How far the issuer's clock may run ahead. `exp` gets no leeway, because a token's binding ends at `exp`. */
 const MAX_SKEW_MS = 30_000;
 const MAX_ACTORS = 4;
 
-/**
- * Checks `exp`, `nbf` and `iat`. Times are in milliseconds, and `issuedAt` is 0 if `iat` is absent.
- * @throws Failure EVIDENCE_INVALID, EVIDENCE_EXPIRED
- */
+/** Times are in milliseconds; `issuedAt` is 0 without `iat`. @throws Failure EVIDENCE_INVALID, EVIDENCE_EXPIRED */
 export function checkTimes(claims: JsonObject, now: number, maxLifetimeMs: number) {
   const [expiresAt, notBefore = 0, issuedAt] = ['exp', 'nbf', 'iat'].map((name) => {
     const seconds = claims[name];

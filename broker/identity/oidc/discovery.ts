@@ -2,9 +2,7 @@
 
 import { readJsonDocument } from '../jwt/jwks.ts';
 
-/**
- * @throws Error if the document is for another issuer, or `jwks_uri` is missing or less secure than the issuer's URL
- */
+/** Throws if the document is for another issuer, or `jwks_uri` is missing or less secure than the issuer's URL. */
 export function readJwksUri(bytes: Uint8Array, expectedIssuer: string): URL {
   const { issuer, jwks_uri: uri } = readJsonDocument(bytes, 'the document', 'the metadata');
   if (issuer !== expectedIssuer) {

@@ -1,13 +1,9 @@
-/**
- * Builds SPIFFE IDs from claims with templates such as `spiffe://example.org/ci/{project_id}`. Each claim fills one
- * whole segment.
- */
+/** Builds SPIFFE IDs from templates such as `spiffe://example.org/ci/{project_id}`, one claim per segment. */
 
 import { parseSpiffeId, SpiffeIdError } from '../../../policy/names/spiffe-id.ts';
 
 const PLACEHOLDER = /(?<=\/)\{([^{}]+)\}(?=\/|$)/g;
 
-/** Returns the reason why a template is invalid, or undefined if it is valid. */
 export function checkIdTemplate(template: string, trustDomain: string): string | undefined {
   const prefix = `spiffe://${trustDomain}/`;
   if (!template.startsWith(prefix) || template.startsWith(`${prefix}{`))

@@ -19,7 +19,6 @@ export interface Issuer {
   readonly maxLifetimeMs: number;
   /** Set by `rebind: same-pod`. */
   readonly rebindsPerHour?: number | undefined;
-  /** Other audiences that a JWT may name beside `audience`. */
   readonly extraAudiences?: readonly string[] | undefined;
   /** Other header parameters that a JWT may have. They are ignored. */
   readonly extraHeaders?: readonly string[] | undefined;
@@ -45,10 +44,7 @@ interface Preset {
   readonly jwksPath?: string;
   /** `spiffe_id` defaults to `spiffe://TRUST_DOMAIN/NAME/` followed by this path. */
   readonly path: string;
-  /**
-   * Set for public issuers, where any user can get a JWT for any audience. `require` must include one of these ID
-   * claims, whose values are never reused.
-   */
+  /** For public issuers, where anyone can get any audience. `require` must name one of these never-reused IDs. */
   readonly owners?: readonly string[];
   /** Short names for nested claims, as JSON Pointers. */
   readonly nested?: ReadonlyMap<string, string>;

@@ -26,7 +26,6 @@ const MAX_WAITING = 256;
 
 export class JwksCache {
   keys: readonly IssuerKey[] = [];
-  /** The keys that the last successful load left out. */
   skipped: readonly SkippedKey[] = [];
   /** The error from the last load, or empty if it succeeded. */
   problem = '';
@@ -57,10 +56,7 @@ export class JwksCache {
     await this.#loadOnce();
   }
 
-  /**
-   * Waits for a reload after a JWT matched no known key. Returns at once if a miss triggered one recently or too many
-   * callers are waiting.
-   */
+  /** Waits for a reload after an unknown key, unless a miss triggered one recently or too many callers wait. */
   async missed(): Promise<void> {
     if (this.#waiting >= MAX_WAITING) return;
     if (this.#loading === undefined) {

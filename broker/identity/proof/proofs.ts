@@ -1,7 +1,4 @@
-/**
- * Verifies proofs of possession in the broker. A proof must be signed with the workload's key, addressed to this
- * broker, fresh and unused.
- */
+/** Verifies that a proof of possession is signed by the workload's key, meant for this broker, fresh and unused. */
 
 import { type KeyObject, randomBytes } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -15,10 +12,7 @@ import { sealerFor } from './seal.ts';
 
 /** Maximum difference between `iat` and the broker's time, in either direction. */
 const WINDOW_MS = 30_000;
-/**
- * A `jti` is kept for 30 to 40 s and a workload may use a quarter of the cache, which allows it 6,000 unary requests
- * per second.
- */
+/** A `jti` is kept for 30 to 40 s and a workload may use a quarter: 6,000 unary requests per second. */
 const MAX_PROOFS = 1_000_000;
 const MAX_STREAMS = 100_000;
 
@@ -28,15 +22,10 @@ interface ProvenRequest {
   readonly proof?: string | undefined;
 }
 
-/**
- * Returned for a client's first proof, which is valid except for the nonce that it cannot know yet. It is not audited
- * as a denial.
- */
+/** For a client's first proof, which is valid except for the nonce that it cannot know yet. Not audited. */
 export class NonceNeeded extends Failure {}
 
-/**
- * Creates a nonce and its replay caches. They are never stored or handed over, because a new process uses a new nonce.
- */
+/** Never stored or handed over, because a new process uses a new nonce. */
 function newReplayState(): {
   readonly nonce: string;
   readonly jtis: ReplayCache<true>;
@@ -60,17 +49,13 @@ export class ProofVerifier {
     this.#now = now;
   }
 
-  /**
-   * Verifies the proof and returns a per-request caller with `isProven` set. Pass a stream's messages in arrival order.
-   * @throws Failure PROOF_*; BUSY if the replay cache is full
-   */
+  /** Pass a stream's messages in arrival order. @throws Failure PROOF_*; BUSY if the replay cache is full */
   readonly prove = (caller: Caller, key: KeyObject, request: ProvenRequest, method: Method): Caller => {
     try {
       return this.#prove(caller, key, request, method);
     } catch (error) {
       if (!(error instanceof Failure) || error instanceof NonceNeeded) throw error;
-      // Name the workload for the audit entry. The entry's subject comes from the connection, which is anonymous if
-      // self-signed.
+      // Name the workload, because the audit entry's subject is anonymous on a self-signed connection.
       const metadata = { ...error.metadata, workload: caller.identity.spiffeId.id };
       throw new Failure(error.reason, error.message, { metadata, cause: error.cause });
     }
@@ -90,8 +75,7 @@ export class ProofVerifier {
         ? { ...caller, isProven: true }
         : { ...caller, isProven: true, seal: sealerFor(seal) };
     }
-    // Replayed with another credential or certificate, the proof matches no stream, and its used `jti` cannot open a
-    // new one.
+    // Replayed with another credential, the proof matches no stream, and its used `jti` cannot open one.
     const name = proofDigest(`${request.credential ?? credential.sha256} ${request.proof}`);
     let stream = streams.get(name);
     if (stream === undefined) {

@@ -1,7 +1,4 @@
-/**
- * Verifies the messages of a SignStream opened with a proof. Each message is signed and is accepted only once and in
- * order.
- */
+/** Verifies a SignStream opened with a proof. Each message is signed and accepted only once and in order. */
 
 import type { KeyObject } from 'node:crypto';
 import { Failure } from '../../common/errors/failure.ts';
@@ -24,10 +21,7 @@ export class ProvenStream {
     this.endsAt = now + STREAM_PROOF_LIFETIME_MS;
   }
 
-  /**
-   * Verifies the next message. After one failure, all later messages are rejected.
-   * @throws Failure PROOF_*
-   */
+  /** After one failure, all later messages are rejected. @throws Failure PROOF_* */
   accept(payload: Uint8Array, key: KeyObject, now: number): void {
     if (now >= this.endsAt)
       throw new Failure(
@@ -51,10 +45,7 @@ export class ProvenStream {
   }
 }
 
-/**
- * Separates the signed bytes from the trailing `proof` field. Every byte belongs to one of the two, so no unsigned
- * field can be added for a decoder to merge.
- */
+/** Every byte is either signed or in the trailing `proof`, so no unsigned field can be added for a decoder. */
 function split(payload: Uint8Array): { readonly message: Uint8Array; readonly proof: Buffer } {
   let proof: Buffer;
   try {

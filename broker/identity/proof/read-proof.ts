@@ -15,12 +15,7 @@ const JTI = /^[\w-]{16,64}$/;
 /** Caches the last validated header per key, since a workload sends the same header every time. */
 const checkedHeaders = new WeakMap<KeyObject, string>();
 
-/**
- * Verifies a proof's signature and header, and returns its claims.
- * @param key the workload's key from its certificate or credential. It determines the algorithm, which the header must
- * match.
- * @throws Failure PROOF_INVALID
- */
+/** The workload's `key` determines the algorithm, which the header must match. @throws Failure PROOF_INVALID */
 export function readProof(proof: string, key: KeyObject): ProofClaims {
   const [, header = '', payload = '', signature = ''] = COMPACT.exec(proof) ?? [];
   if (signature === '') throw invalid('is not one JWS in compact form of at most 8 KiB');

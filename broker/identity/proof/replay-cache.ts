@@ -10,10 +10,7 @@ interface Period<V> {
   readonly perWorkload: Map<string, number>;
 }
 
-/**
- * A workload may use at most a quarter of the capacity. The last tenth is reserved for workloads that use under a
- * thousandth.
- */
+/** A workload may use a quarter of the capacity. The last tenth is reserved for those using under a thousandth. */
 export class ReplayCache<V> {
   readonly #capacity: number;
   /** Keyed by the period's end, in milliseconds since the epoch. */
@@ -33,10 +30,7 @@ export class ReplayCache<V> {
     return undefined;
   }
 
-  /**
-   * Keeps the value at least through `until`, inclusive.
-   * @throws Failure BUSY
-   */
+  /** Keeps the value at least through `until`, inclusive. @throws Failure BUSY */
   add(workload: string, key: string, value: V, until: number): void {
     let own = 0;
     let all = 0;

@@ -31,9 +31,7 @@ export interface Appraisal {
   readonly rebind?: { readonly podUid: string; readonly maxPerHour: number } | undefined;
   /** The `act` claims inside the outermost one, latest first. */
   readonly priorActors: readonly string[];
-  /**
-   * A 43-character digest of the issuer's settings and signing key, for `isTrusted`. It is the same in every process.
-   */
+  /** A 43-character digest of the issuer's settings and key, for `isTrusted`. The same in every process. */
   readonly signer: string;
 }
 

@@ -13,7 +13,7 @@ export const VerifierFrame = {
   Ask: 3,
   /** To the broker: the verifier has dropped its privileges. */
   Ready: 4,
-  /** To the broker: an `VerifierResponse`, with the request's id. */
+  /** To the broker: a `VerifierResponse`, with the request's id. */
   Answer: 5,
 } as const;
 

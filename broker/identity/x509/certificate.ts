@@ -28,7 +28,6 @@ export interface ParsedCertificate {
   readonly subjectIsEmpty: boolean;
   readonly isCa: boolean;
   readonly pathLength: number | undefined;
-  /** Undefined if the extension is absent. */
   readonly keyUsage: { readonly critical: boolean; readonly bits: ReadonlySet<string> } | undefined;
   readonly extendedKeyUsage: readonly string[] | undefined;
   readonly alternativeNames: readonly GeneralName[];
@@ -122,10 +121,7 @@ export function parseCertificate(der: Uint8Array, x509 = parseWithOpenSsl(der)):
 
 const KNOWN: ReadonlySet<string> = new Set(Object.values(OID));
 
-/**
- * Parses with OpenSSL only, which is about 20 times faster than `parseCertificate`.
- * @throws IdentityError
- */
+/** About 20 times faster than `parseCertificate`. @throws IdentityError */
 export function parseWithOpenSsl(der: Uint8Array): X509Certificate {
   if (der.byteLength > MAX_CERTIFICATE_BYTES)
     throw invalid(`certificate is larger than ${MAX_CERTIFICATE_BYTES} bytes`);

@@ -17,9 +17,8 @@ const ORDERS: Readonly<Record<string, bigint>> = {
 const [INTEGER, BIT_STRING, SEQUENCE] = [0x02, 0x03, 0x30];
 
 /**
- * Returns the malleated certificate, or undefined if `issuer` is not an EC key.
- * @param der the certificate as encoded by OpenSSL and verified with `issuer`, which guarantees strict DER
- * @param signature its `signatureValue`, which is the last part of `der`
+ * Returns undefined unless `issuer` is an EC key. `der` must be encoded by OpenSSL and verified with `issuer`, which
+ * guarantees strict DER, and must end in `signature`.
  */
 export function malleatedCertificate(der: Buffer, signature: Buffer, issuer: KeyObject): Buffer | undefined {
   const order = ORDERS[issuer.asymmetricKeyDetails?.namedCurve ?? ''];

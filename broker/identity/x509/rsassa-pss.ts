@@ -25,7 +25,6 @@ const HASHES: ReadonlyMap<string, PssHash> = new Map([
   ['608648016503040202', 'sha384'],
   ['608648016503040203', 'sha512'],
 ]);
-/** Names of rejected hashes, for error messages. */
 const OTHER_HASHES: ReadonlyMap<string, string> = new Map([
   ['2b0e03021a', 'SHA-1'],
   ['608648016503040204', 'SHA-224'],
@@ -120,17 +119,13 @@ class DerReader {
     this.#bytes = bytes;
   }
 
-  /** @throws PssParametersError */
   take(tag: number): Uint8Array {
     const value = this.maybe(tag);
     if (value === undefined) throw malformed();
     return value;
   }
 
-  /**
-   * Returns undefined if the next value has a different tag or the input is exhausted.
-   * @throws PssParametersError
-   */
+  /** Returns undefined if the next value has another tag or the input has ended. @throws PssParametersError */
   maybe(tag: number): Uint8Array | undefined {
     if (this.#bytes[this.#at] !== tag) return undefined;
     const first = this.#bytes[this.#at + 1] ?? 0xff;
@@ -150,7 +145,6 @@ class DerReader {
     return rest;
   }
 
-  /** @throws PssParametersError if unread bytes remain */
   end(): void {
     if (this.#at !== this.#bytes.length) throw malformed();
   }

@@ -23,10 +23,7 @@ export interface ServerCertificate {
   readonly uri: string | undefined;
 }
 
-/**
- * Parses every certificate in a PEM text.
- * @throws ServerCertificateError if there is none, or one is invalid or truncated, as in a partly written file
- */
+/** @throws ServerCertificateError if there is none, or one is invalid or truncated, as in a partly written file */
 function certificatesOf(pem: string): readonly [X509Certificate, ...X509Certificate[]] {
   const { blocks, isCutOff, unused } = pemCertificates([pem], 'serverAuth');
   if (isCutOff) throw new ServerCertificateError('it ends in the middle of a certificate');

@@ -4,10 +4,7 @@ import { hash, X509Certificate } from 'node:crypto';
 import { type PemPurpose, pemCertificates, unusedSuffix } from '../../common/text/pem.ts';
 import { IdentityError } from '../identity.ts';
 
-/**
- * The X.509 authorities of one trust domain. Bundles of different trust domains are never merged
- * (SPIFFE_Trust_Domain_and_Bundle.md, section 6.2): a root that vouches for one must not vouch for another.
- */
+/** Bundles are never merged across trust domains (SPIFFE_Trust_Domain_and_Bundle.md, section 6.2). */
 export interface TrustBundle {
   readonly trustDomain: string;
   /** If empty, no identity in this trust domain is accepted. */
@@ -19,10 +16,7 @@ export type TrustBundles = TrustBundle | readonly TrustBundle[];
 
 const MAX_ROOTS = 64;
 
-/**
- * @param pem one or more texts, each with one or more PEM certificates
- * @throws IdentityError if there are no certificates or too many, or one is invalid or truncated
- */
+/** Each text may hold several certificates. @throws IdentityError for none, too many, or an invalid one */
 export function trustBundleFromPem(
   trustDomain: string,
   pem: string | readonly string[],
@@ -53,10 +47,7 @@ export function bundleFor(bundles: TrustBundles, trustDomain: string): TrustBund
   return ('roots' in bundles ? [bundles] : bundles).find((bundle) => bundle.trustDomain === trustDomain);
 }
 
-/**
- * @param certificates one PEM or DER certificate per item
- * @throws IdentityError if there are too many, or one cannot be parsed
- */
+/** Takes one PEM or DER certificate per item. @throws IdentityError for too many, or an unparsable one */
 export function trustBundleOf(trustDomain: string, certificates: readonly (string | Buffer)[]): TrustBundle {
   if (certificates.length > MAX_ROOTS) {
     throw new IdentityError('SVID_UNTRUSTED', `trust bundle has more than ${MAX_ROOTS} certificates`);

@@ -62,9 +62,7 @@ export function verifyX509Svid(
 
 const parsedRoots = new WeakMap<X509Certificate, ParsedCertificate>();
 
-/**
- * Caches the parsed root for the lifetime of its bundle. Its dates and constraints are still checked for every chain.
- */
+/** Cached for the bundle's lifetime. The root's dates and constraints are still checked for every chain. */
 function parsedRoot(root: X509Certificate): ParsedCertificate {
   const parsed = parsedRoots.get(root) ?? parseCertificate(root.raw, root);
   parsedRoots.set(root, parsed);
@@ -103,10 +101,7 @@ function noPathError(
       });
 }
 
-/**
- * Formats a name for a message. OpenSSL puts each component on its own line, and Node gives undefined for an empty
- * name.
- */
+/** OpenSSL puts each component on its own line, and Node gives undefined for an empty name. */
 function nameOf(issuer = ''): string {
   return JSON.stringify(issuer.replaceAll('\n', ', ').slice(0, 200));
 }

@@ -1,7 +1,4 @@
-/**
- * An HTTPS listener for clients without certificates, such as approvers' browsers and verifiers that fetch published
- * keys. It limits connections, header size and time. Metrics scrapers and probes use the same listener without TLS.
- */
+/** A size- and time-limited HTTP(S) listener for clients without certificates: browsers, verifiers and scrapers. */
 
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
@@ -48,12 +45,8 @@ export interface HttpsHandlers {
 export class HttpListener {
   readonly #handlers: HttpsHandlers;
   readonly #server: HttpServer;
-  /**
-   * Every connection counts as unauthenticated, because clients authenticate per request. There is no per-address
-   * limit, since one proxy may front all verifiers. Instead, the network with the most connections is evicted first.
-   */
+  /** Has no per-address limit, since one proxy may front all verifiers. The busiest network is evicted first. */
   readonly #connections: UnauthenticatedPool;
-  /** Connections with a response in progress. */
   readonly #answering = new Set<Socket>();
   /** Set while draining, and called when no response is in progress. */
   #onDrained: (() => void) | undefined;
@@ -95,12 +88,7 @@ export class HttpListener {
     this.#connections.most = maxConnections;
   }
 
-  /**
-   * Stops accepting connections. Resolves when all pending responses are sent.
-   *
-   * @param lingerMs how long open connections may send one more request, since HTTP/1.1 has only `connection: close`
-   * and no GOAWAY
-   */
+  /** Resolves when all responses are sent. HTTP/1.1 has no GOAWAY, so clients get `lingerMs` for one more request. */
   async drain(lingerMs: number): Promise<void> {
     this.#isOpen = false;
     await new Promise((resolve) => {
@@ -120,8 +108,7 @@ export class HttpListener {
     const { socket } = request;
     const unanswered = this.#unanswered.get(socket) ?? 0;
     if (socket.destroyed || unanswered >= MAX_PIPELINED) {
-      // Node keeps parsing the current chunk unless it hits an error, so corrupt the chunk. With TLS, each such chunk
-      // costs the client a handshake.
+      // Corrupt the chunk, or Node keeps parsing it. With TLS, each such chunk costs the client a handshake.
       this.#reading?.fill(0);
       socket.destroy();
       return;

@@ -8,7 +8,6 @@ import { LOG_PREFIX } from '../protocol.ts';
 /** How long a client may keep its request open after the response is sent. */
 const LINGER_MS = 1_000;
 
-/** Details of an HTTP/2 stream that grpc-js does not expose. */
 export interface IncomingStream {
   readonly stream: ServerHttp2Stream;
   readonly headerBytes: number;
@@ -42,11 +41,7 @@ export class IncomingStreams {
     this.maxDeadlineMs = maxDeadlineMs;
   }
 
-  /**
-   * Call once, before the first connection.
-   *
-   * @param onLogFile handles GET and HEAD requests under `LOG_PREFIX`, which then bypass grpc-js
-   */
+  /** Call once, before any connection. `onLogFile` takes GET and HEAD under `LOG_PREFIX`, bypassing grpc-js. */
   follow(onLogFile?: (arrival: IncomingStream, path: string) => void): void {
     subscribe('http2.server.stream.created', (message) => {
       const { session } = (message as { readonly stream: ServerHttp2Stream }).stream;
@@ -76,10 +71,7 @@ export class IncomingStreams {
     });
   }
 
-  /**
-   * Returns the stream of the call that grpc-js is creating.
-   * @throws Error if there is none, because that call would have no limits
-   */
+  /** Returns the stream of the call that grpc-js is creating. Throws if there is none: that call would have no limits. */
   take(): IncomingStream {
     const arrival = this.#current;
     if (arrival === undefined) throw new Error('a call without its HTTP/2 stream');
@@ -119,10 +111,7 @@ function divertLogFiles(
   });
 }
 
-/**
- * Copies small chunks out of their shared buffer. Node delivers stream data as slices of a whole socket read, so one
- * buffered byte could otherwise retain 16 KiB.
- */
+/** Copies small chunks, which are slices of a whole socket read. One buffered byte could retain 16 KiB. */
 function pushUnshared(this: ServerHttp2Stream, piece: unknown, encoding?: BufferEncoding): boolean {
   if (!(piece instanceof Uint8Array) || piece.length * 2 > piece.buffer.byteLength)
     return Duplex.prototype.push.call(this, piece, encoding);
@@ -132,10 +121,7 @@ function pushUnshared(this: ServerHttp2Stream, piece: unknown, encoding?: Buffer
   return Duplex.prototype.push.call(this, own, encoding);
 }
 
-/**
- * Removes grpc-js's listeners from a closed stream. Node's stream objects survive into the old generation, and the
- * listeners would take the call's metadata, buffers and state with them.
- */
+/** Streams survive into V8's old generation, and grpc-js's listeners would take the call's buffers with them. */
 function detachCall(this: ServerHttp2Stream): void {
   this.removeAllListeners('data').removeAllListeners('end');
 }
@@ -172,14 +158,12 @@ const SMALL_PIECES = 64;
 export class LengthPrefixParser {
   /** Called before a message's first byte is consumed. Returns false to stop parsing. */
   readonly #onLength: (bytes: number, isCompressed: boolean) => boolean;
-  /** Called when a message arrives in too many fragments. */
   readonly #onFragmented: () => void;
   #pieces = 0;
   #prefixLength = 0;
   #isCompressed = false;
   #bytes = 0;
   #missing = 0;
-  /** When the latest message's first byte arrived. */
   #begunAt = 0;
 
   constructor(announced: (bytes: number, isCompressed: boolean) => boolean, scattered: () => void) {

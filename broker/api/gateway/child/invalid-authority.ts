@@ -13,8 +13,7 @@ import { INVALID_AUTHORITY } from './local-failures.ts';
 export function hasInvalidAuthority(socket: Pick<TLSSocket, 'getX509Certificate'>): boolean {
   // Node's types omit `servername`.
   const { servername } = socket as { readonly servername?: unknown };
-  // grpc-go treats the text after a colon as a port, which reduces `spiffe://…` to `spiffe`. Allow it if that really is
-  // the host's name.
+  // grpc-go reads text after a colon as a port, so `spiffe://…` becomes `spiffe`. Allow a real host of that name.
   if (servername === 'spiffe') return socket.getX509Certificate()?.checkHost(servername) === undefined;
   // The characters of RFC 3986, section 3.2, except those allowed only in userinfo.
   return typeof servername === 'string' && !/^[\w.~!$&'()*+,;=:[\]%-]*$/.test(servername);

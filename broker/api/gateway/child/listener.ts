@@ -1,7 +1,4 @@
-/**
- * The mutual TLS listener, which verifies client certificates and limits connections by handshake, address and SPIFFE
- * ID.
- */
+/** The mutual TLS listener, which verifies clients and limits connections by handshake, address and SPIFFE ID. */
 
 import { constants } from 'node:crypto';
 import { once } from 'node:events';
@@ -28,10 +25,7 @@ import { MemoryQuota, Workload } from './workload.ts';
 
 /** A client has this long to start its handshake, and as long again to finish it. */
 const HANDSHAKE_TIMEOUT_MS = 5_000;
-/**
- * After the handshake, a client has this long to send its first request, or to attest if its certificate is
- * self-signed.
- */
+/** Time after the handshake to send a first request, or to attest if the certificate is self-signed. */
 const FIRST_REQUEST_MS = 15_000;
 
 /** Unauthenticated connections, counted separately from admitted ones. */
@@ -40,10 +34,7 @@ const MAX_UNAUTHENTICATED = 1_024;
 /** The kernel's accept backlog. It is large because all clients reconnect at once after a GOAWAY. */
 const BACKLOG = 4_096;
 
-/**
- * One sixteenth of the slots is reserved for SPIFFE IDs that hold less than that, so a few workloads cannot take them
- * all.
- */
+/** This share of the slots is reserved for SPIFFE IDs that hold less, so a few workloads cannot take them all. */
 const RESERVED_SHARE_DIVISOR = 16;
 
 /** A connection that has completed its handshake. */
@@ -59,7 +50,6 @@ export interface Connection {
   readonly isSelfSigned: boolean;
   /** Replaced once, when a connection with a self-signed certificate attests. */
   workload: Workload;
-  /** The memory that this connection's calls hold. */
   readonly held: MemoryQuota;
   hasSentRequest: boolean;
 }
@@ -99,9 +89,7 @@ export class Listener {
   readonly #heldByUnauthenticated = MemoryQuota.ofUnattested();
   readonly #unattested = new Set<Connection>();
   readonly #handshakeInfo = new WeakMap<TLSSocket, HandshakeInfo>();
-  /**
-   * The client of each connection handed to TLS, keyed by `keyOf`. Behind a load balancer it differs from the TCP peer.
-   */
+  /** The client of each connection, keyed by `keyOf`. Behind a load balancer it differs from the TCP peer. */
   readonly #peers = new Map<string, Peer>();
   #isBalancer: (address: string) => boolean;
   #lastNumber = 0;
@@ -162,12 +150,10 @@ export class Listener {
     return this.#byNumber.size;
   }
 
-  /** Connections that were accepted and have not finished their handshake. */
   get handshakes(): number {
     return this.#unauthenticated.size;
   }
 
-  /** Closes a connection immediately, if it is still open. */
   close(number: number): void {
     this.#byNumber.get(number)?.socket.destroy();
   }
@@ -189,7 +175,6 @@ export class Listener {
     }
   }
 
-  /** Applies changed limits from the configuration. */
   resize(): void {
     this.#unauthenticated.most = unauthenticatedLimit(this.#configuration);
     this.#isBalancer = balancersIn(this.#configuration);
@@ -207,9 +192,7 @@ export class Listener {
     return this.#configuration.role === 'workload' && this.#configuration.allowsSelfSigned === true;
   }
 
-  /**
-   * Called when the broker reports an attestation. The connection and its open calls then count against this SPIFFE ID.
-   */
+  /** The connection and its open calls count against this SPIFFE ID from now on. */
   attested(number: number, spiffeId: string): void {
     const connection = this.#byNumber.get(number);
     if (connection === undefined || connection.socket.destroyed || !this.#unattested.has(connection)) return;
@@ -222,7 +205,6 @@ export class Listener {
     workload.takeOver(stranger);
   }
 
-  /** Closes connections that sent no request, or did not attest, within `FIRST_REQUEST_MS`. */
   closeInactive(now: number): void {
     for (const { openedAt, socket } of this.#unattested) {
       if (now - openedAt > FIRST_REQUEST_MS && !socket.destroyed) this.#refuse(NOT_ATTESTED, socket);
@@ -287,10 +269,7 @@ export class Listener {
     return this.#peers.get(keyOf(socket)) ?? tcpPeerOf(socket);
   }
 
-  /**
-   * True if one more connection can be admitted. `own` is the SPIFFE ID's connection count, or 0 if the ID is not yet
-   * known.
-   */
+  /** `own` is the SPIFFE ID's connection count, or 0 if the ID is not yet known. */
   #hasRoomFor(address: string, own = 0): boolean {
     const { maxConnections, maxConnectionsPerAddress } = this.#configuration;
     const isBelow = (taken: number, most: number): boolean => {
@@ -310,8 +289,7 @@ export class Listener {
     const verdict = this.#verifyChain(chain);
     const key = keyOf(socket);
     const isTrusted = !('fault' in verdict) && (socket.authorized || !this.#trust.needsOpenSsl(verdict));
-    // This is OpenSSL's last error for the chain. A self-signed certificate outside its validity period gets a
-    // different one.
+    // OpenSSL's last error for the chain. It differs for a self-signed certificate outside its validity.
     const isSelfSigned =
       'fault' in verdict &&
       this.#allowsSelfSigned &&
@@ -357,10 +335,7 @@ export class Listener {
     this.#handlers.opened(connection);
   }
 
-  /**
-   * Counts the connection against its address and SPIFFE ID until it closes. Returns undefined and rejects it if a
-   * limit is reached.
-   */
+  /** Counts the connection against its address and SPIFFE ID until it closes, or rejects it at a limit. */
   #admit(socket: TLSSocket, spiffeId: string): Workload | undefined {
     this.#unauthenticated.leave(keyOf(socket));
     const { address } = this.#peerOf(socket);

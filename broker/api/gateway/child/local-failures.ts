@@ -5,18 +5,12 @@ import protobuf from 'protobufjs/minimal.js';
 import { retryAfterMs } from '../../../proto/retry-delay.ts';
 import type { ShedReason } from '../protocol.ts';
 
-/**
- * A gateway creates an error only if the request cannot or may not be forwarded. The broker creates all others and maps
- * reasons to codes in broker/api/wire/status.ts.
- */
+/** Only for requests that are not forwarded. The broker creates all other errors in broker/api/wire/status.ts. */
 export interface CallFailure {
   readonly code: status;
   readonly details: string;
   readonly metadata: Metadata;
-  /**
-   * The reason under which the call is counted as shed. Undefined if the broker may have received it and counts it
-   * itself.
-   */
+  /** Undefined if the broker may have received the call and counts it itself. */
   readonly shedAs?: ShedReason | undefined;
 }
 
@@ -33,11 +27,7 @@ function local(
   return { ...made, shedAs: performed === 'no' ? reason : undefined };
 }
 
-/**
- * Sets the retry delay for standard clients with a retry policy, overriding their backoff (gRFC A6).
- *
- * @param afterMs undefined tells the client not to retry this call
- */
+/** Overrides the backoff of clients with a retry policy (gRFC A6). Undefined tells them not to retry. */
 export function setRetryPushback({ metadata }: CallFailure, afterMs: number | undefined): void {
   metadata.set('grpc-retry-pushback-ms', String(afterMs ?? -1));
 }
@@ -89,9 +79,7 @@ export const INCOMPLETE: CallFailure = local(
   'the request was not fully received before its deadline',
 );
 
-/**
- * Encodes google.rpc.Status as broker/api/wire/status.ts does: code 1, message 2, details 3 (Any: type_url 1, value 2).
- */
+/** Encodes google.rpc.Status like wire/status.ts: code 1, message 2, details 3 (Any: type_url 1, value 2). */
 function encodeStatus(
   code: number,
   message: string,

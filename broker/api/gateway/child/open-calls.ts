@@ -36,14 +36,11 @@ export interface CallContext {
   readonly callDeadline: number;
 }
 
-/** The interface through which a call reaches the broker and registers with the gateway. */
 export interface CallHost {
   readonly configuration: Pick<GatewayConfiguration, 'maxDeadlineMs' | 'maxStreamInFlight'>;
-  /** True if the broker cannot currently accept more requests from this workload. */
   isCongested(context: CallContext): boolean;
   /** @returns the request's id, or the failure that prevented sending it */
   submit(call: OpenCall, context: CallContext, payload: Buffer, deadline: number): number | CallFailure;
-  /** Cancels a request whose response is no longer wanted. */
   cancel(id: number): void;
   opened(call: OpenCall): number; // Returns a slot for `ended`.
   ended(place: number, context: CallContext): void;
@@ -76,7 +73,6 @@ class CallMemory {
     this.#lengths = new LengthPrefixParser(announced, scattered);
   }
 
-  /** Returns false if there is no memory for another call. */
   begin(): boolean {
     const { stream, headerBytes } = this.#context.arrival;
     // Run before grpc-js's listener, so that grpc-js drops a message rejected here.
@@ -113,7 +109,6 @@ function sizeInMemory(bytes: number, isCompressed: boolean): number {
   return isCompressed ? Math.min(bytes * MAX_INFLATION, MAX_RECEIVE_BYTES) : bytes;
 }
 
-/** Returns the monotonic deadline for a request that starts now. */
 function deadlineOf({ callDeadline }: CallContext, maxDeadlineMs: number): number {
   return performance.now() + Math.min(callDeadline - Date.now(), maxDeadlineMs);
 }
@@ -234,10 +229,7 @@ export class UnaryCall implements OpenCall {
   }
 }
 
-/**
- * A bidirectional stream. Each request gets one response, in any order, and at most `maxStreamInFlight` are
- * outstanding.
- */
+/** Each request gets one response, in any order, and at most `maxStreamInFlight` are outstanding. */
 export class StreamCall implements OpenCall {
   readonly #desk: CallHost;
   readonly #call: Transport;

@@ -10,13 +10,9 @@ export interface PageFile {
 
 const DIRECTORY = new URL('../../console/pages/', import.meta.url);
 const SCRIPTS = ['approvals', 'enrol', 'wire'] as const;
-/**
- * In a source checkout the scripts are TypeScript, and their types are stripped here. A build already contains
- * JavaScript.
- */
+/** In a source checkout the scripts are TypeScript, and their types are stripped here. */
 const EXTENSION = import.meta.url.endsWith('.ts') ? '.ts' : '.js';
 
-/** Returns every file of the pages, keyed by URL path. */
 export function readPageFiles(): ReadonlyMap<string, PageFile> {
   const html = (name: string): PageFile => ({
     type: 'text/html; charset=utf-8',

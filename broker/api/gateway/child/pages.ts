@@ -19,22 +19,15 @@ import {
 } from './https-listener.ts';
 import { type PageFile, readPageFiles } from './page-files.ts';
 
-/** Limits on pending calls, in total and per address. */
 const MAX_IN_FLIGHT = 64;
 const MAX_IN_FLIGHT_PER_ADDRESS = 8;
 /** Respond before the listener closes the connection as inactive. */
 const ANSWER_LIMIT_MS = INACTIVITY_TIMEOUT_MS - 1_000;
-/**
- * The `__Host-` prefix binds the cookie to this exact host, TLS and all paths. Other sites and subdomains cannot set
- * it.
- */
+/** `__Host-` binds the cookie to this host, TLS and all paths. Other sites and subdomains cannot set it. */
 const COOKIE = '__Host-lastmile-sign-in';
 const SIGN_IN = /^[A-Za-z0-9_-]{43}$/;
 
-/**
- * Sent with every response. The pages may load only their own scripts and styles and call only their own origin.
- * Framing, cross-origin access and DOM injection of markup are all blocked.
- */
+/** Restricts the pages to their own origin, and blocks framing, cross-origin access and markup injection. */
 const HEADERS: Readonly<Record<string, string>> = {
   'content-security-policy':
     "default-src 'none'; script-src 'self'; style-src 'self'; connect-src 'self'; base-uri 'none'; form-action 'none'; " +
@@ -63,7 +56,6 @@ const STATUS: Readonly<Record<PageRefusal, number>> = {
 interface PagesHandlers extends Omit<HttpsHandlers, 'request'> {
   /** Sends a PageCall frame. The response arrives through `answered`. */
   call(id: number, payload: Buffer): void;
-  /** Called when no call is pending. */
   idle(): void;
 }
 
@@ -211,10 +203,7 @@ export class Pages {
   }
 }
 
-/**
- * Passes undefined if the body is too long, and null if it is not UTF-8, because replacement characters would enlarge
- * it.
- */
+/** Passes undefined if the body is too long, or null if it is not UTF-8, since replacements would enlarge it. */
 function readBody(request: IncomingMessage, done: (body: string | null | undefined) => void): void {
   const chunks: Buffer[] = [];
   let length = 0;

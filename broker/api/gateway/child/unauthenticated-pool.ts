@@ -5,13 +5,9 @@ import { peerNetwork } from '../../../../policy/names/peer-address.ts';
 
 /** A connection that is still unauthenticated after this long may be evicted to admit a new one. */
 const EVICTABLE_AFTER_MS = 1_000;
-/**
- * A network with at most this many connections is exempt from early eviction, because an attacker may control many
- * networks.
- */
+/** A network with at most this many is exempt from early eviction, because an attacker may control many networks. */
 const PROTECTED_PER_NETWORK = 8;
 
-/** The two ends of a TCP connection, as Node names them. */
 export interface SocketAddresses {
   readonly remoteAddress?: string | undefined;
   readonly remotePort?: number | undefined;
@@ -48,7 +44,6 @@ export class UnauthenticatedPool {
     return this.#all.size;
   }
 
-  /** True if more than half of the slots are in use. */
   get isCrowded(): boolean {
     return this.#all.size * 2 > this.most;
   }
@@ -57,10 +52,7 @@ export class UnauthenticatedPool {
     return this.#all.get(key)?.socket === socket;
   }
 
-  /**
-   * Adds a connection.
-   * @returns a socket that the caller must close: the evicted one, or `socket` itself if it was rejected
-   */
+  /** Adds a connection. The caller must close the returned socket: an evicted one, or `socket` if it was rejected. */
   come(key: string, socket: Socket, address: string, now: number): Socket | undefined {
     const network = peerNetwork(address);
     let leaving: Socket | undefined;
@@ -76,11 +68,7 @@ export class UnauthenticatedPool {
     return leaving;
   }
 
-  /**
-   * Removes a connection that has authenticated or closed.
-   *
-   * @param socket the closed socket. A new connection with the same key may arrive before the close is reported.
-   */
+  /** Pass the closed `socket`, because a new connection with the same key may arrive before the close is reported. */
   leave(key: string, socket?: Socket): void {
     const slot = this.#all.get(key);
     if (slot === undefined || (socket !== undefined && slot.socket !== socket)) return;

@@ -1,6 +1,4 @@
-/**
- * Limits the memory and concurrent requests that callers use in a gateway, per connection, per workload and in total.
- */
+/** Limits a gateway's memory and concurrent requests per connection, per workload and in total. */
 
 import type { Http2Session } from 'node:http2';
 
@@ -79,10 +77,7 @@ export class MemoryQuota {
     return true;
   }
 
-  /**
-   * Counts bytes that cannot be rejected, such as a response. This may exceed the limit, and `take` then fails until
-   * usage drops.
-   */
+  /** Counts bytes that cannot be rejected, such as a response. Over the limit, `take` fails until usage drops. */
   add(bytes: number): void {
     for (let at: MemoryQuota | undefined = this; at !== undefined; at = at.#parent) at.#bytes += bytes;
   }
@@ -96,15 +91,11 @@ export class MemoryQuota {
 const MIN_STREAMS = 4;
 /** Watch calls have their own per-connection limit and do not count as requests. */
 const WATCHES_PER_CONNECTION = 4;
-/** Concurrent requests on a connection that has not attested. */
 const MAX_UNATTESTED_REQUESTS = 8;
 /** The full stream limit is restored after this long without overload. */
 const RECOVERY_MS = 10_000;
 
-/**
- * The stream limit last advertised to each connection. Kept outside `Workload`, which a connection changes when it
- * attests.
- */
+/** Kept outside `Workload`, because a connection changes its workload when it attests. */
 const advertisedStreams = new WeakMap<Http2Session, number>();
 
 interface WorkloadLimits {
@@ -138,10 +129,7 @@ export class Workload {
     this.#streams = limits.maxStreamsPerConnection;
   }
 
-  /**
-   * Creates the limits for one unattested connection. All such connections have the empty SPIFFE ID, so they share one
-   * position in the fair queue.
-   */
+  /** Unattested connections all have the empty SPIFFE ID, so they share one position in the fair queue. */
   static forUnattested(held: MemoryQuota, { maxStreamsPerConnection }: WorkloadLimits): Workload {
     const unattested = new Workload('', held, {
       maxStreamsPerConnection,
@@ -197,7 +185,6 @@ export class Workload {
     for (const resume of unattested.#stalled) resume();
   }
 
-  /** Calls `resume` once when the workload is below its limit again. */
   whenNotFull(resume: () => void): void {
     this.#stalled.add(resume);
   }

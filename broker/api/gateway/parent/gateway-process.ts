@@ -1,7 +1,4 @@
-/**
- * The broker side of one workload or control gateway across its restarts. It tracks the running process's connections,
- * pending requests and page calls.
- */
+/** Tracks the connections, requests and page calls of one workload or control gateway across its restarts. */
 
 import { TIMED } from '../../../../hsm-adapters/processes/frame-channel.ts';
 import { gatewayFlags } from '../../../../hsm-adapters/processes/isolation.ts';
@@ -43,7 +40,6 @@ const MAX_WAITING = 32_768;
 let instances = 0;
 const CONNECTIONS_PER_INSTANCE = 2 ** 32;
 
-/** State shared by all processes of one listener. */
 export interface SharedListenerState {
   readonly options: GatewayOptions;
   tls: TlsMaterial;

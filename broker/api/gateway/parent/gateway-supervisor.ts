@@ -19,19 +19,12 @@ import { GatewayProcess, type SharedListenerState } from './gateway-process.ts';
 import type { DrainOptions, ListenerProcessStatus } from './listener-process.ts';
 import { bindSocket, GatewayError, type ListeningSocket } from './listening-sockets.ts';
 
-/**
- * Responds to one request. Only the first call of `ok` or `fail` has an effect, and neither does after cancellation.
- */
+/** Only the first call of `ok` or `fail` has an effect, and neither does after cancellation. */
 export interface Responder {
   /** Present if tracing is on. The sampling decision for this request is made later. */
   readonly trace?: RequestTrace | undefined;
-  /** @param bytes the encoded response message */
   ok(bytes: Uint8Array): void;
-  /**
-   * @param code the gRPC status code
-   * @param statusBytes an encoded google.rpc.Status for `grpc-status-details-bin`
-   * @param retryAfterMs the delay after which the call may be retried. Omit it if the call must not be retried.
-   */
+  /** Takes a gRPC code and an encoded google.rpc.Status. Omit `retryAfterMs` if the call must not be retried. */
   fail(code: number, message: string, statusBytes: Uint8Array, retryAfterMs?: number): void;
 }
 
@@ -50,7 +43,6 @@ export interface GatewayEvents {
   onClosed(connection: number): void;
   /** `request.payload` is a view into a larger buffer. Copy any part that you keep. */
   onRequest(request: GatewayRequest, reply: Responder): void;
-  /** The caller has gone, so the request's work can stop. */
   onCancel(reply: Responder): void;
   /** Reports the connections refused for `reason` since the last report. */
   onRefused(reason: Refusal, count: number): void;
@@ -58,7 +50,6 @@ export interface GatewayEvents {
   onRefusedPeer(peer: RefusedPeer): void;
   /** Reports the calls that the gateway itself rejected since the last report. */
   onShed?: ((method: Method, reason: ShedReason, count: number) => void) | undefined;
-  /** Handles a call from the approvers' pages. Absent if there are no pages. */
   onPage?: ((call: PageCall) => Promise<PageResponse>) | undefined;
   /** The process that served the pages has exited, and the sign-in secrets that it saw may have leaked. */
   onPagesGone?: (() => void) | undefined;
@@ -66,19 +57,14 @@ export interface GatewayEvents {
 
 export interface GatewayOptions extends GatewayEvents {
   readonly configuration: GatewayConfiguration;
-  /**
-   * Sockets for the addresses in `configuration`, owned by the caller. If they are omitted, `startGateway` binds its
-   * own and closes them on stop.
-   */
+  /** Owned by the caller. If omitted, `startGateway` binds its own sockets and closes them on stop. */
   readonly socket?: ListeningSocket | undefined;
   readonly pagesSocket?: ListeningSocket | undefined;
   /** The processes accept no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
   /** The number of processes that share the port. */
   readonly count: number;
-  /** The user that the processes switch to. Undefined keeps the broker's user. */
   readonly user: ChildUser | undefined;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly log: Log;
   readonly restartPolicy?: RestartPolicy | undefined;
@@ -88,7 +74,6 @@ export interface Gateway {
   readonly address: string;
   /** Stays the same when a process is replaced. */
   readonly port: number;
-  /** The port of the approvers' pages. */
   readonly pagesPort: number | undefined;
   /** Makes the gateway close the connection, if it is still open. `onClosed` follows. */
   reject(connection: number, reason: string): void;
@@ -98,10 +83,7 @@ export interface Gateway {
    * repeats are cheap.
    */
   attested(connection: number, spiffeId: string): void;
-  /**
-   * Applies new certificates to new connections and closes open ones that the new trust bundle rejects. Resolves when
-   * no process presents the old certificates.
-   */
+  /** Closes connections that the new trust bundle rejects. Resolves when no process presents the old certificates. */
   renewCertificates(tls: TlsMaterial): Promise<void>;
   /** Resolves when every process enforces the new limits. */
   setLimits(limits: GatewayLimits): Promise<unknown>;
@@ -115,11 +97,7 @@ export interface Gateway {
   stop(): Promise<void>;
 }
 
-/**
- * Starts the gateways of one listener and restarts them when they exit. Resolves once all are listening.
- *
- * @throws GatewayError if the port cannot be bound or a process exits before listening
- */
+/** Resolves once all gateways listen, and restarts any that exit. @throws GatewayError if one cannot start */
 export async function startGateway(options: GatewayOptions): Promise<Gateway> {
   if (options.count < 1) throw new GatewayError('a listener needs at least one gateway');
   const { configuration } = options;

@@ -1,7 +1,4 @@
-/**
- * Supervises one gateway process of any kind. It passes sockets and certificates, sends updates and drains the process.
- * Other frames go to the owner, and an unexpected frame kills the process.
- */
+/** Supervises one gateway of any kind. Frames that it does not handle go to the owner; unexpected ones kill it. */
 
 import {
   type ChildExit,
@@ -45,10 +42,7 @@ const RESTARTS: RestartPolicy = { firstDelayMs: 50, maxDelayMs: 1_000, healthyAf
 /** A gateway that leaves more than this unread in its pipe is killed. */
 const MAX_PENDING_BYTES = 128 << 20;
 const DRAIN_MARGIN_MS = 2_000;
-/**
- * A gateway that does not acknowledge in time is replaced, so that a hung or compromised one cannot block the next
- * reload of lastmile.yaml.
- */
+/** A gateway that does not acknowledge in time is replaced, so that it cannot block the next reload. */
 const RENEW_LIMIT_MS = 20_000;
 /** The first descriptor after the standard streams, the pipe and the lifeline. */
 const FIRST_SOCKET = 5;
@@ -83,11 +77,9 @@ interface ListenerProcessOptions {
   readonly flags: readonly string[];
   /** The user that the process switches to. Undefined keeps the broker's user. */
   readonly user: ChildUser | undefined;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly restartPolicy?: RestartPolicy | undefined;
   readonly log: Log;
-  /** How long pending requests may take to finish. */
   readonly maxDeadlineMs: number;
   /** Returns the current certificates. Absent for plain HTTP. */
   readonly tls?: () => TlsMaterial;
@@ -95,11 +87,8 @@ interface ListenerProcessOptions {
   readonly configure: () => object;
   /** The main socket, then the pages' socket. They must stay open while the process can be restarted. */
   readonly sockets: readonly ListeningSocket[];
-  /** The process accepts no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
-  /**
-   * Reports the connections refused for `reason` since the last report. If absent, a Refused frame is a protocol error.
-   */
+  /** Reports refusals since the last report. If absent, a Refused frame is a protocol error. */
   readonly onRefused?: (reason: Refusal, count: number) => void;
   /** Handles all other frames once the process is listening. @throws ProtocolError, which kills the process */
   readonly onFrame: (type: number, id: number, payload: Buffer) => void;
@@ -158,10 +147,7 @@ export class ListenerProcess {
     return this.#isListening;
   }
 
-  /**
-   * Resolves when all new connections use the certificates. A process that is starting or restarting gets them at
-   * startup.
-   */
+  /** Resolves when all new connections use the certificates. A starting process gets them at startup. */
   renewCertificates(tls: TlsMaterial): Promise<void> {
     return this.#renew(GatewayFrame.Certificates, tls);
   }

@@ -1,7 +1,4 @@
-/**
- * Creates the sockets that gateways listen on. The broker binds or inherits them but never accepts on them. A socket
- * outlives its gateways, so new connections queue in the kernel while a gateway is replaced.
- */
+/** Holds the gateways' sockets without accepting on them, so connections queue while a gateway is replaced. */
 
 import { type AddressInfo, BoundSocket, Socket, SocketAddress } from 'node:net';
 import { formatAddress, type ListenAddress } from '../../../common/config/values.ts';

@@ -1,7 +1,4 @@
-/**
- * Serves public tile requests from the publication gateway, the only work that anonymous clients or a compromised
- * gateway can make the broker do.
- */
+/** Serves public tiles, the only work that anonymous clients or a compromised publication gateway can cause. */
 
 import { setTimeout as sleep } from 'node:timers/promises';
 import { PUBLIC_LOG_PATH } from '../protocol.ts';

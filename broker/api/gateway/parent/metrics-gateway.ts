@@ -1,7 +1,4 @@
-/**
- * The broker side of the metrics gateway. It pushes health and metrics and accepts only acknowledgements. A gateway
- * that does not acknowledge is replaced.
- */
+/** Pushes health and metrics to their gateway, which may only acknowledge and is replaced if it does not. */
 
 import { promisify } from 'node:util';
 import { gzip } from 'node:zlib';
@@ -18,13 +15,10 @@ const DRAIN_LIMIT_MS = 1_000;
 interface MetricsGatewayOptions {
   /** Owned by the caller, which closes it. */
   readonly socket: ListeningSocket;
-  /** The process accepts no connection until `accept` is called. */
   readonly isWaiting: boolean;
   readonly user: ChildUser | undefined;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly log: Log;
-  /** Returns the reasons why key use is stopped, or an empty list if the broker is serving. */
   readonly notServing: () => readonly string[];
 }
 
@@ -62,17 +56,12 @@ export class MetricsGateway {
     await this.#process.start();
   }
 
-  /**
-   * Call several times a second, or the gateway reports the broker as hung. Resolves once the gateway serves the new
-   * status.
-   */
+  /** Call several times a second, or the gateway reports a hung broker. Resolves once the status is served. */
   pushHealth(): Promise<void> {
     return this.#process.deliver(GatewayFrame.Health, Buffer.from(JSON.stringify(this.#notServing())));
   }
 
-  /**
-   * @param text Prometheus exposition text. It is compressed off the event loop, which also makes it fit in one frame.
-   */
+  /** Compresses the Prometheus text off the event loop, which also makes it fit in one frame. */
   async pushMetrics(text: string): Promise<void> {
     await this.#process.deliver(GatewayFrame.Metrics, await promisify(gzip)(text));
   }
@@ -85,7 +74,6 @@ export class MetricsGateway {
     this.#process.accept();
   }
 
-  /** @param lingerMs how long an open connection may take to send one more request */
   drain(lingerMs: number): Promise<void> {
     return this.#process.drain({ lingerMs, limitMs: lingerMs + DRAIN_LIMIT_MS });
   }

@@ -25,7 +25,6 @@ export class PageCallHandler {
     this.#send = send;
   }
 
-  /** @throws ProtocolError */
   call(id: number, payload: Buffer): void {
     const waiting = this.#waiting;
     if (waiting.has(id)) throw new ProtocolError('page call id is already in use');

@@ -25,7 +25,6 @@ export function traceOf(payload: Buffer): RequestTrace {
   return new RequestTrace(readTimestamp(payload, 0), payload.toString('latin1', at, at + length));
 }
 
-/** Splits the credential and proof off the front of the payload. */
 export function withMetadata({ connection, method, deadline, payload }: GatewayRequest): GatewayRequest {
   let at = 0;
   const next = (): string => {

@@ -36,16 +36,11 @@ const DRAIN_MS = 1_000;
 
 interface PublicationGatewayOptions {
   readonly configuration: Omit<PublicationConfiguration, 'tls'>;
-  /**
-   * The socket for the address in `configuration`, owned by the caller. If it is omitted, this class binds its own and
-   * closes it in `stop`.
-   */
+  /** Owned by the caller. If omitted, this class binds its own socket and closes it in `stop`. */
   readonly socket?: ListeningSocket | undefined;
-  /** The process accepts no connection until `accept` is called. */
   readonly isWaiting?: boolean | undefined;
   readonly tls: TlsMaterial;
   readonly user: ChildUser | undefined;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly log: Log;
   readonly readLogFile?: ReadLogFile | undefined;
@@ -61,14 +56,11 @@ export class PublicationGateway {
   readonly #socket: ListeningSocket;
   /** The JSON of the most recently published documents. */
   #latest: Buffer | undefined;
-  /** The documents sent to the process and not yet acknowledged. */
   #unacknowledged: { readonly documents: Buffer; readonly limit: NodeJS.Timeout } | undefined;
-  /** The documents that the process is serving. */
   #served: Buffer | undefined;
   #whenCurrent: (() => void)[] = [];
   #logFiles: LogFileHandler | undefined;
   #outlet: SendCertificateUpdate | undefined;
-  /** Resolves the pending certificate update. */
   #updated: ((dropped: number | undefined) => void) | undefined;
 
   /** @throws GatewayError if the address cannot be bound */
@@ -102,11 +94,7 @@ export class PublicationGateway {
     return this.#socket.port;
   }
 
-  /**
-   * Replaces all served documents. Resolves when no older document is served, but callers need not wait.
-   *
-   * @throws Error if the documents are too large in total. The previous ones are still served.
-   */
+  /** Resolves when no older document is served. Throws, keeping the previous documents, if these are too large. */
   publish(documents: readonly StaticDocument[]): Promise<void> {
     const wanted = Buffer.from(JSON.stringify(documents));
     if (wanted.length > MAX_DOCUMENTS_BYTES)
@@ -119,19 +107,13 @@ export class PublicationGateway {
     return current;
   }
 
-  /**
-   * Confirms that the last published documents are still current. Call every few seconds: served documents expire
-   * without it, and a restarted process serves nothing until it is called.
-   */
+  /** Call every few seconds. Without it, served documents expire and a restarted process serves nothing. */
   vouch(): void {
     if (this.isCurrent) this.#process.send(GatewayFrame.Vouched, 0);
     else this.#sendLatest();
   }
 
-  /**
-   * Returns the channel for CRL and certificate updates, or undefined if no process is listening. Each process gets a
-   * new channel, because it starts with no certificates.
-   */
+  /** Returns the listening process's channel for CRL and certificate updates. A new process has no certificates. */
   outlet(): SendCertificateUpdate | undefined {
     if (!this.#process.isListening) return undefined;
     const outlet: SendCertificateUpdate = async (update) => {
@@ -149,7 +131,6 @@ export class PublicationGateway {
     return this.#outlet;
   }
 
-  /** True if the gateway is serving the most recently published documents. */
   get isCurrent(): boolean {
     return this.#latest !== undefined && this.#served === this.#latest;
   }

@@ -1,7 +1,4 @@
-/**
- * Defines the messages between the broker and the fetcher. The fetcher downloads bundles and JWKS because the broker
- * opens no outbound connections.
- */
+/** Defines the messages to the fetcher, which downloads bundles and JWKS so that the broker never connects out. */
 
 import type { Egress } from '../../../common/http/proxy.ts';
 
@@ -17,12 +14,8 @@ export const FetchFrame = {
 interface FetchOptions {
   /** PEM roots that replace the public roots for verifying the server. */
   readonly ca?: string | undefined;
-  /**
-   * For the `https_spiffe` profile: the server must present an X.509-SVID with this ID that chains to `ca`. Its host
-   * name is not checked.
-   */
+  /** For `https_spiffe`: the server's X.509-SVID must have this ID and chain to `ca`. Its host name is not checked. */
   readonly spiffeId?: string | undefined;
-  /** Sent in `Authorization`. */
   readonly bearerToken?: string | undefined;
   readonly egress?: Egress | undefined;
   /** Limit on the response body; at most 2 MiB. */
@@ -35,8 +28,5 @@ export interface FetchRequest extends FetchOptions {
   readonly url: string;
 }
 
-/**
- * Fetches a URL from lastmile.yaml, which must be `https`, or `http` on loopback. Does not follow redirects. Rejects
- * with a descriptive Error.
- */
+/** Fetches a configured `https` or loopback `http` URL without following redirects. Errors are descriptive. */
 export type Fetch = (url: string, options: FetchOptions) => Promise<Buffer>;

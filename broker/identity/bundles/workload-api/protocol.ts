@@ -10,16 +10,12 @@ export const WorkloadApiFrame = {
 export interface Subscription {
   /** `unix:///path` or `tcp://IP:port`. */
   readonly address: string;
-  /** The trust domains whose bundles the broker needs. */
   readonly trustDomains: readonly string[];
   /** Set if the broker needs an X.509-SVID. Without `spiffeId`, the agent's first SVID is used. */
   readonly svid: { readonly spiffeId: string | undefined } | undefined;
 }
 
-/**
- * The child truncates bundles to this length so that all fit in one frame. The broker rejects any bundle that reaches
- * it.
- */
+/** The child truncates bundles to this length to fit one frame. The broker rejects any that reaches it. */
 export const MAX_BUNDLE_LENGTH = 56 * 1024;
 
 /** One message from a stream, or the error that ended the stream. */
@@ -29,6 +25,5 @@ export interface Update {
   readonly bundles?: readonly string[];
   /** PEM. */
   readonly svid?: { readonly certificate: string; readonly key: string };
-  /** An error message, or empty. */
   readonly problem: string;
 }

@@ -1,6 +1,4 @@
-/**
- * Appraises a JWT-SVID or an OIDC issuer's JWT. Until the signature is verified, claims are used only to select keys.
- */
+/** Appraises a JWT-SVID or OIDC JWT. Until the signature is verified, claims are used only to select keys. */
 
 import { compactVerify, errors, type JWK } from 'jose';
 import { parseSpiffeId, type SpiffeId, SpiffeIdError } from '../../../../policy/names/spiffe-id.ts';
@@ -15,10 +13,7 @@ import {
   type VerifierResponse,
 } from '../protocol.ts';
 
-/**
- * A JWT without `kid` is tried against every key that matches its `alg`. This limits the work that an unauthenticated
- * peer can cause.
- */
+/** Limits an unauthenticated peer's work: a JWT without `kid` is tried against every key matching its `alg`. */
 const MAX_KEYS_TRIED = 8;
 
 /** Returns validation failures as responses. Rejects only on an internal error. */

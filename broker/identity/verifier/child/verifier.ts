@@ -1,7 +1,4 @@
-/**
- * Entry point of the verifier process, which parses untrusted evidence. It has no network access, file access or
- * private keys.
- */
+/** Entry point of the verifier, which parses untrusted evidence without network, file or private key access. */
 
 import {
   connectToParent,

@@ -1,6 +1,4 @@
-/**
- * Implements `Appraiser` for JWTs. It tracks the trusted authorities and delegates all parsing to the verifier process.
- */
+/** Implements `Appraiser` for JWTs. It tracks trusted authorities and leaves all parsing to the verifier. */
 
 import { hash } from 'node:crypto';
 import { Failure } from '../../../common/errors/failure.ts';
@@ -103,10 +101,7 @@ export class JwtAppraiser implements Appraiser {
   }
 }
 
-/**
- * Derives a signer ID for each key. Changing any setting changes the IDs, so evidence accepted under the old settings
- * must be appraised again.
- */
+/** Changing any setting changes the signer IDs, so that earlier evidence must be appraised again. */
 function withSigners(settings: Omit<Authority, 'keys'>, keys: readonly IssuerKey[]): Authority {
   const ofSettings = hash('sha256', JSON.stringify(settings));
   const signer = ({ jwk }: IssuerKey) => hash('sha256', ofSettings + Object.entries(jwk).sort(), 'base64url');

@@ -1,7 +1,4 @@
-/**
- * Validates the verifier's responses. That process handles untrusted input, so it is trusted no further than the issuer
- * it names.
- */
+/** Validates the verifier's responses. It handles untrusted input, so it is trusted only as far as the issuer named. */
 
 import { hash } from 'node:crypto';
 import { z } from 'zod';
@@ -18,10 +15,7 @@ import {
   type VerifierResponse,
 } from '../protocol.ts';
 
-/**
- * Limit on the JSON size of `sub`, the recorded claims and the prior actors, which go into the credential and every
- * audit entry.
- */
+/** The JSON size of `sub`, recorded claims and prior actors, which go into the credential and every entry. */
 const MAX_RECORDED_BYTES = 2304;
 
 const RESPONSE_SCHEMA = z.union([
@@ -42,16 +36,13 @@ const RESPONSE_SCHEMA = z.union([
   z.object({ unknownKeyOf: z.string().regex(/^[a-z0-9._-]{1,255}$/) }),
 ]);
 
-/** @throws Error if the payload is not a valid `VerifierResponse` */
 export function parseVerifierResponse(payload: Buffer): VerifierResponse {
   const { data } = RESPONSE_SCHEMA.safeParse(JSON.parse(payload.toString()));
   if (data === undefined) throw new Error('sent a malformed response');
   return data;
 }
 
-/**
- * @throws Failure EVIDENCE_INVALID if the claims cannot be audited; Error if the result exceeds the authority's scope
- */
+/** @throws Failure EVIDENCE_INVALID if the claims cannot be audited; Error if they exceed the authority's scope */
 export function toAppraisal(
   shown: VerifiedJwt,
   { kind, role, content, now }: VerifierRequest,

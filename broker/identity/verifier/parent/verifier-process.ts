@@ -1,6 +1,4 @@
-/**
- * Runs the verifier process while any authority is configured, and limits the number and duration of pending requests.
- */
+/** Runs the verifier while any authority is configured, and limits the number and duration of its requests. */
 
 import {
   type ChildUser,
@@ -14,9 +12,7 @@ import { type Authority, VerifierFrame, type VerifierRequest, type VerifierRespo
 import { parseVerifierResponse } from './responses.ts';
 
 interface VerifierOptions {
-  /** Undefined if the child runs as the broker's user. */
   readonly user: ChildUser | undefined;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root: string;
   readonly timers: Timers;
   readonly log: Log;
@@ -64,9 +60,7 @@ export class VerifierProcess {
     return this.#authorities.length === 0 ? undefined : { pid, uid, restarts, isReady: this.#isReady };
   }
 
-  /**
-   * Sets the authorities for all later requests. With an empty list, stops the process and resolves once it has exited.
-   */
+  /** Applies to all later requests. An empty list stops the process and resolves once it has exited. */
   async trust(authorities: readonly Authority[]): Promise<void> {
     this.#authorities = authorities;
     this.#sendAuthorities();

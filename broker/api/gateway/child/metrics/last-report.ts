@@ -1,7 +1,4 @@
-/**
- * Serves `/metrics`, `/livez` and `/readyz` from the broker's latest report. Reports expire, so a hung or stopped
- * broker is neither live nor ready.
- */
+/** Serves `/metrics`, `/livez` and `/readyz` from the broker's latest report, which expires if the broker hangs. */
 
 import type { IncomingMessage } from 'node:http';
 import { gunzipSync } from 'node:zlib';
@@ -39,7 +36,6 @@ export class LastReport {
     this.#now = now;
   }
 
-  /** @param notServing the reasons why key use is stopped, or empty if the broker is serving */
   updateHealth(notServing: readonly string[]): void {
     this.#readiness = notServing.length === 0 ? OK : textResponse(503, notServing);
     this.#reportedAt = this.#now();

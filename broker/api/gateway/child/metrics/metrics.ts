@@ -1,7 +1,4 @@
-/**
- * Entry point of the metrics gateway, which serves the broker's latest report to scrapers and probes over plain HTTP.
- * Requests never cause a message to the broker, not even a count.
- */
+/** Entry point of the metrics gateway, which serves plain HTTP. No request causes a message to the broker. */
 
 import { connectToParent, readChildArguments } from '../../../../../hsm-adapters/processes/child-side.ts';
 import { GatewayFrame, type InheritedSockets, type MetricsConfiguration } from '../../protocol.ts';

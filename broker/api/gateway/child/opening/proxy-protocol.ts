@@ -1,7 +1,4 @@
-/**
- * Parses the PROXY protocol version 2 header that precedes TLS (haproxy.org, proxy-protocol.txt, section 2.2).
- * Configured load balancers must send it, and other peers must not.
- */
+/** Parses the PROXY v2 header (proxy-protocol.txt, section 2.2). Load balancers must send it; others must not. */
 
 import { BlockList, type Socket } from 'node:net';
 import { peerAddress } from '../../../../../policy/names/peer-address.ts';
@@ -17,10 +14,7 @@ type ProxyHeaderFault = {
   readonly why: string;
 };
 
-/**
- * `bytes` is the header's length. `peer` is undefined if the connection is not proxied, as with a load balancer's
- * health check.
- */
+/** `bytes` is the header's length. `peer` is undefined if the connection is not proxied, as in a health check. */
 type ProxyHeader = { readonly bytes: number; readonly peer: Peer | undefined } | ProxyHeaderFault;
 
 const SIGNATURE = Buffer.from('\r\n\r\n\0\r\nQUIT\n', 'latin1');
@@ -72,8 +66,7 @@ export function parseProxyHeader(bytes: Buffer, isBalancer: boolean): ProxyHeade
   if (length > MAX_HEADER_BYTES) return malformed(`has more than ${MAX_HEADER_BYTES} bytes`);
   if (bytes.length < length) return undefined;
   if (command === LOCAL) return { bytes: length, peer: undefined };
-  // The protocol allows falling back to the load balancer's address here, but the client could then evade a rule that
-  // denies its address.
+  // The protocol allows using the load balancer's address, but a client could then evade a deny rule.
   const size = ADDRESS_BYTES.get(family);
   if (size === undefined) return malformed('does not name a TCP client over IPv4 or IPv6');
   if (length < FIXED_BYTES + 2 * size + 4) return malformed('is too short for its addresses');
@@ -89,11 +82,7 @@ function malformed(what: string): ProxyHeaderFault {
   return { reason: 'proxy-malformed', why: `its PROXY header ${what}` };
 }
 
-/**
- * Reads the header, if any, and leaves the following bytes in the socket. Calls `done` exactly once.
- *
- * @param done receives `gone` if the socket closes first, or `late` after `limitMs`
- */
+/** Consumes only the header. Calls `done` once, with `gone` if the socket closes or `late` after `limitMs`. */
 export function readProxyHeader(
   socket: Socket,
   isBalancer: boolean,

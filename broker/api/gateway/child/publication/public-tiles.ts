@@ -57,7 +57,6 @@ export class PublicTiles {
     return content;
   }
 
-  /** Handles a LogFile frame. */
   take(status: number, payload: Buffer): void {
     const [first, second] = this.#pending;
     if (first === undefined) throw new Error('received an audit log file that was not requested');

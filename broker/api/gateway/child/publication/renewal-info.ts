@@ -43,10 +43,7 @@ export class RenewalInfo {
     }
   }
 
-  /**
-   * Returns the RenewalInfo object (section 4.2) as JSON and its `Retry-After` (section 4.3), or undefined if the
-   * certificate is not live.
-   */
+  /** Returns a live certificate's RenewalInfo JSON (section 4.2) and `Retry-After` (section 4.3). */
   find(id: string): { readonly body: string; readonly retryAfterSeconds: number } | undefined {
     const found = this.#known.get(id);
     if (found === undefined || found[1] < this.#now) return undefined;

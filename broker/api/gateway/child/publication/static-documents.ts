@@ -38,11 +38,9 @@ interface Found {
 export class StaticDocuments {
   /** Monotonic clock, in milliseconds. */
   readonly #now: () => number;
-  /** When the broker last confirmed that the documents are current. */
   #confirmedAt = 0;
   #parts: Buffer[] = [];
   #partsLength = 0;
-  /** Undefined until the first set arrives. */
   #documents: ReadonlyMap<string, Prepared> | undefined;
   readonly #crls = new Map<string, Prepared>();
   readonly #crlParts: Buffer[] = [];
@@ -60,13 +58,7 @@ export class StaticDocuments {
     this.#confirmedAt = this.#now();
   }
 
-  /**
-   * Adds the next part of a new document set.
-   *
-   * @param following the number of parts still to come
-   * @returns true after the last part, when the new set has completely replaced the old one
-   * @throws Error if the set is too large
-   */
+  /** Adds a part, with `following` still to come. The last replaces the set and returns true. Throws if too large. */
   take(following: number, part: Buffer): boolean {
     this.#partsLength += part.length;
     if (this.#partsLength > MAX_DOCUMENTS_BYTES) throw new Error('documents are too long');
@@ -122,7 +114,6 @@ export class StaticDocuments {
     };
   }
 
-  /** @param authority this server's host name and port */
   answer(request: IncomingMessage, response: ServerResponse, authority: string): PublicationHttpStatus {
     const { method, url = '', headers } = request;
     const refused = rejectInvalidRequest(request, response, authority);

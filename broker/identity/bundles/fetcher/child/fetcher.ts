@@ -1,7 +1,4 @@
-/**
- * Entry point of the fetcher process, which downloads URLs for the broker. It has no file access or keys, and its only
- * secrets are the tokens from `jwks_token_file`.
- */
+/** Entry point of the fetcher process. It has no file access, keys or secrets except `jwks_token_file` tokens. */
 
 import {
   connectToParent,

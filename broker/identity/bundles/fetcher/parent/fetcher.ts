@@ -5,9 +5,7 @@ import { entryUrl, fetcherFlags, treeRoot } from '../../../../../hsm-adapters/pr
 import type { Log } from '../../../../common/telemetry/log.ts';
 import { type Fetch, FetchFrame, type FetchRequest } from '../protocol.ts';
 
-/**
- * Startup time allowed on top of the request timeout, which the child enforces itself. After that the child is killed.
- */
+/** Startup time allowed on top of the child's own request timeout. After that the child is killed. */
 const GRACE_MS = 15_000;
 
 export class Fetcher {

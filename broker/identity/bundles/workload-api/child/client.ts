@@ -1,7 +1,4 @@
-/**
- * Entry point of the process that watches the Workload API. It is separate from the fetcher because it handles the
- * broker's TLS key.
- */
+/** Entry point of the Workload API client, a process apart from the fetcher because it sees the broker's TLS key. */
 
 import {
   connectToParent,

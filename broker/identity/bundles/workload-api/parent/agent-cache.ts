@@ -33,10 +33,7 @@ export class AgentCache {
     return [...new Set([...this.#problems.values()].flat())];
   }
 
-  /**
-   * Applies an update.
-   * @throws TypeError if the update is malformed
-   */
+  /** @throws TypeError if the update is malformed */
   take({ stream, bundles, svid, problem }: Update): void {
     const texts = [problem, ...(bundles ?? []), ...(svid === undefined ? [] : [svid.certificate, svid.key])];
     if (!['x509', 'jwt'].includes(stream) || texts.some((text) => typeof text !== 'string'))

@@ -9,7 +9,6 @@ import { AgentCache } from './agent-cache.ts';
 interface AgentOptions {
   readonly user: ChildUser | undefined;
   readonly log: Log;
-  /** The directory that holds `broker/` and `hsm-adapters/`. */
   readonly root?: string;
   readonly before: WorkloadApiWatcher | undefined;
   /** Called when `answers` may have changed. */
@@ -50,10 +49,7 @@ export class WorkloadApiWatcher {
     );
   }
 
-  /**
-   * Resolves to true once the agent has responded on both streams, or to false after `limitMs`. Keeps watching in both
-   * cases.
-   */
+  /** Resolves to true once both streams have responded, or false after `limitMs`. Keeps watching either way. */
   async start(limitMs: number): Promise<boolean> {
     this.process.start();
     const late = Promise.withResolvers<boolean>();
