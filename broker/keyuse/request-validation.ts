@@ -1,7 +1,4 @@
-/**
- * Validates request fields without consulting keys, policy or tokens. Each `*Problem` function returns a message for
- * the caller, or undefined if the input is valid.
- */
+/** Validates request fields without keys, policy or tokens. A `*Problem` function returns a message or undefined. */
 
 import { parseAlgorithm } from '../../hsm-adapters/algorithms.ts';
 import type { DigestedContent } from '../audit/entry/entry.ts';
@@ -65,11 +62,7 @@ export function contentProblem(
   );
 }
 
-/**
- * Returns the message, for a token object that permits only hash-and-sign mechanisms (CKA_ALLOWED_MECHANISMS).
- *
- * @throws Failure REQUEST_INVALID if the caller sent a digest
- */
+/** For objects whose CKA_ALLOWED_MECHANISMS are all hash-and-sign. @throws Failure REQUEST_INVALID for a digest */
 export function requireMessage({ kind, bytes }: Content): Uint8Array {
   if (kind === 'message') return bytes;
   throw new Failure(
@@ -85,10 +78,7 @@ export function associatedDataProblem(bytes: Uint8Array): string | undefined {
   return undefined;
 }
 
-/**
- * Describes content for the audit entry by its SHA-256. A digest from another hash is hashed again, so it cannot pass
- * as a SHA-256.
- */
+/** A digest from another hash is hashed again, so that it cannot pass as a SHA-256 in the audit entry. */
 export function describeContent(
   content: Content,
   hash: string | undefined,

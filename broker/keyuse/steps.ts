@@ -193,12 +193,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Validates the request, revalidates the caller, and checks that the local replica is fresh and the audit log is
-   * writable.
-   *
-   * @param problem the operation's own validation, which returns an error message or undefined
-   * @param onRefusal receives each refusal. The default throws it; a dry run collects it and continues.
-   * @throws Refused, or Failure if the audit log cannot be written
+   * Validates the request with `problem`, revalidates the caller, and checks the replica's age and the audit log. By
+   * default `onRefusal` throws; a dry run collects instead. @throws Refused, or Failure if the audit log is unwritable
    */
   validateRequest(
     use: Use,
@@ -219,11 +215,7 @@ export class KeyUseSteps {
     if (failure !== undefined) throw auditFailure(failure, 'no');
   }
 
-  /**
-   * Evaluates the policy for the caller, the operation and the key name, without looking up the key.
-   *
-   * @throws Refused
-   */
+  /** Evaluates the policy on the key's name, without looking up the key. @throws Refused */
   decide(use: Use, onRefusal: RefusalHandler = throwRefusal): Decision {
     const decision = this.#evaluate(use, use.circumstances, this.viewAgeMs);
     if (decision.effect === 'deny') {
@@ -242,11 +234,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Evaluates the policy, and only then looks up the key and checks that it can serve the request.
-   *
-   * @param wanted the key version, or 0 for the active one
-   * @returns undefined only if `onRefusal` does not throw and no usable version or algorithm is left to check
-   * @throws Refused
+   * Evaluates the policy, and only then looks up and checks version `wanted` (0 for the active one). Returns undefined
+   * only if `onRefusal` does not throw and no usable version or algorithm is left. @throws Refused
    */
   permit(use: Use, wanted: number): KeyPermitted;
   permit(use: Use, wanted: number, onRefusal: RefusalHandler): KeyPermitted | undefined;
@@ -285,10 +274,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Like `permit`, for a request that may be a retry. If an earlier try bound the request to a key version, permits
-   * that version. Reads the stored idempotency record only if the decision has something to reserve or observe.
-   *
-   * @throws Refused
+   * Like `permit`, but uses the key version that an earlier try bound the request to. Reads the stored idempotency
+   * record only if the decision has something to reserve or observe. @throws Refused
    */
   admit(use: Use, wanted: number): KeyPermitted | Promise<KeyPermitted> {
     const { request } = use.call;
@@ -344,9 +331,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Re-evaluates a denied request, ignoring the rules' `freshness`, and returns the decision if it then allows. The
-   * caller gets a stale-replica error instead of a denial in that case, because another broker may be able to serve the
-   * request.
+   * Returns the decision if a denied request would pass without the rules' `freshness`. The caller then gets a
+   * stale-replica error instead of a denial, because another broker may be able to serve it.
    */
   #decisionIfFresh(use: Use, circumstances: DecisionInputs): Decision | undefined {
     if (this.#options.freshness === undefined) return undefined;
@@ -374,11 +360,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Reserves the limits and approvals that the decision requires. Guards are reserved later, by `GuardedToken`, once
-   * the content is known. Returns synchronously if the decision requires nothing.
-   *
-   * @param shown returns the content to show to approvers
-   * @throws Refused
+   * Reserves limits and approvals, synchronously if there are none. `GuardedToken` reserves guards later, once the
+   * content is known. `shown` returns the content for approvers. @throws Refused
    */
   consume(
     permitted: Permitted,
@@ -432,12 +415,9 @@ export class KeyUseSteps {
   }
 
   /**
-   * Checks that a permitted use may still proceed. Call it after every wait. It covers cancellation, the deadline, the
-   * audit log, the caller, freezes, replica staleness, the key's state, time windows, the approval and the policy.
-   *
-   * @param stage see `checkKeyState`
-   * @returns a Failure if the use must stop, the new Decision if the policy has changed and still allows it, or else
-   * undefined
+   * Call it after every wait. It checks cancellation, the deadline, the audit log, the caller, freezes, replica
+   * staleness, the key's state (see `checkKeyState` for `stage`), time windows, the approval and the policy.
+   * @returns a Failure if the use must stop, the new Decision if a changed policy still allows it, or else undefined
    */
   recheck(
     permitted: Permitted,
@@ -475,13 +455,9 @@ export class KeyUseSteps {
   }
 
   /**
-   * Calls `consume`, runs the operation on a token and checks the result. Makes at most two attempts, on different
-   * tokens if possible. The audit entry lists every attempt.
-   *
-   * @param input describes the content for the audit entry. Content built per token is passed to `GuardedToken.reserve`
-   * instead.
-   * @param checkResult describes a wrong result. Such a result is withheld and its token is quarantined.
-   * @throws Refused if the reservation fails; Failure, already audited, for later errors
+   * Calls `consume`, then makes at most two audited attempts, on different tokens if possible. `input` describes the
+   * content, unless it is built per token and passed to `GuardedToken.reserve`. A result that fails `checkResult` is
+   * withheld and its token is quarantined. @throws Refused if the reservation fails; later, an already audited Failure
    */
   perform<T>(
     permitted: Permitted,
@@ -502,11 +478,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Runs the second half of a re-encryption: encrypts the decrypted data under the active version. The two halves are
-   * one use, with one reservation and one audit entry.
-   *
-   * @param sealing permits the encrypting half, or throws Refused
-   * @throws Failure, already audited
+   * Encrypts the decrypted data under the version that `sealing` permits. The two halves of a re-encryption are one
+   * use, with one reservation and one audit entry. @throws Failure, already audited
    */
   async performReEncryption<T>(
     opened: ReservedUse,
@@ -524,10 +497,7 @@ export class KeyUseSteps {
     return this.#runWithFailover({ ...opened, permitted: next }, run(next), checkResult, nothingToShow);
   }
 
-  /**
-   * Derives the encrypting half of a re-encryption from the decrypting half, using the currently active version.
-   * @throws Refused
-   */
+  /** Derives the encrypting half from the decrypting half, using the active version. @throws Refused */
   permitReEncryption(opening: KeyPermitted): KeyPermitted {
     const { catalog } = this.#options;
     const { key, decision } = opening;
@@ -556,7 +526,6 @@ export class KeyUseSteps {
       /** The slot on the token. It is released as soon as the token responds. */
       let binding: Binding | undefined;
       let guarded: GuardedToken | undefined;
-      /** Undefined until the attempt starts. */
       let token: TokenAdapter | undefined;
       let started = performance.now();
       try {
@@ -603,8 +572,7 @@ export class KeyUseSteps {
             consumed = again instanceof Promise ? await again : again;
             permitted = redecided;
           } catch (refused) {
-            // An attempt under the old policy may have used the key, so audit this as a failed use and not as a plain
-            // refusal.
+            // An attempt under the old policy may have used the key, so audit a failed use and not a plain refusal.
             if (attempts.length === 0 || !(refused instanceof Refused)) throw refused;
             const work = { permitted, consumed, attempts, input: content };
             throw await this.failed(work, withEarlierAttempts(refused.failure, attempts));
@@ -616,8 +584,7 @@ export class KeyUseSteps {
         trace?.leave(toFailure(error instanceof Refused ? error.failure : error).reason);
         const work = { permitted, consumed, attempts, input: content };
         if (token === undefined || error instanceof Failure || error instanceof Refused) {
-          // The key was used before the error. Record the attempt, so that the reservation is kept although the result
-          // is withheld.
+          // The key was used before the error. Record the attempt, so that the reservation is kept.
           if (guarded?.hasUsedKey === true && attempts.at(-1)?.outcome !== 'mismatch')
             attempts.push(describeAttempt(token!, 'ok', started));
           const failure = error instanceof Refused ? error.failure : toFailure(error);
@@ -638,7 +605,6 @@ export class KeyUseSteps {
     }
   }
 
-  /** Wraps the token for one attempt, so that each operation sent to it is reserved and rechecked first. */
   #guardToken(token: TokenAdapter, permitted: Permitted, consumed: UseReservation): GuardedToken {
     return new GuardedToken(
       token,
@@ -663,12 +629,7 @@ export class KeyUseSteps {
     );
   }
 
-  /**
-   * Audits a successful use and resolves to the entry's leaf index once it is durable. Do not return the result before
-   * then.
-   *
-   * @throws Failure if the entry cannot be written
-   */
+  /** Resolves to the leaf index once the entry is durable. Return no result before then. @throws Failure */
   async conclude(
     work: ReservedUse,
     output: DigestedContent | undefined,
@@ -684,8 +645,7 @@ export class KeyUseSteps {
       const draft = permittedUseEntry(work, generation(), 'yes');
       draft.output = output;
       draft.detail = detail;
-      // If requests are queued, the tokens are busy and more entries will follow. A short delay then lets them share
-      // one disk write and one wake-up of the gateway and the callers.
+      // If requests are queued, more entries will follow. A short delay lets them share one write and one wake-up.
       const { leafIndex } = await audit.append(draft, pool.waiting > 0 ? permitted.call.slackMs : 0);
       permitted.call.trace?.recorded(leafIndex);
       consumption.recorded(leafIndex, draft);
@@ -701,10 +661,7 @@ export class KeyUseSteps {
     }
   }
 
-  /**
-   * Records the caller as a consumer of the key version, for use during rotation. Updates memory only and does not
-   * wait.
-   */
+  /** Records the caller as a consumer of the key version, for rotation. Updates only memory. */
   recordConsumer(permitted: Permitted): void {
     const { caller, key, version } = permitted;
     if (version === undefined) return;
@@ -712,9 +669,7 @@ export class KeyUseSteps {
     this.#options.consumers.used(id, caller, key, version.version, isVersionPinned(permitted));
   }
 
-  /**
-   * Settles the reservation of a permitted use that failed, audits the failure and returns the error for the caller.
-   */
+  /** Settles a failed use's reservation, audits the failure and returns the error for the caller. */
   async failed(work: ReservedUse, failure: Failure): Promise<Failure> {
     const { performed, reason } = failure;
     const { consumed, permitted, attempts } = work;
@@ -724,8 +679,7 @@ export class KeyUseSteps {
     await consumed.settle(performed);
     const draft = { ...permittedUseEntry(work, generation(), performed), reason };
     try {
-      // A request that never reached a token is audited as a refusal, so a flood of them is counted instead of written
-      // one by one.
+      // Audit a request that never reached a token as a refusal, so that a flood is counted instead of written.
       if (attempts.length === 0 && performed === 'no') {
         await audit.appendRefusal({ ...draft, decision: DENIALS.has(reason) ? 'deny' : 'allow' });
         trace?.recorded();
@@ -744,10 +698,7 @@ export class KeyUseSteps {
     return this.#successors.delayUntilActive(permitted, failure);
   }
 
-  /**
-   * Returns the handle that authorises and audits retries of this result. `leafIndex` is undefined if the use has no
-   * audit entry.
-   */
+  /** Returns the handle that authorises and audits retries. `leafIndex` is undefined for an unaudited use. */
   released(permitted: Permitted, leafIndex: number | undefined): RepeatableResult {
     const { request } = permitted.call;
     const repeats = leafIndex === undefined ? undefined : (request?.earlier?.leafIndex ?? leafIndex);
@@ -761,9 +712,8 @@ export class KeyUseSteps {
   }
 
   /**
-   * Denies a retry whose identity is weaker than the original's: the same SPIFFE ID can return with different evidence
-   * or without a proof. Every rule that matched the original must match the retry, because the rule that was charged is
-   * not known here.
+   * Denies a retry with a weaker identity: the same SPIFFE ID can return with other evidence or without a proof. Every
+   * rule that matched the original must match the retry, because the charged rule is not known here.
    */
   #checkRetryIdentity(first: Omit<Use, 'call'>, again: Use): Failure | undefined {
     // This applies whatever the rules require: the gateway has seen the request and could replay it without its proof.
@@ -779,12 +729,7 @@ export class KeyUseSteps {
     return holding(before).every((rule) => held.includes(rule)) ? undefined : denied(now);
   }
 
-  /**
-   * Authorises and audits the return of a cached result to the same workload, which must still be allowed to make the
-   * request.
-   *
-   * @throws Failure
-   */
+  /** A cached result is returned only if the workload may still make the request, and is audited. @throws Failure */
   readonly #authoriseRetry: AuthoriseRetry = async ({ before, request, repeats }, caller, call) => {
     const { decision, version } = before;
     const { audit, generation } = this.#options;
@@ -820,10 +765,7 @@ const throwRefusal: RefusalHandler = (refused) => {
   throw refused;
 };
 
-/**
- * Returns the rules that a use depends on. If the alternative that was charged is unknown, returns the rules of all
- * alternatives.
- */
+/** If the charged alternative is unknown, returns the rules of all alternatives. */
 function rulesOf({ decision }: Permitted, { allowance }: UseReservation): string[] {
   const allowances = allowance === undefined ? decision.alternatives : [allowance];
   return (

@@ -22,10 +22,7 @@ export class SuccessorWait {
     });
   }
 
-  /**
-   * Returns `failure` immediately, unless `needsSuccessor` is true. Then waits for an active version or a timeout
-   * first.
-   */
+  /** If `needsSuccessor` is true, waits for an active version or a timeout before returning `failure`. */
   delayUntilActive(use: Use, failure: Failure): Failure | Promise<Failure> {
     const { key, call } = use;
     if (!needsSuccessor(use, failure) || call.aborted || this.#catalog.find(key, 0) !== undefined)

@@ -1,6 +1,4 @@
-/**
- * Restricts a use to tokens in the broker's own region or the rule's `other-regions`, and within the key's residency.
- */
+/** Restricts a use to tokens in the broker's region or the rule's `other-regions`, and in the key's residency. */
 
 import type { TokenAdapter } from '../../hsm-adapters/adapter.ts';
 import type { Allowance, Decision, PolicySet } from '../../policy/decision.ts';
@@ -22,10 +20,7 @@ export class TokenRegionFilter {
     this.#policy = policy;
   }
 
-  /**
-   * Returns an error if no matching rule can reach a token that has the key. Runs before any reservation or approval
-   * request.
-   */
+  /** Fails if no matching rule can reach a token with the key. Runs before any reservation or approval request. */
   objection(version: KeyVersion, decision: Decision): Failure | undefined {
     if (!this.#isRestricted(version) || decision.effect === 'deny') return undefined;
     const holders = this.#holders(version);
@@ -40,19 +35,12 @@ export class TokenRegionFilter {
     return this.#isRestricted(version) ? this.#serials(version, only, allowance ?? { rule }) : only;
   }
 
-  /**
-   * Like `within`, for the broker's own signatures. No rule applies to those, so only residency counts.
-   *
-   * @throws Failure
-   */
+  /** Like `within`, for the broker's own signatures, to which only residency applies. @throws Failure */
   withinResidency(version: KeyVersion, only: ReadonlySet<string>): ReadonlySet<string> | undefined {
     return this.#isRestricted(version) ? this.#serials(version, only, undefined) : only;
   }
 
-  /**
-   * Checks residency just before a send, because the policy or the token's region may have changed during a wait.
-   * @throws Failure
-   */
+  /** Runs just before a send: the policy or the token's region may have changed during a wait. @throws Failure */
   recheck(version: KeyVersion | undefined, token: TokenAdapter): void {
     if (version !== undefined && !this.#keys.regions.admits(version.name, token))
       throw new Failure('TOKEN_UNREACHABLE', 'the key has just been pinned to another region: try again');

@@ -12,10 +12,7 @@ export interface SigningKey {
   readonly publicKey: Uint8Array;
   /** The RFC 7638 thumbprint of `publicKey`. */
   readonly kid: string;
-  /**
-   * Returns random bytes from the token's generator mixed with the operating system's. Retries get the same bytes, so
-   * every build must make its calls in the same order.
-   */
+  /** Mixes the token's and the OS's random bytes. Retries get the same bytes, so always call in the same order. */
   random(length: number): Promise<Uint8Array>;
 }
 
@@ -42,37 +39,17 @@ export interface TypedRequest {
   readonly facts: Facts;
   /** When the signed content expires, in Unix milliseconds. Absent if it does not expire. */
   readonly expiresAt?: number;
-  /**
-   * True if the current policy would still build the content in the same way. Absent if the policy has no part in
-   * building it.
-   *
-   * @param publicKeys the public keys of the signing version
-   */
+  /** True if the current policy would build the same content for these keys. Absent if the policy plays no part. */
   stands?(publicKeys: readonly Uint8Array[]): boolean;
-  /**
-   * The content that approvers see, in the form in which it is signed, without timestamps and random values. Defaults
-   * to `facts`.
-   */
+  /** The content for approvers, as signed but without timestamps and random values. Defaults to `facts`. */
   readonly forApprovers?: object | undefined;
   /**
-   * For a version with a different key on each token, returns the keys that can sign this request, which restricts the
-   * choice of token. If it returns none, `build` reports the reason. If it is absent, any key can sign.
-   *
-   * @throws Failure if the request must name one of the keys
+   * If the version has a different key on each token, returns those that can sign; by default, all. If there are none,
+   * `build` reports why. @throws Failure if the request must name one of the keys
    */
   signers?(publicKeys: readonly Uint8Array[]): readonly Uint8Array[];
-  /**
-   * Returns the same request as of another time, in Unix milliseconds. Absent if the content has no timestamp.
-   *
-   * @throws
-   * Failure
-   */
+  /** Returns the request as of `at` (Unix milliseconds). Absent if the content has no timestamp. @throws Failure */
   rebuildAt?(at: number): TypedRequest | Promise<TypedRequest>;
-  /**
-   * Builds the content to sign. It must be deterministic for the same key, time and random bytes, because a retry
-   * builds it again.
-   *
-   * @throws Failure REQUEST_INVALID
-   */
+  /** Must be deterministic in key, time and random bytes, as a retry builds again. @throws Failure REQUEST_INVALID */
   build(key: SigningKey): Promise<BuiltContent>;
 }

@@ -25,15 +25,11 @@ export const DENIALS: ReadonlySet<Reason> = new Set<Reason>([
   'REQUEST_INVALID',
 ]);
 
-/** A mutable `EntryDraft`. */
 type Draft = { -readonly [Field in keyof EntryDraft]: EntryDraft[Field] };
 
 /**
- * Returns a draft with the fields common to allowed and denied uses. `generation` is the leaf index of the runtime
- * manifest.
- *
- * Every optional field is initialised, so that all drafts have the same object shape and can be completed without a
- * copy.
+ * Initialises every optional field, so that all drafts have one object shape and can be completed without a copy.
+ * `generation` is the leaf index of the runtime manifest.
  */
 export function baseUseEntry(use: Use, generation: number, decision: EntryDraft['decision']): Draft {
   const { caller, key, algorithm } = use;
@@ -116,10 +112,7 @@ export function performedOf(attempts: readonly Attempt[]): Performed {
   return attempts.every((made) => made.performed === 'no') ? 'no' : 'unknown';
 }
 
-/**
- * Raises the failure's `performed` to reflect earlier attempts, which may have used the key even if the last one did
- * not.
- */
+/** Raises the failure's `performed`, because an earlier attempt may have used the key even if the last did not. */
 export function withEarlierAttempts(failure: Failure, attempts: readonly Attempt[]): Failure {
   const worst = attempts.some((earlier) => earlier.performed === 'yes')
     ? 'yes'
@@ -135,18 +128,12 @@ export function withEarlierAttempts(failure: Failure, attempts: readonly Attempt
   });
 }
 
-/**
- * Returns the content digest that the entry records. Reservations use the same digest, so they can be rebuilt from the
- * audit log.
- */
+/** Reservations use the same digest as the entry, so that they can be rebuilt from the audit log. */
 export function contentDigestOf({ sha256 }: DigestedContent): Buffer {
   return Buffer.from(sha256 ?? '', 'base64url');
 }
 
-/**
- * Returns the inputs of the policy decision. Adds `raw` if the catalog entry allows this raw signature, `expires` for
- * typed content, or `compromised` if the version that was read is compromised.
- */
+/** Adds `raw` for an allowed raw signature, `expires` for typed content, or `compromised` for such a version. */
 export function decisionInputs(
   use: Use & Partial<Pick<Permitted, 'version'>>,
 ): ReturnType<typeof encodeInputs> {
@@ -167,8 +154,7 @@ function inputsOf(permitted: Permitted, consumed: UseReservation): NonNullable<E
   const { charges, guards, observed, approval } = consumed;
   const rules = consumed.allowance?.rules;
   const hasCosts = charges.length > 0 || guards.length > 0 || approval !== undefined;
-  // A use that reserves and stores nothing is not tracked across restarts, so its entry has the request id but no
-  // digest.
+  // A use that reserves and stores nothing is not tracked across restarts, so its entry has no digest.
   const digest = request !== undefined && (hasCosts || request.isKept) ? request.digest : undefined;
   if (!hasCosts && observed.length === 0 && digest === undefined && rules === undefined)
     return decisionInputs(permitted);

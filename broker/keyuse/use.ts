@@ -19,14 +19,12 @@ export interface CompletedUse {
   readonly leafIndex: number;
 }
 
-/** An operation's description of the request. */
 export interface Intent {
   readonly operation: Operation;
   /** The operation name for the audit entry, if it differs from the operation that the policy evaluates. */
   readonly recordedAs?: string | undefined;
   readonly request: { readonly key: string; readonly algorithm: string; readonly version?: number };
   readonly content: DecisionInputs['content'];
-  /** The size of the content. */
   readonly bytes: number;
   readonly typed?: DecisionInputs['typed'];
   /** For typed signing, when the result expires, in Unix milliseconds. */
@@ -35,7 +33,6 @@ export interface Intent {
   readonly stands?: (() => boolean) | undefined;
 }
 
-/** The context that every step of a request needs. */
 export interface Use extends Pick<Intent, 'operation' | 'recordedAs' | 'stands' | 'expiresAt'> {
   readonly caller: Caller;
   readonly call: Call;
@@ -50,10 +47,7 @@ export interface Permitted extends Use {
   readonly decision: Decision;
   /** Undefined for random bytes, which use no key. */
   readonly version: KeyVersion | undefined;
-  /**
-   * The serials of the eligible tokens, if the version has a different key on each. Undefined allows any token with the
-   * key.
-   */
+  /** The serials of the eligible tokens, if the version has a different key on each. Undefined allows any. */
   readonly only?: ReadonlySet<string> | undefined;
 }
 

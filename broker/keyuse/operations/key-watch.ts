@@ -1,7 +1,4 @@
-/**
- * Lets a caller long-poll its keys' versions, states, public keys and activation times, so that it learns of changes in
- * advance.
- */
+/** Lets a caller long-poll its keys' versions, states, public keys and activation times, to see changes early. */
 
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -34,9 +31,7 @@ interface WatchedVersion {
   readonly publicKeys: readonly PublishedKey[];
   /** True if the public keys must no longer be trusted. Only their `kid` is then sent. */
   readonly isWithdrawn: boolean;
-  /**
-   * The planned activation time (RFC 3339). Empty if the version is past pre-activation or no activation is planned.
-   */
+  /** The planned activation time (RFC 3339). Empty after pre-activation, or if none is planned. */
   readonly usedFrom: string;
 }
 
@@ -61,15 +56,13 @@ export interface KeyWatchOptions {
 }
 
 interface Waiting {
-  /** The names of the watched keys. */
   readonly names: readonly string[];
   readonly wake: () => void;
 }
 
 /**
- * Tracks waiting callers but queues no events. Each caller reads the current state when it wakes, so a late request
- * cannot miss a change. There can be thousands of callers and many keys, so a change wakes only the callers that may
- * use that key.
+ * Queues no events: each caller reads the current state when it wakes, so a late request cannot miss a change. There
+ * can be thousands of callers, so a change wakes only those that may use that key.
  */
 export class KeyWatch {
   readonly #options: KeyWatchOptions;
@@ -85,10 +78,7 @@ export class KeyWatch {
     options.catalog.follow((key) => this.changed(key));
   }
 
-  /**
-   * Wakes the watchers of a key whose versions or rotation plan may have changed. Omit `key` for all keys or a policy
-   * change.
-   */
+  /** Call it when a key's versions or rotation plan may have changed. Omit `key` for all keys or a new policy. */
   changed(key?: string): void {
     const isAny = key === undefined || !this.#names.has(key);
     if (isAny) {
@@ -99,10 +89,8 @@ export class KeyWatch {
   }
 
   /**
-   * Returns the keys that the caller may use, and reveals nothing about others. Resolves as soon as their state differs
-   * from `cursor`, or with no keys when the call times out.
-   *
-   * @param asked `keys` lists the names to watch. An empty list watches all usable keys.
+   * Returns the caller's usable keys once their state differs from `cursor`, or no keys when the call times out. It
+   * reveals nothing about other keys. An empty `asked.keys` watches all usable keys.
    */
   news(
     caller: Caller,
@@ -172,19 +160,13 @@ export class KeyWatch {
     });
   }
 
-  /**
-   * Thousands of watchers can wake at once. Runs one per turn of the event loop, so that other requests are not
-   * starved.
-   */
+  /** Thousands of watchers can wake at once. Runs one per event loop turn, so that other requests are not starved. */
   #yieldTurn(): Promise<void> {
     this.#turns = this.#turns.then(() => nextTurn());
     return this.#turns;
   }
 
-  /**
-   * Returns the requested keys that exist and are usable. Missing and forbidden keys are indistinguishable, even by
-   * timing.
-   */
+  /** Missing and forbidden keys are indistinguishable, even by timing. */
   #namesFor({ identity }: Caller, asked: readonly string[]): readonly string[] {
     const { catalog, policy } = this.#options;
     const set = policy();

@@ -21,10 +21,7 @@ interface VerifyMacRequest extends MacRequest {
   readonly mac: Uint8Array;
 }
 
-/**
- * Only a token that has the key can check a MAC, so each returned MAC is computed twice. A mismatch quarantines the
- * token.
- */
+/** Only a token can check a MAC, so each returned MAC is computed twice. A mismatch quarantines the token. */
 export class MessageAuthentication {
   readonly #steps: KeyUseSteps;
 
@@ -88,8 +85,7 @@ export class MessageAuthentication {
         token.reserve(() => digestNow('sha256', message, 'buffer'));
         const compute = (): Promise<Uint8Array> =>
           token.sign({ object, algorithm: permitted.jose, data: message }, context);
-        // Compute a MAC twice if it is returned. Once is enough for verification, where a wrong MAC just fails the
-        // comparison.
+        // Once is enough for verification, where a wrong MAC just fails the comparison.
         if (!isReleased) return { value: await compute(), isSame: true };
         const [value, again] = await computeTwice(compute);
         return { value, isSame: sameBytes(value, again) };

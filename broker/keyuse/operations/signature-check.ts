@@ -27,12 +27,7 @@ export class SignatureCheck {
     this.#isSampled = isSampled;
   }
 
-  /**
-   * Returns a finding if the token's signature is invalid, or else undefined.
-   *
-   * @throws Failure if the verifier is
-   * unavailable
-   */
+  /** Returns a finding if the token's signature is invalid. @throws Failure if the verifier is unavailable */
   async findFault(
     { version, jose }: Pick<KeyPermitted, 'version' | 'jose'>,
     content: Content,
@@ -66,9 +61,8 @@ export class SignatureCheck {
 }
 
 /**
- * Chooses the verifier's input. For ECDSA it prefers a short message, because verifying over a digest takes two to
- * three times as long. Otherwise it uses the digest if the algorithm has one, to avoid copying and hashing the message
- * again.
+ * ECDSA prefers a short message, because a digest takes two to three times as long to verify. Otherwise it uses the
+ * digest if the algorithm has one, to avoid copying and hashing the message again.
  */
 export function verifierInput(
   jose: Algorithm,
@@ -81,16 +75,13 @@ export function verifierInput(
   return isMessage ? { content: 'message', data: bytes } : { content: 'digest', data: digest };
 }
 
-/** Converts a verifier error into the error for the caller. */
 export function verifierFailure(error: VerifierError, performed: Performed): Failure {
   return error.reason === 'queue-full'
     ? new Failure('BUSY', 'too many signatures wait to be verified', { performed, cause: error })
     : new Failure('INTERNAL', 'internal error', { performed, cause: error });
 }
 
-/**
- * Describes a signature for the audit entry. ECDSA signatures are normalised, so both valid forms have the same digest.
- */
+/** ECDSA signatures are normalised, so that both valid forms have the same digest in the audit entry. */
 export function describeSignature(jose: Algorithm, signature: Uint8Array): DigestedContent {
   const { curve } = FACTS[jose];
   const normalised = curve === undefined ? signature : normaliseEcdsa(signature, curve);

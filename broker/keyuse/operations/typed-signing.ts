@@ -1,7 +1,4 @@
-/**
- * Implements typed signing, in which the broker builds the content for the chosen key and audits its digest. The
- * individual formats are behind `TypedRequest`.
- */
+/** Implements typed signing: the broker builds a `TypedRequest`'s content for the chosen key and audits its digest. */
 
 import { hash as digestNow } from 'node:crypto';
 import type { PolicySet } from '../../../policy/decision.ts';
@@ -181,10 +178,7 @@ export class TypedSigning {
     return { result: bytes, version, leafIndex };
   }
 
-  /**
-   * True if the caller has any rule for this operation and key. Check it before parsing content, which costs more than
-   * a decision.
-   */
+  /** True if the caller has any rule for the operation and key. Check it first: parsing content costs more. */
   mayRequest(caller: Caller, operation: TypedOperation, key: string): boolean {
     return (
       this.#standing.objection(caller) === undefined &&
@@ -210,12 +204,7 @@ export class TypedSigning {
   }
 }
 
-/**
- * If the version has a different key on each token, restricts the use to the tokens that can sign this request.
- *
- * @throws
- * Refused
- */
+/** Keeps the tokens that can sign this request, if the version has a different key on each. @throws Refused */
 function restrictToSigners({ signers }: TypedRequest, permitted: KeyPermitted): KeyPermitted {
   const { objects } = permitted.version;
   if (signers === undefined || objects.length === 1) return permitted;

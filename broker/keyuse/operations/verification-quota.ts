@@ -13,11 +13,7 @@ export class VerificationQuota {
   #count = 0;
   #bytes = 0;
 
-  /**
-   * Takes a slot and returns the function that releases it.
-   *
-   * @throws Refused if the quota is full (BUSY), the call is cancelled or its deadline has passed
-   */
+  /** Returns the function that frees the slot. @throws Refused if the quota is full (BUSY) or the call has ended */
   admit(use: Use, bytes: number): () => void {
     const { id } = use.caller.identity.spiffeId;
     const mine = this.#byWorkload.get(id) ?? 0;

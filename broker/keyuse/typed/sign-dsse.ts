@@ -27,9 +27,7 @@ const MAX_NAME_LENGTH = 1024;
 /** A longer canonical subject text is replaced by its digest, to keep guard history small. */
 const MAX_SUBJECT_TEXT = 512;
 
-/**
- * The length in hex digits of each known digest type (in-toto, spec/v1/digest_set.md). Other types are treated as text.
- */
+/** Hex digits per known digest type (in-toto, spec/v1/digest_set.md). Other types are treated as text. */
 const HEX_DIGITS: { readonly [algorithm: string]: readonly number[] } = {
   sha1: [40],
   sha224: [56],
@@ -100,10 +98,7 @@ export function dsseRequest(input: DsseInput): TypedRequest {
   };
 }
 
-/**
- * Rejects other spellings of the in-toto media type. Verifiers ignore case, so they would accept a statement that no
- * rule checked.
- */
+/** Rejects other spellings: verifiers ignore case, so they would accept a statement that no rule checked. */
 function isStatement(payloadType: string): boolean {
   if (payloadType === IN_TOTO_PAYLOAD_TYPE) return true;
   if (payloadType.toLowerCase().startsWith(IN_TOTO_PAYLOAD_TYPE)) {

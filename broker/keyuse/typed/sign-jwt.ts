@@ -15,10 +15,7 @@ const MAX_CLAIMS_BYTES = 16 * 1024;
 /** 366 days. A longer-lived JWT is effectively a password. */
 const MAX_JWT_LIFETIME_SECONDS = 366 * 24 * 60 * 60;
 const MAX_DEPTH = 16;
-/**
- * Claims that only the broker may set, so that a caller cannot choose the validity period. Each value explains the
- * claim's source.
- */
+/** Only the broker sets these, so that a caller cannot choose the validity period. Each value names the source. */
 const BROKER_CLAIMS = {
   iat: 'the broker sets it to the signing time',
   exp: 'the broker sets it from lifetime_seconds',
@@ -43,15 +40,9 @@ export interface JwtInput {
 }
 
 /**
- * Returns a request for a JWT (RFC 7519) with these claims, valid from `now`.
- *
- * Conditions see `request.jwt`, with every claim as it will be signed, except that `aud` is always a list (empty if
- * absent). It also has `iat`, `exp` and, if requested, `nbf` (equal to `iat`) in Unix seconds, `lifetime` in seconds,
- * and `header.typ`.
- *
- * @param now Unix milliseconds
- * @param defaultNotBefore the policy's default, used if the request does not set `notBefore`
- * @throws Failure REQUEST_INVALID
+ * Returns a request for a JWT (RFC 7519), valid from `now` (Unix milliseconds). Conditions see `request.jwt`, with
+ * every claim as it will be signed, except that `aud` is always a list. It also has `iat`, `exp` and, if requested,
+ * `nbf` (equal to `iat`) in Unix seconds, `lifetime` in seconds, and `header.typ`. @throws Failure REQUEST_INVALID
  */
 export function jwtRequest(
   input: JwtInput,
@@ -88,8 +79,7 @@ export function jwtRequest(
   };
   const build = async (key: SigningKey): Promise<BuiltContent> => {
     const jti = Buffer.from(await key.random(16)).toString('base64url');
-    // Keep the older name if the caller used it, because its verifiers may not know the newer one (RFC 9864, section
-    // 2.2).
+    // Keep the older name if the caller used it: its verifiers may not know the newer one (RFC 9864, section 2.2).
     const alg = input.algorithm === 'EdDSA' ? 'EdDSA' : key.algorithm;
     const signed = `${encode({ alg, typ, kid: key.kid })}.${encode({ ...claims, ...times, jti })}`;
     return {
